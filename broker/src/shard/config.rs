@@ -11,7 +11,7 @@ use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 
 /// The highest feature level of the cluster that shards know.
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// From this level on a shard's new leader asks the former one what was under way.
 pub const SUCCESSION_LEVEL: u32 = 4;
