@@ -417,7 +417,7 @@ fn a_cluster_that_cannot_take_a_backup_is_left_as_it_is() {
         (
             "\"feature_level\": 8",
             "\"feature_level\": 77",
-            "the backup needs feature level 77, but this cluster is at 8, and this program knows 7: upgrade it first",
+            "the backup needs feature level 77, but this cluster is at 8, and this program knows 8: upgrade it first",
         ),
     ] {
         copy(&whole, &changed);
