@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::{
     Batch, Chunks, Done, Health, Key, LogState, NodeId, Record, Rows, RowsError, ShardId, ShardRows, SnapshotId,
-    SnapshotView, Staged, Staging, Store, StoreError, Value, Write, key::SLOT_BYTES, snapshot, staging::Assembly,
+    SnapshotView, Staged, Staging, Store, StoreError, Value, key::SLOT_BYTES, snapshot, staging::Assembly,
 };
 
 /// A [`Store`] that keeps everything in memory and writes nothing.
@@ -270,10 +270,7 @@ impl Op {
             Self::Apply(shard, batches, applied) => {
                 let shard = shards.by_id.entry(shard).or_default();
                 for write in batches.into_iter().flat_map(|batch| batch.writes) {
-                    match write {
-                        Write::Put(key, value) => drop(shard.rows.insert(key, value)),
-                        Write::Delete(key) => drop(shard.rows.remove(&key)),
-                    }
+                    write.apply_to(&mut shard.rows);
                 }
                 shard.applied = Some(applied);
             }

@@ -1,5 +1,6 @@
 //! The rows of a shard as its entities see them: what is applied, and over it what is evaluated and not yet committed.
 
+mod deleted;
 mod overlay;
 mod ranges;
 mod recent;

@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
+use super::deleted::DeletedRanges;
 use super::recent::Recent;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 
@@ -12,6 +13,8 @@ pub struct Overlay {
     rows: BTreeMap<Key, Pending>,
     /// Keys by batch, oldest batch first, so that a commit touches only its own.
     keys: VecDeque<(u64, Key)>,
+    /// Ranges that hide applied rows. What `rows` says of a key is newer.
+    pub(super) deleted: DeletedRanges,
 }
 
 #[derive(Debug)]
@@ -35,6 +38,13 @@ impl Overlay {
         let (key, value) = match write {
             Write::Put(key, value) => (key, Some(value.clone())),
             Write::Delete(key) => (key, None),
+            Write::DeleteRange(first, end) => {
+                for (key, pending) in self.rows.range_mut::<Key, _>(first..end) {
+                    *pending = Pending { batch, value: None };
+                    self.keys.push_back((batch, key.clone()));
+                }
+                return self.deleted.push(batch, first.clone()..end.clone());
+            }
         };
         self.rows.insert(key.clone(), Pending { batch, value });
         self.keys.push_back((batch, key.clone()));
@@ -79,6 +89,7 @@ impl Rows for View<'_> {
     fn row(&self, key: &[u8]) -> Result<Option<Value>, RowsError> {
         match (self.overlay.rows.get(key), self.recent) {
             (Some(pending), _) => Ok(pending.value.clone()),
+            (None, _) if self.overlay.deleted.contains(key) => Ok(None),
             (None, Some(recent)) => recent.row(key, || self.applied.row(key)),
             (None, None) => self.applied.row(key),
         }
@@ -86,7 +97,7 @@ impl Rows for View<'_> {
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
         if self.overlay.rows.is_empty() {
-            return self.applied.scan(prefix, from, limit);
+            return self.overlay.deleted.scan(self.applied, prefix, from, limit);
         }
         let start = Key::copy_from_slice(prefix.max(from));
         let pending: BTreeMap<&Key, &Option<Value>> = self
@@ -97,7 +108,10 @@ impl Rows for View<'_> {
             .map(|(key, pending)| (key, &pending.value))
             .collect();
         // Each pending write hides at most one applied row, so this many applied rows leave `limit` visible ones.
-        let mut rows = self.applied.scan(prefix, from, limit.saturating_add(pending.len()))?;
+        let mut rows = self
+            .overlay
+            .deleted
+            .scan(self.applied, prefix, from, limit.saturating_add(pending.len()))?;
         rows.retain(|(key, _)| !pending.contains_key(key));
         rows.extend(
             pending
@@ -111,7 +125,7 @@ impl Rows for View<'_> {
 
     fn scan_back(&self, prefix: &[u8], before: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
         if self.overlay.rows.is_empty() {
-            return self.applied.scan_back(prefix, before, limit);
+            return self.overlay.deleted.scan_back(self.applied, prefix, before, limit);
         }
         let (start, end) = (Key::copy_from_slice(prefix), Key::copy_from_slice(before.max(prefix)));
         let pending: BTreeMap<&Key, &Option<Value>> = self
@@ -122,9 +136,10 @@ impl Rows for View<'_> {
             .map(|(key, pending)| (key, &pending.value))
             .collect();
         // As above.
-        let mut rows = self
-            .applied
-            .scan_back(prefix, before, limit.saturating_add(pending.len()))?;
+        let mut rows =
+            self.overlay
+                .deleted
+                .scan_back(self.applied, prefix, before, limit.saturating_add(pending.len()))?;
         rows.retain(|(key, _)| !pending.contains_key(key));
         rows.extend(
             pending

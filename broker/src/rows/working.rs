@@ -21,6 +21,9 @@ impl WorkingRows {
 
     /// The writes of batches up to `batch` are applied now.
     pub fn settle(&mut self, batch: u64) {
+        if self.in_flight.deleted.settle(batch) {
+            (self.recent, self.ranges) = Default::default();
+        }
         while let Some((key, settled)) = self.in_flight.settle_one(batch) {
             self.ranges.changed(&key);
             if let Settled::Is(value) = settled {

@@ -414,7 +414,7 @@ impl Shard {
     pub(crate) fn row_after(&self, transaction: &mut Transaction, key: &Key, io: &Io<'_>) -> Option<Value> {
         match transaction.written(key) {
             Some(Write::Put(_, row)) => Some(row.clone()),
-            Some(Write::Delete(_)) => None,
+            Some(Write::Delete(_) | Write::DeleteRange(..)) => None,
             None => self.overlay.over(io.rows).row(key).ok().flatten(),
         }
     }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use heronry_rows::{Batch, Key, Rows, RowsError, Value, Write};
+use heronry_rows::{Batch, Key, Rows, RowsError, Value};
 
 /// Committed rows.
 #[derive(Clone, Debug, Default)]
@@ -12,10 +12,7 @@ pub(crate) struct Disk(BTreeMap<Key, Value>);
 impl Disk {
     pub(crate) fn apply(&mut self, batch: &Batch) {
         for write in &batch.writes {
-            match write {
-                Write::Put(key, value) => self.0.insert(key.clone(), value.clone()),
-                Write::Delete(key) => self.0.remove(key),
-            };
+            write.clone().apply_to(&mut self.0);
         }
     }
 

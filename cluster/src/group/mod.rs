@@ -403,8 +403,18 @@ fn encode(batches: Vec<Batch>, link: Link) -> Bytes {
                 Write::Put(key, value) => proto::Write {
                     key,
                     value: Some(value),
+                    end: None,
                 },
-                Write::Delete(key) => proto::Write { key, value: None },
+                Write::Delete(key) => proto::Write {
+                    key,
+                    value: None,
+                    end: None,
+                },
+                Write::DeleteRange(key, end) => proto::Write {
+                    key,
+                    value: None,
+                    end: Some(end),
+                },
             })
             .collect(),
     });
@@ -424,9 +434,10 @@ fn decode(bytes: Bytes) -> Result<(Vec<Batch>, Link), prost::DecodeError> {
         writes: batch
             .writes
             .into_iter()
-            .map(|write| match write.value {
-                Some(value) => Write::Put(write.key, value),
-                None => Write::Delete(write.key),
+            .map(|write| match (write.value, write.end) {
+                (Some(value), _) => Write::Put(write.key, value),
+                (None, Some(end)) => Write::DeleteRange(write.key, end),
+                (None, None) => Write::Delete(write.key),
             })
             .collect(),
     });

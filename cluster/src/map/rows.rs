@@ -91,6 +91,7 @@ pub(super) fn make(map: &mut ClusterMap, write: &Write) -> Result<(), MapError> 
     match write {
         Write::Put(key, value) => put(map, key, value.clone()),
         Write::Delete(key) => delete(map, key),
+        Write::DeleteRange(..) => Err(MapError::Malformed("a range of its rows is removed".to_owned())),
     }
 }
 

@@ -5,6 +5,8 @@
 //! can move between shards. What follows the slot is one byte for the table and then the table's own key; values are prost
 //! messages. The order of keys is the order of their bytes.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 /// A row's key, slot first.
@@ -17,20 +19,23 @@ pub type Value = Bytes;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
-/// One change of one row.
+/// One change of one row, or the removal of a range of rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Creates the row or replaces its value.
     Put(Key, Value),
     /// Removes the row; removing what is not there is no error.
     Delete(Key),
+    /// Removes the rows from the first key up to, but not including, the second, without reading them. Both keys are of one slot, and the first is
+    /// the lower one. Needs feature level 8.
+    DeleteRange(Key, Key),
 }
 
 impl Write {
-    /// The key of the row that changes.
+    /// The key of the row that changes; of a range, its first key.
     pub fn key(&self) -> &Key {
         match self {
-            Self::Put(key, _) | Self::Delete(key) => key,
+            Self::Put(key, _) | Self::Delete(key) | Self::DeleteRange(key, _) => key,
         }
     }
 
@@ -39,6 +44,16 @@ impl Write {
         match self {
             Self::Put(key, value) => key.len() + value.len(),
             Self::Delete(key) => key.len(),
+            Self::DeleteRange(first, end) => first.len() + end.len(),
+        }
+    }
+
+    /// Applies the change to rows in memory.
+    pub fn apply_to(self, rows: &mut BTreeMap<Key, Value>) {
+        match self {
+            Self::Put(key, value) => drop(rows.insert(key, value)),
+            Self::Delete(key) => drop(rows.remove(&key)),
+            Self::DeleteRange(first, end) => rows.extract_if(first..end, |_, _| true).for_each(drop),
         }
     }
 }

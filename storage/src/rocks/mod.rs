@@ -485,6 +485,13 @@ impl Shared {
             match write {
                 Write::Put(_, value) => batch.put_cf(&rows, disk, value),
                 Write::Delete(_) => batch.delete_cf(&rows, disk),
+                Write::DeleteRange(first, end) => {
+                    let is_range = first <= end && first.first_chunk::<2>() == end.first_chunk();
+                    let Some(end) = key::row(end, generation).filter(|_| is_range) else {
+                        return Err(StoreError::Corrupt("a range of rows is not within one slot".to_owned()));
+                    };
+                    batch.delete_range_cf(&rows, disk, end);
+                }
             }
             writes += 1;
         }

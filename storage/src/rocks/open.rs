@@ -32,6 +32,8 @@ pub(super) const MEMTABLES_PRESSED: u64 = 3;
 const RECYCLED_LOGS: usize = 4;
 /// What of a memtable's size a filter of its keys may take: 10 bits a key need less than this when rows have some 100 bytes.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.015;
+/// Range deletions after which a memtable of rows is flushed: the first read after each of them sorts all that the memtable has.
+const MEMTABLE_RANGE_DELETIONS_MAX: u32 = 1024;
 /// Bytes of a part of a file's index, or of its filter. A look-up reads one of each instead of the whole, which for a million rows is a megabyte.
 const METADATA_PART_BYTES: usize = 4 << 10;
 /// A part of the block cache has at least so many bytes: it must hold the index and the filter of a file that has them in one piece.
@@ -285,6 +287,9 @@ fn descriptors(options: &Options) -> Vec<ColumnFamilyDescriptor> {
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         let mut rocks = rocksdb::Options::default();
         if bloom {
+            rocks = rocks
+                .get_options_from_string(format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}"))
+                .expect("RocksDB knows the option");
             filter_rows(&mut blocks);
             blocks.set_pin_top_level_index_and_filter(true);
             // Rows that are not there are asked for as often as others: what is in memory need not be searched for them.

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
     use crate::link::{Conn, EdgeId, ShardId, ToShard};
     use crate::shard::{Administer, Config, Output};
-    use heronry_rows::{Key, Rows, Timestamp, Value, Write};
+    use heronry_rows::{Key, Rows, Timestamp, Value};
     use heronry_xmpp::jid::BareJid;
     use heronry_xmpp::random::testing::Seeded;
     use heronry_xmpp::sasl::{Password, ScramHash, ScramKeys};
@@ -186,10 +186,7 @@ mod tests {
             assert!(batches.next().is_none(), "more than one batch");
             assert_eq!(answered(&out), None, "answered before it is committed");
             for write in &batch.writes {
-                match write {
-                    Write::Put(key, value) => self.rows.0.insert(key.clone(), value.clone()),
-                    Write::Delete(key) => self.rows.0.remove(key),
-                };
+                write.clone().apply_to(&mut self.rows.0);
             }
             let out = self.step(|shard, io| shard.committed(no, io));
             (answered(&out).unwrap(), batch.writes.len())

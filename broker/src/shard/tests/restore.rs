@@ -16,7 +16,7 @@ use crate::shard::{
     place_of,
 };
 use crate::tables::{Table, account_key, shard_key};
-use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
+use heronry_rows::{Key, Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random::testing::Seeded;
 use heronry_xmpp::sasl::{Credentials, Password, ScramHash, ScramKeys};
@@ -83,10 +83,7 @@ impl Lone {
             match output {
                 Output::Propose { no, batch } => {
                     for write in &batch.writes {
-                        match write {
-                            Write::Put(key, value) => self.disk.0.insert(key.clone(), value.clone()),
-                            Write::Delete(key) => self.disk.0.remove(key),
-                        };
+                        write.clone().apply_to(&mut self.disk.0);
                     }
                     let disk = self.disk.clone();
                     let mut out = Vec::new();

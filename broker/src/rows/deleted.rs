@@ -1,0 +1,69 @@
+//! Range deletions that are evaluated and not yet applied: scans of the applied rows jump over them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use heronry_rows::{Key, Rows, RowsError, Value};
+
+/// The deleted ranges of batches in flight, oldest batch first.
+#[derive(Debug, Default)]
+pub(super) struct DeletedRanges(VecDeque<(u64, Range<Key>)>);
+
+impl DeletedRanges {
+    pub(super) fn push(&mut self, batch: u64, range: Range<Key>) {
+        self.0.push_back((batch, range));
+    }
+
+    /// Forgets the ranges of batches up to `batch`, which are applied. Says whether there were any.
+    pub(super) fn settle(&mut self, batch: u64) -> bool {
+        let settled = self.0.partition_point(|(written_by, _)| *written_by <= batch);
+        self.0.drain(..settled).count() > 0
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.around(key).is_some()
+    }
+
+    /// [`Rows::scan`] of the applied rows outside of the ranges.
+    pub(super) fn scan(
+        &self,
+        applied: &dyn Rows,
+        prefix: &[u8],
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Key, Value)>, RowsError> {
+        let mut rows = applied.scan(prefix, from, limit)?;
+        while let Some(range) = self.cut(&mut rows) {
+            rows.extend(applied.scan(prefix, &range.end, limit - rows.len())?);
+        }
+        Ok(rows)
+    }
+
+    /// [`Rows::scan_back`] of the applied rows outside of the ranges.
+    pub(super) fn scan_back(
+        &self,
+        applied: &dyn Rows,
+        prefix: &[u8],
+        before: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Key, Value)>, RowsError> {
+        let mut rows = applied.scan_back(prefix, before, limit)?;
+        while let Some(range) = self.cut(&mut rows) {
+            rows.extend(applied.scan_back(prefix, &range.start, limit - rows.len())?);
+        }
+        Ok(rows)
+    }
+
+    /// Truncates `rows` at the first deleted one, and returns its range.
+    fn cut(&self, rows: &mut Vec<(Key, Value)>) -> Option<&Range<Key>> {
+        let mut numbered = rows.iter().enumerate();
+        let (kept, range) = numbered.find_map(|(index, (key, _))| Some((index, self.around(key)?)))?;
+        rows.truncate(kept);
+        Some(range)
+    }
+
+    fn around(&self, key: &[u8]) -> Option<&Range<Key>> {
+        let mut ranges = self.0.iter().map(|(_, range)| range);
+        ranges.find(|range| (&range.start[..]..&range.end[..]).contains(&key))
+    }
+}
