@@ -6,6 +6,7 @@
 //! - [`edge`]: one connection of a device, from its first byte to its last;
 //! - [`shard`]: the engine: sessions, terms, transactions, and durable effects between shards;
 //! - [`account`]: what an account does: roster, presence, messages, and the extensions that it answers;
+//! - [`archive`]: the message archives of accounts and rooms;
 //! - [`pubsub`]: pubsub nodes, and who is notified of their items;
 //! - `services`: which kind of entity answers for which address;
 //! - [`extensions`]: every document that is followed; [`tables`]: every kind of row, and what becomes of it;
@@ -13,6 +14,7 @@
 //! - `testkit` (a feature): a whole cluster in one thread under virtual time.
 
 pub mod account;
+pub mod archive;
 pub mod edge;
 pub mod extensions;
 pub mod feature;

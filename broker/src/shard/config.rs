@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::archive;
 use crate::feature::Feature;
 use crate::link::{NodeId, ShardId};
 use crate::{extensions, pubsub};
@@ -66,6 +67,8 @@ pub struct Config {
     pub conflict: Conflict,
     /// What becomes of requests to devices from strangers.
     pub iq_from_strangers: IqFromStrangers,
+    /// What is archived, and for how long.
+    pub archive: archive::Policies,
     /// How long a token is good that a client logs in with (XEP-0484). Zero: none is made or taken.
     pub token_lifetime: Duration,
     /// Whether accounts are made, changed and removed by XEP-0077.
@@ -95,6 +98,7 @@ impl Config {
             limits: Limits::default(),
             conflict: Conflict::default(),
             iq_from_strangers: IqFromStrangers::default(),
+            archive: archive::Policies::default(),
             token_lifetime: Duration::from_secs(21 * 24 * 3600),
             registration: false,
             contact_addresses: ContactAddresses::default(),
@@ -186,6 +190,8 @@ pub struct Limits {
     pub stored_messages_max: u32,
     /// Bytes of the messages stored for one account. Beyond: the same.
     pub stored_bytes_max: usize,
+    /// Of archives.
+    pub archive: archive::Limits,
     /// Elements an account may keep under XEP-0049. Beyond: `resource-constraint`.
     pub private_elements_max: usize,
     /// Bytes of a vCard (XEP-0054). Beyond: `not-acceptable`.
@@ -237,6 +243,7 @@ impl Default for Limits {
             session_queue_bytes_max: 512 << 10,
             stored_messages_max: 1000,
             stored_bytes_max: 4 << 20,
+            archive: archive::Limits::default(),
             private_elements_max: 64,
             vcard_bytes_max: 64 << 10,
             roster_items_max: 1000,

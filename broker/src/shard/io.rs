@@ -128,6 +128,8 @@ pub enum Event {
     Account(&'static str),
     /// A message was stored.
     Stored,
+    /// So many messages of archives were `archived`, `retrieved` or `expired`.
+    Archive(&'static str, u64),
     /// The shard started over after a failed commit, or after messages may have been lost.
     StartedOver,
     /// A message was of a former term.

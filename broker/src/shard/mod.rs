@@ -65,6 +65,7 @@ use crate::account::capabilities::Capabilities;
 use crate::account::commands::administration;
 use crate::account::commands::orders::Commands;
 use crate::account::notices::Notices;
+use crate::archive;
 use crate::extensions;
 use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 use crate::pubsub::shard::Pubsub;
@@ -118,6 +119,8 @@ pub struct Shard {
     gone: Gone,
     /// Answers that wait until pubsub nodes have heard of a roster.
     heard: Heard,
+    /// How far the search for expired archives is.
+    pub(crate) archive_expiry: archive::Expiry,
     /// Whether this is the only cluster node.
     pub(crate) alone: bool,
     /// A backup is being restored: nobody logs in.
@@ -152,6 +155,7 @@ impl Shard {
             late_farewells: BTreeSet::new(),
             gone: Gone::default(),
             heard: Heard::default(),
+            archive_expiry: archive::Expiry::default(),
             term: Term::default(),
             role: Role::Following,
             clock: 0,
@@ -488,6 +492,7 @@ impl Shard {
                 self.expire_forwards(io);
                 self.forget_done_effects(io);
                 self.forget_executed(io);
+                self.expire_archives(io);
                 self.sessions.forget_given(io.elapsed);
                 self.tick_capabilities(io);
                 self.tick_pubsub(io);

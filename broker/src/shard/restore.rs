@@ -325,6 +325,9 @@ impl Shard {
             return Ok(None);
         };
         let table = key.get(2).copied();
+        if table == Some(Table::Archive as u8) {
+            return Ok(self.restore_archive(transaction, &account, value, io));
+        }
         let message = if table == Some(Table::Queue as u8) {
             let Ok(row) = QueueRow::decode(value.clone()) else {
                 return Ok(None);

@@ -88,6 +88,8 @@ impl Table {
     pub const fn on_restore(self) -> OnRestore {
         match self {
             Self::Account => OnRestore::Account,
+            Self::Archive | Self::ArchiveMessage | Self::ArchiveWith => OnRestore::Belonging,
+            Self::ArchiveExpiry => OnRestore::MadeAnew,
             Self::PubsubNode | Self::PubsubState => OnRestore::BelongingFirst,
             // What waits for a session comes back as messages that are stored for its account.
             Self::Queue
@@ -154,6 +156,8 @@ impl Table {
             | Self::Heard
             | Self::Command
             | Self::Disabled => OnRemoval::Deleted,
+            // By range deletions.
+            Self::Archive | Self::ArchiveMessage | Self::ArchiveWith | Self::ArchiveExpiry => OnRemoval::Forgotten,
             // Its nodes, and what it is to those of others.
             Self::PubsubNode
             | Self::PubsubState

@@ -50,6 +50,12 @@ pub enum Table {
     Stored = 4,
     /// (account): how many are stored. Written by the account.
     StoredCount = 5,
+    /// (account or room): the extent of its archive. Written by the owner, and by the shard when messages expire.
+    Archive = 45,
+    /// (account or room, class, stamp): an archived message. Written likewise.
+    ArchiveMessage = 46,
+    /// (account or room, class, week, address, stamp): the index of an archive by the other party. Written likewise.
+    ArchiveWith = 47,
     /// (account, sender's session): frames whose evaluation wrote something, and what was answered. Written by the account.
     Executed = 6,
     /// (account, element): XEP-0049. Written by the account.
@@ -107,6 +113,8 @@ pub enum Table {
     InboxLast = 130,
     /// (time, key): a row to look at when the time has come. Written by the shard.
     Deadline = 131,
+    /// (class, domain, stamp, account or room): the oldest message of that class in an archive. Written with the archive.
+    ArchiveExpiry = 160,
     /// Which backup the shard restores or has restored, and how far that is. Written by the shard.
     Restored = 132,
     /// (service, node): the shard's nodes, as a list shows them. Written by the pubsub node.

@@ -79,6 +79,9 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
             return refuse("domains", format!("names `{domain}` twice"));
         }
     }
+    if let Err(problem) = config.archive.policies(&config.domains) {
+        return refuse("archive.domains", problem);
+    }
     if config.roles.is_empty() {
         return refuse("roles", "is empty: a cluster node is `edge`, `core` or both".to_owned());
     }

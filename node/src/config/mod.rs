@@ -5,6 +5,7 @@
 //!
 //! Precedence: flag, then environment, then file, then default. An unknown key is an error in each of them.
 
+mod archive;
 mod check;
 mod contact;
 pub mod keys;
@@ -36,6 +37,7 @@ use serde::{Deserialize, Serialize};
 use crate::{edge::Network, telemetry::LogFormat};
 
 pub use self::{
+    archive::Archive,
     contact::Contact,
     limits::{
         BeforeAuth, Edge as EdgeLimits, Group as GroupLimits, Limits, Rate, Shard as ShardLimits, Store as StoreLimits,
@@ -63,6 +65,8 @@ pub struct Config {
     pub auth: Auth,
     /// `[delivery]`
     pub delivery: Delivery,
+    /// `[archive]`
+    pub archive: Archive,
     /// `[contact]`
     pub contact: Contact,
     /// `[pubsub]`
@@ -409,6 +413,7 @@ impl Default for Config {
             tls: Tls::default(),
             auth: Auth::default(),
             delivery: Delivery::default(),
+            archive: Archive::default(),
             contact: Contact::default(),
             pubsub: Pubsub::default(),
             admin: Admin::default(),

@@ -42,6 +42,11 @@ described!(
     "a duration such as `30s`"
 );
 described!(
+    /// How long something is kept.
+    Retention,
+    A_RETENTION
+);
+described!(
     /// A [`std::net::SocketAddr`].
     Address,
     "an address such as `127.0.0.1:5222` or `[::1]:5222`"
@@ -61,6 +66,9 @@ described!(
     Path,
     A_PATH
 );
+
+/// What [`Retention`] is called.
+pub(super) const A_RETENTION: &str = "a duration such as `30d`, or `forever`";
 
 /// What [`Path`] is called.
 pub(super) const A_PATH: &str = "a path";

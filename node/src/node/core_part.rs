@@ -43,6 +43,7 @@ impl CorePart {
             limits: config.limits.shard_limits(),
             conflict: config.auth.resource_conflict.into(),
             iq_from_strangers: config.delivery.iq_from_strangers.into(),
+            archive: config.archive.policies(&config.domains).map_err(StartError::Failed)?,
             token_lifetime: config.auth.token_lifetime,
             registration: config.auth.registration,
             contact_addresses: config.contact.addresses(),

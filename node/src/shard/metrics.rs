@@ -72,6 +72,9 @@ pub(crate) const METRICS: &[Metric] = &[
     ])
     .each(&[&["message", "presence", "iq"], &["delivered", "from-store", "answered", "bounced", "forwarded"]]),
     Metric::counter("heronry_shard_messages_stored_total", "Messages stored for accounts that were away"),
+    Metric::counter("heronry_archive_messages_total", "Messages of archives")
+        .with(&[("what", "`archived`, `retrieved` (given to a client as a result), `expired` (deleted for their age)")])
+        .each(&[&["archived", "retrieved", "expired"]]),
     Metric::counter("heronry_shard_stanzas_refused_total", "Stanzas and requests refused at a limit")
         .with(&[("reason", "one for each limit, such as `session-queue-full`, `store-full`, `forwards-full`")])
     .each(&[REFUSALS]),
@@ -239,6 +242,9 @@ pub(super) fn event(event: Event) {
         }
         Event::Account(what) => metrics::counter!("heronry_shard_accounts_by_owner_total", "what" => what).increment(1),
         Event::Stored => metrics::counter!("heronry_shard_messages_stored_total").increment(1),
+        Event::Archive(what, messages) => {
+            metrics::counter!("heronry_archive_messages_total", "what" => what).increment(messages);
+        }
         Event::Fenced => metrics::counter!("heronry_shard_messages_fenced_total").increment(1),
         Event::Notified(lag) => metrics::histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
         Event::SlowSubscriber(policy) => {

@@ -13,6 +13,7 @@ pub mod delay;
 pub mod disco;
 pub mod fast;
 pub mod hints;
+pub mod mam;
 pub mod pubsub;
 pub mod registration;
 pub mod rsm;

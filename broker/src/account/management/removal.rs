@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Administered;
+use crate::archive::Archive;
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{OnRemoval, Table, account_key};
 use heronry_rows::Rows;
@@ -26,6 +27,12 @@ impl Shard {
         self.revoke_grants(transaction, account, io);
         self.forget_sharers(transaction, account);
         let view = self.overlay.over(io.rows);
+        if Archive::new(account, &view, &self.config, io.now)
+            .delete(&mut transaction.writes)
+            .is_err()
+        {
+            return Administered::Unavailable;
+        }
         let deleted = |table: &&Table| table.on_removal() == OnRemoval::Deleted;
         for table in Table::ALL.iter().filter(deleted) {
             let prefix = account_key(*table, account.as_str(), &[]);

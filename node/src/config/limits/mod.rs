@@ -1,5 +1,6 @@
 //! `[limits]`: every bound in the program, composed from the bounds of its parts, whose defaults are theirs.
 
+mod archive;
 mod before_auth;
 mod edge;
 mod group;
@@ -76,6 +77,8 @@ pub struct Limits {
     pub edge: Edge,
     /// `[limits.shard]`
     pub shard: Shard,
+    /// `[limits.archive]`
+    pub archive: archive::Archive,
     /// `[limits.pubsub]`
     pub pubsub: Pubsub,
     /// `[limits.group]`
@@ -142,6 +145,7 @@ impl Default for Limits {
             before_auth: BeforeAuth::default(),
             edge: Edge::default(),
             shard: Shard::default(),
+            archive: archive::Archive::default(),
             pubsub: Pubsub::default(),
             group: Group::default(),
             link: Link::default(),

@@ -122,6 +122,7 @@ impl Limits {
             session_queue_bytes_max: shard.session_queue_bytes_max,
             stored_messages_max: shard.stored_messages_max,
             stored_bytes_max: shard.stored_bytes_max,
+            archive: self.archive.limits(self.stanza_bytes_max),
             private_elements_max: count(shard.private_elements_max),
             vcard_bytes_max: shard.vcard_bytes_max,
             roster_items_max: count(shard.roster_items_max),

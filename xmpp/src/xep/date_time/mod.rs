@@ -24,6 +24,11 @@ pub fn date_time(at: u64) -> String {
     )
 }
 
+/// As [`date_time`], with the microseconds: [`parse_date_time`] reads exactly `at` from it.
+pub fn date_time_micros(at: u64) -> String {
+    format!("{}.{:06}Z", date_time(at).trim_end_matches('Z'), at % 1_000_000)
+}
+
 /// The civil date of a day counted from 1970-01-01 (H. Hinnant's `civil_from_days`, for days that are not negative).
 fn civil(days: u64) -> (u64, u64, u64) {
     let shifted = days + 719_468;

@@ -15,8 +15,7 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What the hints of a message say about storing it. `<no-permanent-store/>` (§4.1) is about archives, which accounts do not have;
-/// `<no-copy/>` (§4.3) is a matter of [`carbons`](super::carbons).
+/// What the hints of a message say about storing it. `<no-copy/>` (§4.3) is a matter of [`carbons`](super::carbons).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hints {
     /// §4.2: it is not to be kept, also not until somebody can take it.
@@ -33,5 +32,10 @@ impl Hints {
             no_store: has("no-store"),
             store: has("store"),
         }
+    }
+
+    /// §4.1: whether `message` may be kept until it is delivered, but not in an archive.
+    pub fn forbid_archive(message: &Element) -> bool {
+        message.child("no-permanent-store", NS).is_some()
     }
 }
