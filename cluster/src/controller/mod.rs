@@ -4,7 +4,8 @@
 //! steps for shards. It does nothing itself, and everything it remembers is what it has asked for a moment ago, so another one
 //! can go on at any time.
 //!
-//! * A node that is dead keeps its replicas, until an operator evicts it or `replace_after` has passed.
+//! * A node that is dead keeps its replicas, until an operator evicts it or `replace_after` has passed. With that setting, a new node at its
+//!   address takes its place at once.
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
 //! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later nodes get
 //!   replicas when something must move or balance is asked for (`rebalance`).
@@ -314,6 +315,7 @@ fn planned(map: &ClusterMap) -> Plan {
 /// What placement is asked.
 fn problem(view: &View<'_>, now: Instant) -> Problem {
     let settings = view.map.settings();
+    let superseded = superseded(view, now);
     let candidate = |(node, member): (NodeId, &crate::map::Member)| {
         let report = view.nodes.get(&node);
         let health = match report {
@@ -327,7 +329,7 @@ fn problem(view: &View<'_>, now: Instant) -> Problem {
         };
         let candidate = Candidate {
             zone: member.zone.clone(),
-            holds: member.roles.core && member.state == MemberState::Active && !given_up,
+            holds: member.roles.core && member.state == MemberState::Active && !given_up && !superseded.contains(&node),
             health,
             weight: 1,
         };
@@ -378,6 +380,29 @@ fn problem(view: &View<'_>, now: Instant) -> Problem {
     }
 }
 
+/// Dead members at whose address another member has settled, as when a machine comes back with an empty disk. None unless `replace_after` is set.
+fn superseded(view: &View<'_>, now: Instant) -> BTreeSet<NodeId> {
+    let settings = view.map.settings();
+    if settings.replace_after.is_none() {
+        return BTreeSet::new();
+    }
+    let alive_since = |node: &NodeId| {
+        view.nodes
+            .get(node)
+            .filter(|report| report.alive)
+            .map(|report| report.since)
+    };
+    let settled = view
+        .map
+        .members()
+        .filter(|(node, _)| alive_since(node).is_some_and(|since| now >= since + settings.settle_after));
+    let taken: BTreeSet<_> = settled.map(|(_, member)| &member.address).collect();
+    let dead = view.map.members().filter(|(node, _)| alive_since(node).is_none());
+    dead.filter(|(_, member)| taken.contains(&member.address))
+        .map(|(node, _)| node)
+        .collect()
+}
+
 /// What leaders say that the map does not.
 fn reported(view: &View<'_>) -> Vec<Command> {
     let differs = view.shards.iter().filter(|(shard, report)| {
@@ -397,6 +422,7 @@ fn reported(view: &View<'_>) -> Vec<Command> {
 /// Nodes that have left, or count as such.
 fn leaving(view: &View<'_>, now: Instant) -> Vec<Command> {
     let settings = view.map.settings();
+    let superseded = superseded(view, now);
     let gone = view.map.members().filter(|(node, member)| {
         let report = view.nodes.get(node);
         let is_alive = report.is_some_and(|report| report.alive);
@@ -409,7 +435,7 @@ fn leaving(view: &View<'_>, now: Instant) -> Vec<Command> {
             (Some(dead_for), Some(after)) => !member.roles.core && dead_for >= after,
             _ => false,
         };
-        has_nothing && (member.state == MemberState::Draining || forgotten)
+        has_nothing && (member.state == MemberState::Draining || forgotten || superseded.contains(node))
     });
     let state = MemberState::Left;
     gone.map(|(node, _)| Command::SetState { node, state }).collect()

@@ -379,6 +379,23 @@ fn a_dead_node_is_replaced_after_a_time_when_that_is_set() {
 }
 
 #[test]
+fn a_new_node_at_the_address_of_a_dead_one_takes_its_place_when_nodes_are_replaced() {
+    let mut colony = Colony::new(3, 8);
+    colony.settle();
+    colony.turn(3, false);
+    colony.join(Newcomer {
+        node: NodeId(4),
+        ..newcomer(3, true)
+    });
+    colony.settle();
+    assert!((0..8).all(|shard| colony.voters(shard) == [1, 2, 3]));
+    colony.set("replace_after", "30days");
+    colony.settle().is_as_planned();
+    assert!((0..8).all(|shard| colony.voters(shard) == [1, 2, 4]));
+    assert_eq!(colony.map.nodes[&NodeId(3)].state, MemberState::Left);
+}
+
+#[test]
 fn an_evicted_node_is_replaced() {
     let mut colony = Colony::new(4, 8);
     colony.settle();

@@ -161,6 +161,28 @@ pub enum Refused {
 }
 
 impl Command {
+    /// Reads `NAME=VALUE` of one of the [`SETTINGS`](super::SETTINGS).
+    ///
+    /// # Errors
+    /// [`Refused::Setting`]: there is no such setting, or it cannot have that value.
+    pub fn assignment(text: &str) -> Result<Self, Refused> {
+        let names: Vec<_> = settings::SETTINGS.iter().map(|setting| setting.name).collect();
+        let parts = text.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
+        let Some((name, value)) = parts.filter(|(name, _)| names.contains(name)) else {
+            return Err(Refused::Setting(format!(
+                "{text:?} is not NAME=VALUE with one of {}",
+                names.join(", ")
+            )));
+        };
+        match settings::refusal(name, value) {
+            Some(refusal) => Err(Refused::Setting(refusal)),
+            None => Ok(Self::SetSetting {
+                name: name.to_owned(),
+                value: Some(value.to_owned()),
+            }),
+        }
+    }
+
     /// The writes that make this change; none when it is made already.
     ///
     /// # Errors

@@ -51,7 +51,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "replace_after",
         default: "off",
-        doc: "After how long a dead node's replicas are placed on others; `off`: only once it is evicted.",
+        doc: "After how long a dead node's replicas are placed on others, or at once when a new node has its address; `off`: only once it is evicted.",
     },
     Setting {
         name: "forget_edges_after",
