@@ -16,6 +16,7 @@ mod platform;
 mod restore;
 mod routing;
 mod secret;
+mod settings;
 #[cfg(test)]
 mod simulation;
 mod start;

@@ -49,7 +49,7 @@ impl Evaluation<'_> {
 
     /// Whether who asks administers the service. Nodes of an account are nobody's business but its own.
     pub(crate) fn is_admin(&self) -> bool {
-        !self.address.is_of_account() && self.config.is_admin(self.origin)
+        !self.address.is_of_account() && (self.config.is_admin(self.origin) || self.config.is_operator(self.origin))
     }
 
     /// Whether who asks may make nodes (§8.1).

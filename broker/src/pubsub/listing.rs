@@ -255,6 +255,8 @@ impl Reading<'_> {
         }
         let shown = if self.asked.service.local().is_some() {
             self.account_shows(node)?
+        } else if self.asked.config.is_operator(&self.asked.origin) {
+            true
         } else {
             // XEP-0248 §5.2: what is in a collection is listed by that.
             !row.nested && (row.listed || self.is_connected(node)?)

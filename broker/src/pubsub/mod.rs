@@ -83,7 +83,8 @@ pub(crate) use info::service_info;
 pub(crate) use listing::Listing;
 pub(crate) use merging::Merging;
 pub(crate) use options::Options;
-pub(crate) use payload::{Action, keeps_payload, node_of};
+pub use payload::node_of;
+pub(crate) use payload::{Action, keeps_payload};
 pub(crate) use pressure::Pressure;
 pub(crate) use rows::{
     Affiliation, ItemRow, NodeRow, StateRow, SubscriptionRow, node_key, of_node, state_key, subscriber_of,

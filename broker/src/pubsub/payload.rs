@@ -199,7 +199,7 @@ impl Since {
 }
 
 /// The node a request names, without reading the rest of it: an attribute of the request's own element.
-pub(crate) fn node_of(query: &Element) -> Option<&str> {
+pub fn node_of(query: &Element) -> Option<&str> {
     let named = if query.ns() == NS || query.ns() == NS_OWNER {
         query.children().find(|child| child.ns() == query.ns())?
     } else {

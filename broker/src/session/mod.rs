@@ -49,6 +49,8 @@ pub(crate) struct Session {
     pub(crate) memory: Option<Arc<SessionFlags>>,
     /// Whether the account blocks anybody (XEP-0191): else there is no row to look for.
     pub(crate) blocks: bool,
+    /// When the session was bound, in seconds since the Unix epoch; 0: below feature level 8.
+    pub(crate) bound_at: u32,
     /// Another session of the account has been given all messages that were accepted up to then and that this one's device has not confirmed; in the
     /// shard's microseconds, 0: none.
     pub(crate) handed_over: u64,
@@ -143,6 +145,7 @@ impl Session {
             presence: attachment.presence,
             memory: attachment.memory,
             blocks: false,
+            bound_at: 0,
             handed_over: 0,
             given,
             drain: None,
@@ -276,6 +279,7 @@ impl Session {
             memory: self.memory.as_deref().map(SessionFlagsRow::from),
             given: self.given().into_iter().filter_map(OriginRow::new).collect(),
             handed_over: self.handed_over,
+            bound_at: self.bound_at,
         }
     }
 }

@@ -47,6 +47,9 @@ pub(crate) struct SessionRow {
     /// As in [`Session`](super::Session). Not below feature level 7.
     #[prost(uint64, tag = "14")]
     pub(crate) handed_over: u64,
+    /// As in [`Session`](super::Session). Not below feature level 8.
+    #[prost(uint32, tag = "15")]
+    pub(crate) bound_at: u32,
 }
 
 /// [`Origin`] at rest.

@@ -207,6 +207,7 @@ impl Shard {
             let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
             let mut session = Session::attached(edge, attachment, managed, io.elapsed);
             session.handed_over = found.row.handed_over;
+            session.bound_at = found.row.bound_at;
             session.drain = queued.then(|| Box::new(Drain::inherited()));
             let place = self.sessions.insert(session, io.elapsed);
             catching_up.regained.extend(was_lost.then_some(place));
@@ -412,6 +413,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
         memory: row.memory.map(|memory| Arc::new(memory.into())),
         blocks: false,
         handed_over: row.handed_over,
+        bound_at: row.bound_at,
         given,
         drain: Some(Box::new(Drain {
             detached_until: detached,

@@ -54,6 +54,7 @@ impl Shard {
         let mut session = Session::attached(lost.edge, attachment, managed, io.elapsed);
         session.blocks = lost.blocks;
         session.handed_over = lost.handed_over;
+        session.bound_at = lost.bound_at;
         session.drain = lost.drain.map(|drain| {
             Box::new(Drain {
                 detached_until: None,

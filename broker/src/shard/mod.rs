@@ -36,6 +36,7 @@ mod inbox;
 mod io;
 mod lost;
 mod negotiation;
+mod operator;
 mod peers;
 mod performing;
 mod pipeline;
@@ -44,6 +45,7 @@ pub(crate) mod scans;
 mod sessions;
 #[cfg(test)]
 mod tests;
+mod trace;
 mod transaction;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -57,9 +59,11 @@ pub use crate::pubsub::shard::SlowSubscriber;
 pub use audit::{Act, Audit};
 pub use config::{Config, Conflict, FEATURE_LEVEL, IqFromStrangers, Limits, SUCCESSION_LEVEL, ShardMap};
 pub use io::{Event, Io, Output, Read, Reader, Stats};
+pub use operator::OPERATOR_RESOURCE;
 pub use pipeline::BatchNo;
 pub use restore::{Phase, Restore, RestorePlace, UnknownRow, place_of};
 pub use scans::Scan;
+pub use trace::TraceStep;
 
 use crate::account::capabilities::Capabilities;
 use crate::account::commands::administration;
@@ -108,6 +112,8 @@ pub struct Shard {
     pub(crate) ready: VecDeque<Effect>,
     /// Whether they are leaving right now.
     performing: bool,
+    /// Operators' live traces.
+    traces: Vec<trace::Trace>,
     pub(crate) sessions: Sessions,
     sessions_bound: u32,
     pub(crate) peers: Peers,
@@ -163,6 +169,7 @@ impl Shard {
             pipeline: Pipeline::new(),
             ready: VecDeque::new(),
             performing: false,
+            traces: Vec::new(),
             sessions: Sessions::default(),
             sessions_bound: 0,
             peers: Peers::default(),

@@ -203,6 +203,7 @@ impl Shard {
             memory: wanted.carbons.then(|| Arc::new(carbons())),
             blocks,
             handed_over: 0,
+            bound_at: self.bound_at(io),
             given: None,
             drain: None,
         };

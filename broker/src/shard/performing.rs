@@ -1,7 +1,7 @@
 //! How a turn ends: what it wrote is proposed, and what it caused is done when that may be.
 
 use super::transaction::{Effect, Entity, Transaction};
-use super::{Io, Output, Shard};
+use super::{Administered, Io, Output, Shard, operator};
 use crate::link::{ToPeer, ToReplica};
 use heronry_rows::Batch;
 
@@ -73,6 +73,13 @@ impl Shard {
             Effect::LastItemsRequest(to, want) => self.want_of_peer(to, want, io),
             Effect::LastItem(to, item) if to == self.id => self.last_item_arrives(item, io),
             Effect::LastItem(to, item) => self.to_peer(to, ToPeer::LastItem(item), io),
+            Effect::Answer(receipt, mut replies) if receipt.session == operator::SESSION => {
+                let (ticket, result) = (
+                    receipt.frame,
+                    replies.pop().map_or(Administered::Done, Administered::Reply),
+                );
+                io.out.push(Output::Administered { ticket, result });
+            }
             Effect::Answer(receipt, replies) if receipt.shard == self.id => {
                 self.answered(receipt.session, receipt.frame, replies, io);
             }

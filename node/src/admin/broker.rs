@@ -3,7 +3,10 @@
 use std::{future::Future, sync::Arc};
 
 use futures::stream::BoxStream;
-use heronry_broker::shard::{Account, Existing, HeldToken, Imported, Listed, SessionInfo};
+use heronry_broker::{
+    link::ShardId,
+    shard::{Account, Administer, Administered, Existing, HeldToken, Imported, Listed, SessionInfo, ShardMap},
+};
 use heronry_cluster::bans::{Change as BanChange, Network};
 use heronry_proto::admin::{
     BackupReply, ClusterDrainReply, ClusterEvictReply, ClusterInitReply, ClusterSetting, ClusterStatusReply,
@@ -108,6 +111,23 @@ pub trait Broker: Send + Sync + 'static {
         async { Err(not_here()) }
     }
 
+    /// Which shard has which slot.
+    ///
+    /// # Errors
+    /// When this broker has no shards to ask.
+    fn shard_map(&self) -> Result<&ShardMap, BrokerError> {
+        Err(not_here())
+    }
+
+    /// Has the leader of a shard carry out a request.
+    fn ask_shard(
+        &self,
+        _shard: ShardId,
+        _request: Administer,
+    ) -> impl Future<Output = Result<Administered, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
+
     /// Has all edges take no connections from networks and end those that there are, or take them again.
     fn ban(&self, changes: Vec<BanChange>) -> impl Future<Output = Result<(), BrokerError>> + Send;
 
@@ -143,6 +163,14 @@ pub trait Broker: Send + Sync + 'static {
 
     /// Has the node of that id, beginning of an id, or address leave; this one when it is empty.
     fn cluster_drain(&self, node: String) -> impl Future<Output = Result<ClusterDrainReply, BrokerError>> + Send;
+
+    /// Has a node stay that is being drained; named as for [`cluster_drain`](Self::cluster_drain).
+    fn cluster_cancel_drain(
+        &self,
+        _node: String,
+    ) -> impl Future<Output = Result<ClusterDrainReply, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
 
     /// Says that a node is gone for good; named as for [`cluster_drain`](Self::cluster_drain).
     fn cluster_evict(

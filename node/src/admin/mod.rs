@@ -11,6 +11,7 @@ mod import;
 mod metrics;
 mod server;
 mod service;
+mod stanzas;
 pub mod token;
 
 pub(crate) use self::metrics::METRICS;

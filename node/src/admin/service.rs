@@ -13,14 +13,16 @@ use heronry_proto::admin::{
     BanChangeReply, BanChangeRequest, BanExportReply, BanListReply, BanListRequest, BannedNetwork, ClusterDrainReply,
     ClusterDrainRequest, ClusterEvictReply, ClusterEvictRequest, ClusterInitReply, ClusterInitRequest,
     ClusterRebalanceReply, ClusterRebalanceRequest, ClusterSettingsReply, ClusterSettingsRequest, ClusterStatusReply,
-    ClusterStatusRequest, ClusterUpgradeReply, ClusterUpgradeRequest, ExportedUser, Health, HeldToken as WireToken,
-    ListedUser, LogFilterReply, LogFilterRequest, RestoreAdvanceReply, RestoreAdvanceRequest, RestoreBeginReply,
-    RestoreBeginRequest, RestoreRowsReply, RestoreRowsRequest, ScramHash as WireHash, ScramKeySet,
-    ScramKeys as WireKeys, Session, SessionEndReply, SessionEndRequest, SessionListReply, SessionListRequest,
-    StatusReply, StatusRequest, StopReply, StopRequest, UserAddReply, UserAddRequest, UserCountReply, UserDeleteReply,
-    UserDeleteRequest, UserDisableReply, UserDisableRequest, UserExportReply, UserImportReply, UserImportRequest,
-    UserListReply, UserListRequest, UserMessagesReply, UserMessagesRequest, UserPasswdReply, UserPasswdRequest,
-    UserRevokeRequest, UserTokensReply, UserTokensRequest, admin_server, user_add_request, user_passwd_request,
+    ClusterStatusRequest, ClusterUpgradeReply, ClusterUpgradeRequest, ConfigurationReply, ConfigurationRequest,
+    ExportedUser, Health, HeldToken as WireToken, ListedUser, LogFilterReply, LogFilterRequest, PubsubListReply,
+    PubsubListRequest, PubsubQueryReply, PubsubQueryRequest, RestoreAdvanceReply, RestoreAdvanceRequest,
+    RestoreBeginReply, RestoreBeginRequest, RestoreRowsReply, RestoreRowsRequest, ScramHash as WireHash, ScramKeySet,
+    ScramKeys as WireKeys, SendMessageReply, SendMessageRequest, Session, SessionEndReply, SessionEndRequest,
+    SessionListReply, SessionListRequest, StatusReply, StatusRequest, StopReply, StopRequest, TraceReply, TraceRequest,
+    UserAddReply, UserAddRequest, UserCountReply, UserDeleteReply, UserDeleteRequest, UserDisableReply,
+    UserDisableRequest, UserExportReply, UserImportReply, UserImportRequest, UserListReply, UserListRequest,
+    UserMessagesReply, UserMessagesRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest, UserTokensReply,
+    UserTokensRequest, admin_server, user_add_request, user_passwd_request,
 };
 use heronry_xmpp::{
     jid::{BareJid, FullJid, Jid},
@@ -36,7 +38,7 @@ use super::{
     metrics,
 };
 use crate::{
-    config::{Config, Role},
+    config::{self, Config},
     telemetry::{self, OPERATOR, audit},
 };
 
@@ -57,8 +59,7 @@ pub(super) struct AdminService<B>(Arc<Inner<B>>);
 
 struct Inner<B> {
     broker: Arc<B>,
-    domains: Vec<String>,
-    roles: Vec<Role>,
+    config: Config,
     hashes: Vec<ScramHash>,
     started: Instant,
     /// Deriving keys costs a core some 20 ms: two at a time, the rest wait.
@@ -84,8 +85,7 @@ impl<B: Broker> AdminService<B> {
     pub(super) fn new(config: &Config, broker: Arc<B>) -> Self {
         Self(Arc::new(Inner {
             broker,
-            domains: config.domains.clone(),
-            roles: config.roles.clone(),
+            config: config.clone(),
             hashes: config.auth.scram_hashes(),
             started: Instant::now(),
             derivations: Semaphore::new(2),
@@ -97,13 +97,17 @@ impl<B: Broker> AdminService<B> {
         }))
     }
 
+    pub(super) fn config(&self) -> &Config {
+        &self.0.config
+    }
+
     pub(super) fn broker(&self) -> &B {
         &self.0.broker
     }
 
     /// The bare JID of an account in one of our domains. When there is only one, a name is enough.
     pub(super) fn account(&self, text: &str) -> Result<BareJid, Status> {
-        let domains = &self.0.domains;
+        let domains = &self.0.config.domains;
         let is_name =
             !text.is_empty() && !text.contains(['@', '/', '.', ':']) && !domains.iter().any(|domain| domain == text);
         let account = match &domains[..] {
@@ -287,10 +291,12 @@ fn session(info: &SessionInfo) -> Session {
         resumable: info.resumable,
         priority: info.priority.map(i32::from),
         unconfirmed: info.unconfirmed,
+        bound_at: info.bound_at,
+        queued_bytes: info.queued_bytes,
     }
 }
 
-fn status(error: BrokerError) -> Status {
+pub(super) fn status(error: BrokerError) -> Status {
     let sentence = error.to_string();
     match error {
         BrokerError::AlreadyExists(_) => Status::already_exists(sentence),
@@ -314,8 +320,8 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         Ok(Response::new(StatusReply {
             node_id: status.node_id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            roles: self.0.roles.iter().map(|role| role.name().to_owned()).collect(),
-            domains: self.0.domains.clone(),
+            roles: self.0.config.roles.iter().map(|role| role.name().to_owned()).collect(),
+            domains: self.0.config.domains.clone(),
             uptime_seconds: self.0.started.elapsed().as_secs(),
             health: health.into(),
             problems: status.problems,
@@ -471,6 +477,39 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
             0 => Err(Status::not_found(format!("there is no session {jid}"))),
             sessions => Ok(Response::new(SessionEndReply { sessions })),
         }
+    }
+
+    async fn send_message(&self, request: Request<SendMessageRequest>) -> Result<Response<SendMessageReply>, Status> {
+        let id = self.send(request.into_inner()).await?;
+        Ok(Response::new(SendMessageReply { id }))
+    }
+
+    type PubsubListStream = stream::BoxStream<'static, Result<PubsubListReply, Status>>;
+
+    async fn pubsub_list(
+        &self,
+        request: Request<PubsubListRequest>,
+    ) -> Result<Response<Self::PubsubListStream>, Status> {
+        self.node_pages(&request.get_ref().service).map(Response::new)
+    }
+
+    async fn pubsub_query(&self, request: Request<PubsubQueryRequest>) -> Result<Response<PubsubQueryReply>, Status> {
+        let mut xml = String::new();
+        if let Some(content) = self.query_node(request.into_inner()).await? {
+            content.write_str(&mut xml, "");
+        }
+        Ok(Response::new(PubsubQueryReply { xml }))
+    }
+
+    type TraceStream = stream::BoxStream<'static, Result<TraceReply, Status>>;
+
+    async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<Self::TraceStream>, Status> {
+        self.trace_steps(&request.get_ref().jid).map(Response::new)
+    }
+
+    async fn configuration(&self, _: Request<ConfigurationRequest>) -> Result<Response<ConfigurationReply>, Status> {
+        let keys = config::without_secrets(self.config());
+        Ok(Response::new(ConfigurationReply { keys }))
     }
 
     async fn log_filter(&self, request: Request<LogFilterRequest>) -> Result<Response<LogFilterReply>, Status> {
@@ -653,6 +692,16 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         let node = request.into_inner().node;
         audit(OPERATOR, "cluster", &format!("drain {node}"));
         let reply = self.broker().cluster_drain(node).await.map_err(status)?;
+        Ok(Response::new(reply))
+    }
+
+    async fn cluster_cancel_drain(
+        &self,
+        request: Request<ClusterDrainRequest>,
+    ) -> Result<Response<ClusterDrainReply>, Status> {
+        let node = request.into_inner().node;
+        audit(OPERATOR, "cluster", &format!("cancel drain {node}"));
+        let reply = self.broker().cluster_cancel_drain(node).await.map_err(status)?;
         Ok(Response::new(reply))
     }
 

@@ -1,4 +1,4 @@
-//! `heronry cluster init|status|shards|drain|evict|rebalance|settings|set|upgrade`.
+//! `heronry cluster init|status|check|shards|drain|evict|rebalance|settings|set|upgrade`.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -14,7 +14,7 @@ use tonic::Status;
 use super::{
     Failure,
     client::{self, Client},
-    failure, progress, say,
+    failure, progress, quorum, say,
     status::health,
 };
 use crate::config::Config;
@@ -38,6 +38,8 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         check: bool,
     },
+    /// Whether the loss of one more node would stop a shard: exit code 1 if so
+    Check(FormArgs),
     /// Where the shards are
     Shards(FormArgs),
     /// Have a node give away its shards and devices, and leave
@@ -51,6 +53,9 @@ pub(super) enum ClusterCommand {
         /// Wait until it has left
         #[arg(long)]
         wait: bool,
+        /// Take a drain back that has not ended: the node stays
+        #[arg(long, conflicts_with = "wait")]
+        cancel: bool,
     },
     /// Say that a dead node never comes back: others get its replicas
     Evict {
@@ -103,6 +108,8 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
             }
         }
         ClusterCommand::Shards(FormArgs { json }) => shards(json, config),
+        ClusterCommand::Check(FormArgs { json }) => quorum::check(json, config),
+        ClusterCommand::Drain { node, cancel: true, .. } => cancel_drain(node.unwrap_or_default(), config),
         ClusterCommand::Drain { node, wait, .. } => drain(node.unwrap_or_default(), wait, config),
         ClusterCommand::Evict { node, force } => {
             let request = ClusterEvictRequest { node: node.node, force };
@@ -135,7 +142,7 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
     }
 }
 
-async fn ask(admin: &mut Client) -> Result<ClusterStatusReply, Status> {
+pub(super) async fn ask(admin: &mut Client) -> Result<ClusterStatusReply, Status> {
     Ok(admin.cluster_status(ClusterStatusRequest {}).await?.into_inner())
 }
 
@@ -150,12 +157,19 @@ fn init(force: bool, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn shards(json: bool, config: &Config) -> Result<(), Failure> {
-    let status = client::ask(config, ask)?;
-    if !status.waits_for.is_empty() {
-        let sentence = format!("this node belongs to no cluster yet: {}", status.waits_for);
-        return Err(Failure::new(failure::REFUSED, sentence));
+/// The status, if it is that of a member.
+pub(super) fn of_member(status: ClusterStatusReply) -> Result<ClusterStatusReply, Failure> {
+    match status.waits_for.as_str() {
+        "" => Ok(status),
+        waits_for => Err(Failure::new(
+            failure::REFUSED,
+            format!("this node belongs to no cluster yet: {waits_for}"),
+        )),
     }
+}
+
+fn shards(json: bool, config: &Config) -> Result<(), Failure> {
+    let status = of_member(client::ask(config, ask)?)?;
     say(match json {
         true => format!("{:#}", Value::Array(status.shards.iter().map(shard_as_json).collect())),
         false => shards_as_text(&status.shards),
@@ -191,7 +205,7 @@ fn settings(request: ClusterSettingsRequest, json: bool, config: &Config) -> Res
     Ok(())
 }
 
-fn drain(node: String, wait: bool, config: &Config) -> Result<(), Failure> {
+pub(super) fn drain(node: String, wait: bool, config: &Config) -> Result<(), Failure> {
     let request = ClusterDrainRequest { node };
     let reply = client::ask(config, async |admin| admin.cluster_drain(request).await)?.into_inner();
     let node = reply.node_id;
@@ -207,9 +221,17 @@ fn drain(node: String, wait: bool, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
+fn cancel_drain(node: String, config: &Config) -> Result<(), Failure> {
+    let request = ClusterDrainRequest { node };
+    let reply = client::ask(config, async |admin| admin.cluster_cancel_drain(request).await)?;
+    say(format_args!("node {} stays", name(reply.into_inner().node_id)));
+    Ok(())
+}
+
 /// Waits until a node that is drained has left the cluster.
 async fn until_left(admin: &mut Client, id: u64) -> Result<(), Status> {
     let bar = progress::bar(Some(0));
+    let mut has_begun = false;
     loop {
         let status = ask(admin).await?;
         let node = status.nodes.iter().find(|node| node.node_id == id);
@@ -221,6 +243,13 @@ async fn until_left(admin: &mut Client, id: u64) -> Result<(), Status> {
             Some(ClusterNodeState::ClusterNodeEvicted) => {
                 let sentence = format!("node {} was evicted before it had left", name(id));
                 return Err(Status::failed_precondition(sentence));
+            }
+            Some(ClusterNodeState::ClusterNodeDraining) => has_begun = true,
+            Some(ClusterNodeState::ClusterNodeActive) if has_begun => {
+                return Err(Status::failed_precondition(format!(
+                    "the drain of node {} was cancelled",
+                    name(id)
+                )));
             }
             _ => {}
         }
@@ -241,7 +270,7 @@ async fn until_left(admin: &mut Client, id: u64) -> Result<(), Status> {
     }
 }
 
-fn name(id: u64) -> String {
+pub(super) fn name(id: u64) -> String {
     format!("{id:016x}")
 }
 
@@ -259,19 +288,19 @@ fn state(node: &ClusterNode) -> &'static str {
     }
 }
 
-fn shard_name(shard: &ClusterShard) -> String {
+pub(super) fn shard_name(shard: &ClusterShard) -> String {
     match shard.metadata {
         true => "metadata".to_owned(),
         false => shard.shard.to_string(),
     }
 }
 
-fn without_leader(status: &ClusterStatusReply) -> Vec<String> {
+pub(super) fn without_leader(status: &ClusterStatusReply) -> Vec<String> {
     let stopped = status.shards.iter().filter(|shard| shard.leader.is_none());
     stopped.map(shard_name).collect()
 }
 
-fn as_json(status: &ClusterStatusReply) -> Value {
+pub(super) fn as_json(status: &ClusterStatusReply) -> Value {
     if !status.waits_for.is_empty() {
         return json!({
             "node": name(status.node_id),
@@ -318,7 +347,7 @@ fn as_json(status: &ClusterStatusReply) -> Value {
     })
 }
 
-fn shard_as_json(shard: &ClusterShard) -> Value {
+pub(super) fn shard_as_json(shard: &ClusterShard) -> Value {
     json!({
         "shard": shard_name(shard),
         "leader": shard.leader.map(name),
@@ -329,7 +358,7 @@ fn shard_as_json(shard: &ClusterShard) -> Value {
     })
 }
 
-fn as_text(status: &ClusterStatusReply) -> String {
+pub(super) fn as_text(status: &ClusterStatusReply) -> String {
     if !status.waits_for.is_empty() {
         return format!("node      {}\n{}", name(status.node_id), status.waits_for);
     }
@@ -354,12 +383,20 @@ fn as_text(status: &ClusterStatusReply) -> String {
     for problem in &status.problems {
         let _ = writeln!(out, "  - {problem}");
     }
-    let nodes = status.nodes.iter().map(|node| {
-        let member = matches!(
-            node.state(),
-            ClusterNodeState::ClusterNodeActive | ClusterNodeState::ClusterNodeDraining
-        );
-        let alive = match (node.alive, member) {
+    out + "\n" + &nodes_as_text(&status.nodes)
+}
+
+/// Whether a node has neither left nor been evicted.
+pub(super) fn is_member(node: &ClusterNode) -> bool {
+    matches!(
+        node.state(),
+        ClusterNodeState::ClusterNodeActive | ClusterNodeState::ClusterNodeDraining
+    )
+}
+
+pub(super) fn nodes_as_text(nodes: &[ClusterNode]) -> String {
+    let nodes = nodes.iter().map(|node| {
+        let alive = match (node.alive, is_member(node)) {
             (true, _) => "yes",
             (false, true) => "NO",
             (false, false) => "-",
@@ -378,9 +415,7 @@ fn as_text(status: &ClusterStatusReply) -> String {
         ]
     });
     let header = "node state alive roles zone address version replicas leads streams";
-    out.push('\n');
-    out.push_str(&table(header, nodes));
-    out
+    table(header, nodes)
 }
 
 /// The cluster's feature level, and what it can be.
@@ -396,12 +431,7 @@ fn feature_level(status: &ClusterStatusReply) -> String {
 
 /// The highest feature level that every member's program knows.
 fn level_known_to_all(status: &ClusterStatusReply) -> Option<u32> {
-    let members = status.nodes.iter().filter(|node| {
-        matches!(
-            node.state(),
-            ClusterNodeState::ClusterNodeActive | ClusterNodeState::ClusterNodeDraining
-        )
-    });
+    let members = status.nodes.iter().filter(|node| is_member(node));
     members.map(|node| node.feature_level).min()
 }
 
@@ -442,7 +472,7 @@ fn or_dash(text: &str) -> String {
 }
 
 /// Columns as wide as they have to be, without a line end after the last row.
-fn table(header: &str, rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(super) fn table(header: &str, rows: impl Iterator<Item = Vec<String>>) -> String {
     let header = header.split(' ').map(str::to_owned).collect();
     let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
     let columns = rows.first().map_or(0, Vec::len);

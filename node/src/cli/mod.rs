@@ -3,20 +3,27 @@
 mod accounts;
 mod backup;
 mod ban;
+mod bundle;
 mod client;
 mod cluster;
 mod config;
+mod context;
 mod export;
 mod failure;
+mod hook;
 mod import;
 mod networks;
 mod operate;
 mod probe;
 mod progress;
+mod pubsub;
+mod quorum;
 mod restore;
 mod run;
+mod self_test;
 mod status;
 mod user;
+mod watch;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -47,6 +54,9 @@ struct ConfigurationArgs {
     /// Set a key, for example --set tls.required=false
     #[arg(long, value_name = "KEY=VALUE", global = true)]
     set: Vec<String>,
+    /// Ask the broker of this context (`heronry context`)
+    #[arg(long, value_name = "NAME", env = "HERONRY_CONTEXT", global = true)]
+    context: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -64,6 +74,27 @@ enum Command {
     Session(operate::SessionCommand),
     /// Say how many messages wait for an account, or drop them
     Messages(operate::MessagesArgs),
+    /// Send a message to an account
+    Send(operate::SendArgs),
+    /// Pubsub nodes of a running broker
+    #[command(subcommand)]
+    Pubsub(pubsub::PubsubCommand),
+    /// Publish an item to a pubsub node, which is created if there is none
+    Publish(pubsub::PublishArgs),
+    /// Print each step of the stanzas from and to an address, as they happen
+    Trace(watch::TraceArgs),
+    /// Show a node's rates, its busiest shards and the cluster's members, again and again
+    Top(watch::TopArgs),
+    /// Log in with a temporary account and send it a message, as a device would
+    SelfTest(self_test::SelfTestArgs),
+    /// Collect status, settings, configuration and metrics for a report, without secrets
+    DebugBundle(bundle::BundleArgs),
+    /// Names for brokers, in place of flags
+    #[command(subcommand)]
+    Context(context::ContextCommand),
+    /// What Kubernetes runs before it stops a node or upgrades a cluster
+    #[command(subcommand)]
+    Hook(hook::HookCommand),
     /// Say what a running broker logs, or change it until it ends
     Log(operate::LogArgs),
     /// Stop a running broker, as SIGTERM does
@@ -101,60 +132,40 @@ pub fn main() -> ExitCode {
             return ExitCode::from(if error.use_stderr() { failure::USAGE } else { 0 });
         }
     };
-    let done = match cli.command {
-        Command::Run(args) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| run::run(&args, &loaded, &cli.configuration.flags())),
-        Command::User(command) => cli.configuration.load().and_then(|loaded| user::run(command, &loaded)),
-        Command::Ban(command) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| ban::run(command, &loaded.config)),
-        Command::Session(command) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| operate::session(command, &loaded.config)),
-        Command::Messages(args) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| operate::messages(args, &loaded.config)),
-        Command::Log(args) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| operate::log(args, &loaded.config)),
-        Command::Stop => cli
-            .configuration
-            .load()
-            .and_then(|loaded| operate::stop(&loaded.config)),
-        Command::Probe(args) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| probe::run(&args, &loaded.config)),
+    execute(cli.command, &cli.configuration).unwrap_or_else(|failure| failure.report())
+}
+
+fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Failure> {
+    let config = || flags.load_with_context().map(|loaded| loaded.config);
+    match command {
+        Command::Run(args) => run::run(&args, &flags.load()?, &flags.flags())?,
+        Command::User(command) => user::run(command, &flags.load_with_context()?)?,
+        Command::Ban(command) => ban::run(command, &config()?)?,
+        Command::Session(command) => operate::session(command, &config()?)?,
+        Command::Messages(args) => operate::messages(args, &config()?)?,
+        Command::Send(args) => operate::send(args, &config()?)?,
+        Command::Pubsub(command) => pubsub::run(command, &config()?)?,
+        Command::Publish(args) => pubsub::publish(args, &config()?)?,
+        Command::Trace(args) => watch::trace(&args, &config()?)?,
+        Command::Top(args) => watch::top(&args, &config()?)?,
+        Command::SelfTest(args) => self_test::run(&args, &config()?)?,
+        Command::DebugBundle(args) => bundle::run(&args, &config()?)?,
+        Command::Context(command) => context::run(command, flags)?,
+        Command::Hook(command) => hook::run(command, &flags.load()?.config)?,
+        Command::Log(args) => operate::log(args, &config()?)?,
+        Command::Stop => operate::stop(&config()?)?,
+        Command::Probe(args) => probe::run(&args, &config()?)?,
         Command::Completion { shell } => {
             clap_complete::generate(shell, &mut Cli::command(), "heronry", &mut std::io::stdout());
-            Ok(())
         }
-        Command::Manual => manual(),
-        Command::Cluster(command) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| cluster::run(command, &loaded.config)),
-        Command::Backup(args) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| backup::run(&args, &loaded.config)),
-        Command::Restore(args) => cli
-            .configuration
-            .load()
-            .and_then(|loaded| restore::run(&args, &loaded.config)),
-        Command::Status(args) => return status::run(&args, cli.configuration.load()),
-        Command::Config(command) => config::run(&command, &cli.configuration),
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
+        Command::Manual => manual()?,
+        Command::Cluster(command) => cluster::run(command, &config()?)?,
+        Command::Backup(args) => backup::run(&args, &config()?)?,
+        Command::Restore(args) => restore::run(&args, &config()?)?,
+        Command::Status(args) => return Ok(status::run(&args, flags.load_with_context())),
+        Command::Config(command) => config::run(&command, flags)?,
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 impl ConfigurationArgs {
@@ -187,6 +198,21 @@ impl ConfigurationArgs {
     fn load(&self) -> Result<Loaded, Failure> {
         Ok(Loaded::load(&self.sources())?)
     }
+
+    /// For commands that ask a broker: a context stands for a configuration file.
+    fn load_with_context(&self) -> Result<Loaded, Failure> {
+        let name = match (&self.context, &self.config, &self.data) {
+            (Some(_), Some(_), _) => {
+                let sentence = "a context and a configuration file both name a broker: leave out --context or --config";
+                return Err(Failure::new(failure::USAGE, sentence));
+            }
+            (None, None, None) => context::current(),
+            (named, ..) => named.clone(),
+        };
+        let Some(name) = name else { return self.load() };
+        let file = Some(context::file_of(&name)?);
+        Ok(Loaded::load(&Sources { file, ..self.sources() })?)
+    }
 }
 
 /// A word as a shell takes it.
@@ -216,9 +242,26 @@ fn manual() -> Result<(), Failure> {
 
 /// One line on standard output; a reader that has gone away is not our failure.
 fn say(line: impl std::fmt::Display) {
+    let _ = write_line(line);
+}
+
+/// As [`say`], for commands that end when their reader has gone.
+fn write_line(line: impl std::fmt::Display) -> std::io::Result<()> {
     use std::io::Write as _;
     let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    writeln!(out, "{line}").and_then(|()| out.flush())
+}
+
+/// A device's text on one line, without characters that a terminal would obey.
+fn printable(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c.is_control() {
+            true => line.extend(c.escape_default()),
+            false => line.push(c),
+        }
+    }
+    line
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::config::Config;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest answer that is read, bytes.
-const ANSWER_BYTES_MAX: u64 = 64 << 10;
+const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(super) struct ProbeArgs {
@@ -35,11 +35,16 @@ enum Page {
 
 /// Asks the broker that the configuration describes; it needs no token.
 pub(super) fn run(args: &ProbeArgs, config: &Config) -> Result<(), Failure> {
-    let address = config.admin_address();
     let path = match args.page {
         Page::Healthz => "/healthz",
         Page::Readyz => "/readyz",
     };
+    get(path, config).map(say)
+}
+
+/// The text of a page of the admin port; a failure with code 1 unless its status is 200.
+pub(super) fn get(path: &str, config: &Config) -> Result<String, Failure> {
+    let address = config.admin_address();
     let ask = || {
         let mut socket = TcpStream::connect_timeout(&address, TIMEOUT)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
@@ -57,10 +62,7 @@ pub(super) fn run(args: &ProbeArgs, config: &Config) -> Result<(), Failure> {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let body = body.trim_end();
     match head.split(' ').nth(1) {
-        Some("200") => {
-            say(body);
-            Ok(())
-        }
+        Some("200") => Ok(body.to_owned()),
         _ => Err(Failure::new(1, body.replace('\n', "; "))),
     }
 }

@@ -69,7 +69,7 @@ fn role(shard: &ShardStatus) -> &'static str {
     }
 }
 
-fn as_json(status: &StatusReply) -> Value {
+pub(super) fn as_json(status: &StatusReply) -> Value {
     let totals = status.totals.unwrap_or_default();
     let resources = status.resources.unwrap_or_default();
     let fanout = status.fanout.clone().unwrap_or_default();

@@ -242,6 +242,11 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
             );
         }
     }
+    for assignment in &loaded.config.peer.settings {
+        if let Err(error) = heronry_cluster::map::Command::assignment(assignment) {
+            return refuse("peer.settings", format!("cannot be used: {error}"));
+        }
+    }
     let places = [
         ("peer.advertise", &loaded.config.peer.advertise),
         ("edge.advertise", &loaded.config.edge.advertise),

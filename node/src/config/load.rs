@@ -382,7 +382,7 @@ fn wrong_type(key: &Key, found: String, origin: Source) -> ConfigError {
 /// Variables that start with `HERONRY_` and are not keys: those that commands and build scripts read, and those that
 /// Kubernetes sets in every pod when a service's name starts with `heronry`.
 fn not_a_key(rest: &str) -> bool {
-    if ["ADMIN_TOKEN", "CACHE", "CONFIG", "LOG", "LOG_FORMAT"].contains(&rest) {
+    if ["ADMIN_TOKEN", "CACHE", "CONFIG", "CONTEXT", "LOG", "LOG_FORMAT"].contains(&rest) {
         return true;
     }
     let (head, kubernetes) = match rest.rsplit_once("PORT_") {

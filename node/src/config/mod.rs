@@ -36,6 +36,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{edge::Network, telemetry::LogFormat};
 
+pub(crate) use self::show::without_secrets;
 pub use self::{
     archive::Archive,
     contact::Contact,
@@ -337,6 +338,8 @@ pub struct Peer {
     pub seeds: Vec<String>,
     /// Found a cluster together once this many nodes with empty disks have met.
     pub bootstrap: Option<u16>,
+    /// Settings of the whole cluster that this node sets each time it starts, as `heronry cluster set` does: `["replace_after=30m"]`.
+    pub settings: Vec<String>,
     /// File with the certificate chain (PEM) shown to other cluster nodes.
     #[schemars(with = "Option<units::Path>")]
     pub certificate: Option<PathBuf>,
@@ -359,6 +362,7 @@ impl Default for Peer {
             advertise: None,
             seeds: Vec::new(),
             bootstrap: None,
+            settings: Vec::new(),
             certificate: None,
             key: None,
             ca: None,

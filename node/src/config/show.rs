@@ -1,9 +1,9 @@
 //! The configuration for people: `heronry config show`, and the page `docs/configuration.md`.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use super::{
-    Loaded, Source,
+    Config, Loaded, Source,
     keys::{self, Key, Section},
 };
 
@@ -39,6 +39,26 @@ pub fn toml(loaded: &Loaded) -> String {
     out.truncate(out.trim_end().len());
     out.push('\n');
     out
+}
+
+/// The keys that differ from their defaults, for a report to others. Texts that may hold a secret, an account, or a URL's credentials are hidden.
+pub(crate) fn without_secrets(config: &Config) -> BTreeMap<String, String> {
+    const SECRET_WORDS: [&str; 6] = ["secret", "password", "token", "key", "credential", "options"];
+    let values = toml::Value::try_from(config).expect("a configuration is TOML");
+    let changed = keys::all().keys.iter().filter_map(|key| {
+        let value = value(&values, &key.name).filter(|value| Some(*value) != key.default.as_ref())?;
+        let is_text = !(value.is_bool() || value.is_integer() || value.is_float());
+        let is_secret = SECRET_WORDS.iter().any(|word| key.name.contains(word)) || text(value).contains(['@', '?']);
+        Some((
+            key.name.clone(),
+            if is_text && is_secret {
+                "(hidden)".to_owned()
+            } else {
+                text(value)
+            },
+        ))
+    });
+    changed.collect()
 }
 
 /// The page that documents every key.

@@ -269,6 +269,9 @@ const fn timeout_of(request: &Administer) -> Duration {
         | Administer::Sessions { .. }
         | Administer::EndSession { .. }
         | Administer::Messages { .. }
+        | Administer::Send(_)
+        | Administer::Pubsub(_)
+        | Administer::Trace { .. }
         | Administer::Revoke { .. } => ANSWER_TIMEOUT,
     }
 }

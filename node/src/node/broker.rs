@@ -150,6 +150,8 @@ impl LocalBroker {
             Administered::Unavailable
             | Administered::Sessions { .. }
             | Administered::Messages { .. }
+            | Administered::Reply(_)
+            | Administered::Traced { .. }
             | Administered::Restoring(_)
             | Administered::HasAccounts
             | Administered::OtherRestore
@@ -438,6 +440,14 @@ impl Broker for LocalBroker {
         self.tokens(account, request).await
     }
 
+    fn shard_map(&self) -> Result<&ShardMap, BrokerError> {
+        Ok(&self.map)
+    }
+
+    async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
+        self.accounts.administer(shard, request).await
+    }
+
     async fn ban(&self, changes: Vec<BanChange>) -> Result<(), BrokerError> {
         cluster::ban(&self.member()?, &changes).await
     }
@@ -507,6 +517,10 @@ impl Broker for LocalBroker {
 
     async fn cluster_drain(&self, node: String) -> Result<ClusterDrainReply, BrokerError> {
         cluster::drain(&self.member()?, &node).await
+    }
+
+    async fn cluster_cancel_drain(&self, node: String) -> Result<ClusterDrainReply, BrokerError> {
+        cluster::cancel_drain(&self.member()?, &node).await
     }
 
     async fn cluster_evict(&self, node: String, force: bool) -> Result<ClusterEvictReply, BrokerError> {

@@ -58,14 +58,35 @@ pub(super) async fn init(member: &Member, force: bool) -> Result<ClusterInitRepl
 
 /// Has a node give away what it has, and leave.
 pub(super) async fn drain(member: &Member, node: &str) -> Result<ClusterDrainReply, BrokerError> {
-    let node = match node {
-        "" => member.id().node,
-        node => named(member, node)?,
-    };
+    let node = named_or_own(member, node)?;
     let notice = member.drain(node).await.map_err(refused)?;
     Ok(ClusterDrainReply {
         node_id: node.0,
         notice: notice.unwrap_or_default(),
+    })
+}
+
+/// Has a node stay that is being drained. What it has given away is not moved back.
+pub(super) async fn cancel_drain(member: &Member, node: &str) -> Result<ClusterDrainReply, BrokerError> {
+    let node = named_or_own(member, node)?;
+    let command = Command::SetState {
+        node,
+        state: MemberState::Active,
+    };
+    let map = member
+        .map()
+        .borrow()
+        .clone()
+        .ok_or_else(|| no_member(&member.waits_for()))?;
+    if command.evaluate(&map).is_err() {
+        return Err(BrokerError::Refused(format!(
+            "node {node} is no member any more: one that was drained joins again when it is restarted"
+        )));
+    }
+    member.command(&command).await.map_err(|error| refused(error.into()))?;
+    Ok(ClusterDrainReply {
+        node_id: node.0,
+        notice: String::new(),
     })
 }
 
@@ -179,6 +200,13 @@ fn refused(error: OperatorError) -> BrokerError {
 
 fn no_member(waits_for: &str) -> BrokerError {
     BrokerError::Refused(format!("this node belongs to no cluster yet: {waits_for}"))
+}
+
+fn named_or_own(member: &Member, text: &str) -> Result<NodeId, BrokerError> {
+    match text {
+        "" => Ok(member.id().node),
+        text => named(member, text),
+    }
 }
 
 fn named(member: &Member, text: &str) -> Result<NodeId, BrokerError> {

@@ -66,6 +66,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         Arc::clone(&edge_part.responder),
         edge_part.secret.clone(),
     );
+    super::settings::apply(&member.downgrade(), &config.peer.settings);
     bans::follow(member.downgrade(), Arc::clone(&edge_part.edge), config.edge.banned());
     let parts = Parts {
         node,

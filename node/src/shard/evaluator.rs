@@ -195,6 +195,9 @@ impl Evaluator {
                 None => None,
                 Some(began) => self.trace_of(&message).map(|trace| (trace, began, self.out.len())),
             };
+            if self.shard.is_traced() {
+                self.trace_live(&message);
+            }
             self.step(|shard, io| match message {
                 Traffic::Edge { edge, term, message } => shard.from_edge(edge, term, message, io),
                 Traffic::Peer {
@@ -288,6 +291,15 @@ impl Evaluator {
         self.around.router.hub().traces().of(session, frame)
     }
 
+    /// Shows operators' live traces a message that is about to be evaluated.
+    fn trace_live(&mut self, message: &Traffic) {
+        match message {
+            Traffic::Edge { edge, message, .. } => self.shard.trace_from_edge(*edge, message, self.now),
+            Traffic::Peer { from, message, .. } => self.shard.trace_from_peer(*from, message, self.now),
+            Traffic::Replica { .. } | Traffic::PeerLeads { .. } => {}
+        }
+    }
+
     /// A traced stanza has been evaluated since `began`; what came of it begins at `outputs`.
     fn traced(&mut self, trace: Trace, began: SystemTime, outputs: usize) {
         let written = self
@@ -329,6 +341,7 @@ impl Evaluator {
                     for (_, trace, began) in self.committing.extract_if(.., |(of, ..)| *of <= no) {
                         trace.committed(id, began);
                     }
+                    self.shard.trace_committed(no, self.now);
                     self.step(|shard, io| shard.committed(no, io));
                 }
                 if let Some(term) = self.leads_again.take() {
@@ -445,6 +458,7 @@ impl Evaluator {
 
     /// Lets the shard take one step; what comes of it is in `out`.
     fn step<R>(&mut self, step: impl FnOnce(&mut Shard, &mut Io<'_>) -> R) -> R {
+        let outputs = self.out.len();
         let mut io = Io {
             rows: &self.rows,
             now: self.now,
@@ -452,7 +466,12 @@ impl Evaluator {
             random: &mut SystemRandom,
             out: &mut self.out,
         };
-        step(&mut self.shard, &mut io)
+        let result = step(&mut self.shard, &mut io);
+        if self.shard.is_traced() {
+            let outputs = self.out.get(outputs..).unwrap_or_default();
+            self.shard.trace_outputs(outputs, self.now, self.elapsed);
+        }
+        result
     }
 
     /// Does what the steps want done, in order.

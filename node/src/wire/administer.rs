@@ -1,9 +1,14 @@
 //! What a node asks of a shard's leader on another node for an operator, as bytes: `proto/heronry/v1/administer.proto`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use heronry_broker::{
     link::{NodeId, ShardId},
-    shard::{Account, Administer, Administered, Existing, HeldToken, Imported, Listed, Phase, Restore, SessionInfo},
+    shard::{
+        Account, Administer, Administered, Existing, HeldToken, Imported, Listed, Phase, Restore, SessionInfo,
+        TraceStep,
+    },
     tables::SHARD_SLOTS,
 };
 use heronry_proto::{
@@ -12,7 +17,8 @@ use heronry_proto::{
 };
 use heronry_rows::Timestamp;
 use heronry_xmpp::{
-    jid::{BareJid, FullJid},
+    jid::{BareJid, FullJid, Jid},
+    stanza::Stanza,
     xep::sasl2::UserAgent,
 };
 use prost::Message;
@@ -162,6 +168,11 @@ impl Answer {
             Self::Administered(Administered::Imported(results)) => answer::What::Imported(proto::Imported {
                 fates: results.iter().map(|result| fate_of(*result).into()).collect(),
             }),
+            Self::Administered(Administered::Reply(reply)) => answer::What::Reply(reply.encode()),
+            Self::Administered(Administered::Traced { steps, dropped }) => answer::What::Traced(proto::Traced {
+                steps: steps.iter().cloned().map(trace_step_of).collect(),
+                dropped: *dropped,
+            }),
             Self::Listing(listing) => answer::What::Listing(listing_of(listing)),
             Self::NotLed { elsewhere } => answer::What::NotLed(proto::NotLed { elsewhere: *elsewhere }),
             Self::Failed(sentence) => answer::What::Failed(sentence.clone()),
@@ -203,6 +214,11 @@ impl Answer {
             Some(answer::What::Stored(stored)) => Self::Administered(Administered::Messages {
                 messages: stored.messages,
                 bytes: stored.bytes,
+            }),
+            Some(answer::What::Reply(reply)) => Self::Administered(Administered::Reply(stanza(reply)?)),
+            Some(answer::What::Traced(traced)) => Self::Administered(Administered::Traced {
+                steps: traced.steps.into_iter().map(trace_step).collect(),
+                dropped: traced.dropped,
             }),
             Some(answer::What::Listing(listing)) => Self::Listing(self::listing(listing)?),
             Some(answer::What::NotLed(not_led)) => Self::NotLed {
@@ -314,6 +330,12 @@ fn administer_of(request: &Administer) -> administer::What {
                 existing: existing.into(),
             })
         }
+        Administer::Send(message) => administer::What::Send(message.encode()),
+        Administer::Pubsub(request) => administer::What::Pubsub(request.encode()),
+        Administer::Trace { id, jid } => administer::What::Trace(proto::Trace {
+            id: *id,
+            jid: jid.as_str().to_owned(),
+        }),
         Administer::Restore(step) => administer::What::Restore(restore_of(step)),
         Administer::Sessions { account, from } => administer::What::Sessions(proto::SessionsOf {
             jid: account.as_ref().map(|account| account.as_str().to_owned()),
@@ -348,6 +370,12 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
                 Err(_) => return no("an import of a kind that is not known"),
             },
         },
+        Some(administer::What::Send(message)) => Administer::Send(stanza(message)?),
+        Some(administer::What::Pubsub(request)) => Administer::Pubsub(stanza(request)?),
+        Some(administer::What::Trace(trace)) => Administer::Trace {
+            id: trace.id,
+            jid: Jid::parse(&trace.jid).or_else(|_| no("no address to trace"))?,
+        },
         Some(administer::What::Restore(step)) => Administer::Restore(restore(step)?),
         Some(administer::What::Sessions(asked)) => Administer::Sessions {
             account: asked.jid.as_deref().map(address).transpose()?,
@@ -368,6 +396,19 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
     })
 }
 
+fn stanza(bytes: Bytes) -> Read<Arc<Stanza>> {
+    Stanza::decode(bytes).map(Arc::new).or_else(|_| no("no stanza"))
+}
+
+fn trace_step_of(TraceStep { at, step, stanza }: TraceStep) -> proto::TraceStep {
+    proto::TraceStep { at: at.0, step, stanza }
+}
+
+fn trace_step(proto::TraceStep { at, step, stanza }: proto::TraceStep) -> TraceStep {
+    let at = Timestamp(at);
+    TraceStep { at, step, stanza }
+}
+
 fn full_address(jid: &str) -> Read<FullJid> {
     FullJid::parse(jid).map_err(|_| WireError::Content("no address of a session"))
 }
@@ -380,6 +421,8 @@ fn session_of(session: &SessionInfo) -> proto::Session {
         resumable: session.resumable,
         priority: session.priority.map(i32::from),
         unconfirmed: session.unconfirmed,
+        bound_at: session.bound_at,
+        queued_bytes: session.queued_bytes,
     }
 }
 
@@ -392,6 +435,8 @@ fn session(session: proto::Session) -> Read<SessionInfo> {
         resumable: session.resumable,
         priority: priority.map_err(|_| WireError::Content("a priority that cannot be"))?,
         unconfirmed: session.unconfirmed,
+        bound_at: session.bound_at,
+        queued_bytes: session.queued_bytes,
     })
 }
 

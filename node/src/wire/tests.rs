@@ -839,9 +839,11 @@ mod administer {
     }
 
     fn session() -> impl Strategy<Value = SessionInfo> {
-        let known = any::<(u64, Option<u64>, bool, Option<i8>, u32)>();
+        let known = any::<(u64, Option<u64>, bool, Option<i8>, u32, u32, u64)>();
         (full(), known).prop_map(
-            |(full, (node, detached_since, resumable, priority, unconfirmed))| SessionInfo {
+            |(full, (node, detached_since, resumable, priority, unconfirmed, bound_at, queued_bytes))| SessionInfo {
+                bound_at,
+                queued_bytes,
                 full,
                 edge: NodeId(node),
                 detached_since,

@@ -23,6 +23,7 @@ mod fleet;
 mod forward;
 mod full_disk;
 mod guide;
+mod inspection;
 mod interop;
 mod kill;
 mod kubernetes;

@@ -16,10 +16,11 @@ use self::row::disabled_key;
 pub(crate) use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
-use crate::shard::{Effect, HeldToken, Io, Output, Phase, Restore, Shard, Transaction};
+use crate::shard::{Effect, HeldToken, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
 use heronry_rows::{Rows, RowsError, Value, Write};
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
+use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::stream::StreamError;
 use heronry_xmpp::xep::sasl2::UserAgent;
 
@@ -75,6 +76,17 @@ pub enum Administer {
         /// Some thousand of them are dropped, and those are told.
         drop: bool,
     },
+    /// Routes a message to the account in its `to`.
+    Send(Arc<Stanza>),
+    /// Has a pubsub service answer a request, for the nodes of this shard.
+    Pubsub(Arc<Stanza>),
+    /// Begins or continues a live trace; [`Administered::Exists`] when there are too many.
+    Trace {
+        /// Names the trace; random.
+        id: u64,
+        /// The address whose stanzas are traced.
+        jid: Jid,
+    },
     /// Creates many accounts at once: what they write is one batch.
     Import {
         /// All of this shard. Their rows must fit into an entry together.
@@ -109,6 +121,15 @@ pub enum Administered {
         /// Their bytes.
         bytes: u64,
     },
+    /// The result of a request, or its error.
+    Reply(Arc<Stanza>),
+    /// What a live trace has seen after the request before.
+    Traced {
+        /// In order.
+        steps: Vec<TraceStep>,
+        /// How many more there were.
+        dropped: u32,
+    },
     /// There is such an account already.
     Exists,
     /// There is no such account.
@@ -139,7 +160,7 @@ impl Administer {
             | Self::EndSession { account: jid, .. }
             | Self::Messages { account: jid, .. } => Some(jid),
             Self::Sessions { account, .. } => account.as_ref(),
-            Self::Import { .. } | Self::Restore(_) => None,
+            Self::Import { .. } | Self::Restore(_) | Self::Send(_) | Self::Pubsub(_) | Self::Trace { .. } => None,
         }
     }
 }
@@ -153,6 +174,12 @@ impl Shard {
         }
         match request {
             Administer::Restore(step) => self.restore(ticket, step, io),
+            Administer::Send(message) => self.operator_sends(ticket, message, io),
+            Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
+            Administer::Trace { id, jid } => {
+                let result = self.poll_trace(id, jid, io);
+                io.out.push(Output::Administered { ticket, result });
+            }
             Administer::Sessions { account, from } => {
                 let result = self.list_sessions(account.as_ref(), from);
                 io.out.push(Output::Administered { ticket, result });
@@ -239,6 +266,9 @@ impl Shard {
                 Ok(_),
                 Administer::Import { .. }
                 | Administer::Restore(_)
+                | Administer::Send(_)
+                | Administer::Pubsub(_)
+                | Administer::Trace { .. }
                 | Administer::Sessions { .. }
                 | Administer::EndSession { .. },
             ) => Administered::Unavailable,

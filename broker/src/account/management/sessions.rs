@@ -10,6 +10,9 @@ use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stream::StreamError;
 use prost::Message;
 
+/// The feature level from which a session's row says when it was bound.
+const BOUND_AT_LEVEL: u32 = 8;
+
 /// Sessions that one page of a list looks at.
 const PAGE: u32 = 2048;
 
@@ -23,6 +26,8 @@ pub struct SessionInfo {
     pub full: FullJid,
     /// The cluster node that has its connection, or had it last.
     pub edge: NodeId,
+    /// When it was bound, in seconds since the Unix epoch; 0: not known.
+    pub bound_at: u32,
     /// Since when it has no connection, in the shard's microseconds; `None`: it has one.
     pub detached_since: Option<u64>,
     /// Whether its device can go on with it after its connection is lost (XEP-0198).
@@ -31,6 +36,8 @@ pub struct SessionInfo {
     pub priority: Option<i8>,
     /// Stanzas that are on their way to its device and not confirmed. What waits in rows does not count.
     pub unconfirmed: u32,
+    /// Bytes of stanzas that this leader has queued in rows for it.
+    pub queued_bytes: u64,
 }
 
 impl From<&Session> for SessionInfo {
@@ -38,6 +45,8 @@ impl From<&Session> for SessionInfo {
         Self {
             full: session.full.clone(),
             edge: session.edge.node,
+            bound_at: session.bound_at,
+            queued_bytes: session.drain.as_ref().map_or(0, |drain| drain.queued_bytes as u64),
             detached_since: session.detached_since(),
             resumable: session.is_resumable(),
             priority: session.priority,
@@ -47,6 +56,14 @@ impl From<&Session> for SessionInfo {
 }
 
 impl Shard {
+    /// [`SessionInfo::bound_at`] of a session that is bound in this step.
+    pub(crate) fn bound_at(&self, io: &Io<'_>) -> u32 {
+        let seconds = u32::try_from(io.now.0 / 1_000_000).ok();
+        seconds
+            .filter(|_| self.feature_level >= BOUND_AT_LEVEL)
+            .unwrap_or_default()
+    }
+
     /// The sessions of one account, or a page of all from that number on.
     pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32) -> Administered {
         let Some(account) = account else {

@@ -1,0 +1,256 @@
+//! Live traces (`heronry trace JID`): the steps that stanzas from and to one address take in this shard.
+//!
+//! A trace watches the shard's inputs and outputs and changes nothing. It exists while it is polled; without one a step of the shard costs
+//! one branch. Steps name headers of stanzas, never their content.
+
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::{Administered, BatchNo, Event, Io, Output, Shard};
+use crate::link::{Conn, Durable, EdgeId, ShardId, ToEdge, ToPeer, ToShard};
+use heronry_rows::Timestamp;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::Stanza;
+
+/// Traces of one shard at a time. Full: the next is refused.
+const TRACES_MAX: usize = 8;
+
+/// Steps that wait for a poll, and stanzas whose next step is awaited. Full: steps are dropped and counted.
+const STEPS_MAX: usize = 128;
+
+/// Characters of an id or address that a step repeats.
+const TEXT_CHARS_MAX: usize = 96;
+
+/// A trace ends when it has not been polled for so long.
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One step of a traced stanza.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TraceStep {
+    /// By the wall clock of the shard's leader.
+    pub at: Timestamp,
+    /// What happened: a verb, then the details.
+    pub step: String,
+    /// The stanza's header, in words.
+    pub stanza: String,
+}
+
+/// One operator's trace.
+#[derive(Debug)]
+pub(super) struct Trace {
+    id: u64,
+    jid: Jid,
+    polled: Duration,
+    steps: Vec<TraceStep>,
+    dropped: u32,
+    /// The header of the traced stanza that is being evaluated.
+    current: Option<String>,
+    /// Headers of stanzas, by the number that completes their next step.
+    awaited: VecDeque<(Counter, u64, String)>,
+}
+
+/// A cumulative counter that stanzas wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Counter {
+    Committed,
+    Accepted(EdgeId, Conn),
+    Released(EdgeId, Conn),
+}
+
+impl Shard {
+    /// Whether the other `trace_…` functions have anything to do.
+    pub fn is_traced(&self) -> bool {
+        !self.traces.is_empty()
+    }
+
+    /// Begins or continues a trace, and hands out its steps.
+    pub(crate) fn poll_trace(&mut self, id: u64, jid: Jid, io: &Io<'_>) -> Administered {
+        if self.traces.len() < TRACES_MAX && !self.traces.iter().any(|trace| trace.id == id) {
+            self.traces.push(Trace::new(id, jid));
+        }
+        let Some(trace) = self.traces.iter_mut().find(|trace| trace.id == id) else {
+            return Administered::Exists;
+        };
+        trace.polled = io.elapsed;
+        Administered::Traced {
+            steps: std::mem::take(&mut trace.steps),
+            dropped: std::mem::take(&mut trace.dropped),
+        }
+    }
+
+    /// To be called before [`Self::from_edge`].
+    pub fn trace_from_edge(&mut self, edge: EdgeId, message: &ToShard, now: Timestamp) {
+        for trace in &mut self.traces {
+            match message {
+                ToShard::Submit {
+                    conn, frame, stanza, ..
+                } if trace.concerns(stanza) => {
+                    trace.evaluates(format!("received from edge {}", edge.node), stanza, now);
+                    trace.awaits(Counter::Accepted(edge, *conn), *frame, header(stanza));
+                }
+                ToShard::Progress { conn, released, .. } => {
+                    trace.reached(Counter::Released(edge, *conn), *released, now);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// To be called before [`Self::from_peer`].
+    pub fn trace_from_peer(&mut self, from: ShardId, message: &ToPeer, now: Timestamp) {
+        let Some(stanza) = stanza_in(message) else { return };
+        for trace in self.traces.iter_mut().filter(|trace| trace.concerns(stanza)) {
+            trace.evaluates(format!("arrived from shard {}", from.0), stanza, now);
+        }
+    }
+
+    /// To be called before [`Self::committed`].
+    pub fn trace_committed(&mut self, no: BatchNo, now: Timestamp) {
+        for trace in &mut self.traces {
+            trace.reached(Counter::Committed, no.0, now);
+        }
+    }
+
+    /// To be called after every step of the shard, with what it has put out.
+    pub fn trace_outputs(&mut self, outputs: &[Output], now: Timestamp, elapsed: Duration) {
+        self.traces.retain(|trace| elapsed < trace.polled + POLL_TIMEOUT);
+        for trace in &mut self.traces {
+            let indexes = self.sessions.of_account(trace.jid.bare_str()).iter();
+            let sessions = indexes.filter_map(|index| self.sessions.get(*index));
+            let traced = sessions.filter(|session| trace.jid.is_bare() || trace.jid.as_str() == session.full.as_str());
+            let connections: Vec<_> = traced.map(|session| (session.edge, session.conn)).collect();
+            for output in outputs {
+                trace.output(output, &connections, now);
+            }
+            trace.current = None;
+        }
+    }
+}
+
+impl Trace {
+    fn new(id: u64, jid: Jid) -> Self {
+        Self {
+            id,
+            jid,
+            polled: Duration::ZERO,
+            steps: Vec::new(),
+            dropped: 0,
+            current: None,
+            awaited: VecDeque::new(),
+        }
+    }
+
+    /// A bare address stands for all its resources.
+    fn concerns(&self, stanza: &Stanza) -> bool {
+        let mut addresses = stanza.from.iter().chain(&stanza.to);
+        addresses.any(|jid| *jid == self.jid || jid.bare_str() == self.jid.as_str())
+    }
+
+    fn output(&mut self, output: &Output, connections: &[(EdgeId, Conn)], now: Timestamp) {
+        match (output, self.current.clone()) {
+            (Output::Edge { to, message, .. }, _) => self.to_edge(*to, message, connections, now),
+            (Output::Peer { to, message, .. }, _) => {
+                if let Some(stanza) = stanza_in(message).filter(|stanza| self.concerns(stanza)) {
+                    self.record(format!("forwarded to shard {}", to.0), header(stanza), now);
+                }
+            }
+            (Output::Propose { no, .. }, Some(stanza)) => self.awaits(Counter::Committed, no.0, stanza),
+            (Output::Count(Event::Stored), Some(stanza)) => self.record("stored offline".to_owned(), stanza, now),
+            (Output::Count(Event::Refused(reason)), Some(stanza)) => {
+                self.record(format!("refused ({reason})"), stanza, now);
+            }
+            _ => {}
+        }
+    }
+
+    fn to_edge(&mut self, edge: EdgeId, message: &ToEdge, connections: &[(EdgeId, Conn)], now: Timestamp) {
+        let mut delivered = |conn, seq, stanza: &Stanza| {
+            if self.concerns(stanza) || connections.contains(&(edge, conn)) {
+                self.record(format!("delivered to edge {}", edge.node), header(stanza), now);
+                self.awaits(Counter::Released(edge, conn), seq, header(stanza));
+            }
+        };
+        match message {
+            ToEdge::Deliver { conn, delivery } => delivered(*conn, delivery.seq, &delivery.stanza),
+            ToEdge::Fanout(fanout) => {
+                for recipient in &fanout.recipients {
+                    delivered(recipient.conn, recipient.seq, &fanout.stanza);
+                }
+            }
+            ToEdge::Accepted(frames) => {
+                for (conn, frame) in frames {
+                    self.reached(Counter::Accepted(edge, *conn), *frame, now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn evaluates(&mut self, step: String, stanza: &Stanza, now: Timestamp) {
+        self.current = Some(header(stanza));
+        self.record(step, header(stanza), now);
+    }
+
+    fn awaits(&mut self, counter: Counter, number: u64, stanza: String) {
+        if self.awaited.len() == STEPS_MAX {
+            self.awaited.pop_front();
+            self.dropped = self.dropped.saturating_add(1);
+        }
+        self.awaited.push_back((counter, number, stanza));
+    }
+
+    fn reached(&mut self, counter: Counter, number: u64, now: Timestamp) {
+        let step = match counter {
+            Counter::Committed => "committed",
+            Counter::Accepted(..) => "accepted",
+            Counter::Released(..) => "confirmed",
+        };
+        let is_due = |(awaited, needed, _): &(Counter, u64, String)| *awaited == counter && *needed <= number;
+        while let Some((.., stanza)) = self
+            .awaited
+            .iter()
+            .position(is_due)
+            .and_then(|at| self.awaited.remove(at))
+        {
+            self.record(step.to_owned(), stanza, now);
+        }
+    }
+
+    fn record(&mut self, step: String, stanza: String, at: Timestamp) {
+        match self.steps.len() < STEPS_MAX {
+            true => self.steps.push(TraceStep { at, step, stanza }),
+            false => self.dropped = self.dropped.saturating_add(1),
+        }
+    }
+}
+
+fn stanza_in(message: &ToPeer) -> Option<&Stanza> {
+    match message {
+        ToPeer::Forward(forward) => Some(&forward.stanza),
+        ToPeer::Durable {
+            effect: Durable::Stanza(stanza),
+            ..
+        } => Some(stanza),
+        _ => None,
+    }
+}
+
+/// `message type=chat id=7 from=… to=…`, on one line whatever the sender wrote.
+fn header(stanza: &Stanza) -> String {
+    let attributes = [
+        ("type", stanza.kind.type_attribute()),
+        ("id", stanza.id.as_deref()),
+        ("from", stanza.from.as_ref().map(Jid::as_str)),
+        ("to", stanza.to.as_ref().map(Jid::as_str)),
+        ("error", stanza.stanza_error().map(|error| error.condition.name())),
+    ];
+    let mut header = stanza.kind.name().to_owned();
+    for (name, value) in attributes {
+        if let Some(value) = value {
+            let _ = write!(header, " {name}=");
+            header.extend(value.escape_debug().take(TEXT_CHARS_MAX));
+        }
+    }
+    header
+}

@@ -1,0 +1,225 @@
+//! Stanzas of operators, and live traces: the calls behind `heronry send`, `publish`, `pubsub` and `trace`.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{
+    StreamExt as _, future,
+    stream::{self, BoxStream},
+};
+use heronry_broker::{
+    link::ShardId,
+    pubsub::address::{NodeAddress, NodeId},
+    shard::{Administer, Administered, OPERATOR_RESOURCE},
+};
+use heronry_proto::admin::{
+    PubsubListReply, PubsubNode, PubsubQueryRequest, SendMessageRequest, TraceReply, TraceStep,
+};
+use heronry_xmpp::{
+    jid::{self, BareJid, Jid},
+    stanza::{ErrorType, IqType, MessageType, Stanza},
+    xep::rsm::{Page, Position},
+    xml::{CLIENT, Element, Limits},
+};
+use tonic::Status;
+
+use super::{
+    Broker, BrokerError,
+    service::{AdminService, status},
+};
+use crate::telemetry::{OPERATOR, audit};
+
+const NS_DISCO_ITEMS: &str = "http://jabber.org/protocol/disco#items";
+
+/// Pubsub nodes asked of a shard at a time.
+const PAGE: usize = 64;
+
+/// How often shards are asked for the steps of a trace.
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+impl<B: Broker> AdminService<B> {
+    /// Sends a chat message from the domain of its recipient, and gives its id.
+    pub(super) async fn send(&self, request: SendMessageRequest) -> Result<String, Status> {
+        let (account, resource) = request.to.split_at(request.to.find('/').unwrap_or(request.to.len()));
+        let account = self.account(account)?;
+        let to = address(&format!("{account}{resource}"))?;
+        // Read again, so that the limits of a device's stanza hold.
+        let body = element(&Element::new("body", CLIENT).with_text(request.text).to_bytes())?;
+        let id = format!("{:016x}", random()?);
+        let message = Stanza::message(MessageType::Chat, [&body])
+            .with_id(id.as_str())
+            .with_from(address(account.domain())?)
+            .with_to(to);
+        audit(OPERATOR, "send-message", account.as_str());
+        let shard = self.shard_of(jid::slot(account.as_str()))?;
+        match self.ask_shard(shard, Administer::Send(Arc::new(message))).await? {
+            Administered::Done => Ok(id),
+            _ => Err(status(BrokerError::NotFound(account))),
+        }
+    }
+
+    /// Has a pubsub node answer a request as it would its owner's; gives the content of the result.
+    pub(super) async fn query_node(&self, request: PubsubQueryRequest) -> Result<Option<Element>, Status> {
+        let service = self.pubsub_service(&request.service)?;
+        let query = element(request.xml.as_bytes())?;
+        let node = heronry_broker::pubsub::node_of(&query).and_then(NodeId::new);
+        let node = node.ok_or_else(|| Status::invalid_argument("the id of a pubsub node has 1 to 1023 bytes"))?;
+        let node = NodeAddress::new(service.clone(), node);
+        let (type_, act) = match request.set {
+            true => (IqType::Set, "change-pubsub-node"),
+            false => (IqType::Get, "read-pubsub-node"),
+        };
+        audit(OPERATOR, act, node.entity());
+        self.ask_pubsub(self.shard_of(node.slot())?, &service, type_, &query)
+            .await
+    }
+
+    /// The nodes of a service, shard by shard; a page is asked for when the one before has been sent.
+    pub(super) fn node_pages(
+        &self,
+        service: &str,
+    ) -> Result<BoxStream<'static, Result<PubsubListReply, Status>>, Status> {
+        let (admin, service, shards) = (self.clone(), self.pubsub_service(service)?, self.shards()?);
+        let pages = stream::try_unfold((0, Position::First), move |(shard, position)| {
+            let (admin, service) = (admin.clone(), service.clone());
+            async move {
+                if shard == shards {
+                    return Ok(None);
+                }
+                let nodes = admin.node_page(ShardId(shard), &service, position).await?;
+                let next = match nodes.last() {
+                    Some(last) => (shard, Position::After(last.node.clone())),
+                    None => (shard + 1, Position::First),
+                };
+                Ok(Some((PubsubListReply { nodes }, next)))
+            }
+        });
+        Ok(pages.boxed())
+    }
+
+    /// The steps of stanzas from and to an address, until the stream is dropped. With the first reply the trace has begun.
+    pub(super) fn trace_steps(&self, jid: &str) -> Result<BoxStream<'static, Result<TraceReply, Status>>, Status> {
+        let jid = self.account(jid).map(Jid::from).or_else(|_| address(jid))?;
+        audit(OPERATOR, "trace", jid.as_str());
+        let (admin, request) = (self.clone(), Administer::Trace { id: random()?, jid });
+        let replies = stream::try_unfold(Duration::ZERO, move |pause| {
+            let (admin, request) = (admin.clone(), request.clone());
+            async move {
+                tokio::time::sleep(pause).await;
+                Ok(Some((admin.poll_trace(&request).await?, POLL_EVERY)))
+            }
+        });
+        Ok(replies.boxed())
+    }
+
+    async fn poll_trace(&self, request: &Administer) -> Result<TraceReply, Status> {
+        let polls = (0..self.shards()?).map(|shard| self.ask_shard(ShardId(shard), request.clone()));
+        let mut reply = TraceReply::default();
+        for (shard, polled) in (0..).zip(future::join_all(polls).await) {
+            match polled {
+                Ok(Administered::Traced { steps, dropped }) => {
+                    reply.dropped += u64::from(dropped);
+                    reply.steps.extend(steps.into_iter().map(|step| TraceStep {
+                        at: step.at.0,
+                        shard,
+                        step: step.step,
+                        stanza: step.stanza,
+                    }));
+                }
+                Ok(_) => return Err(Status::failed_precondition("too many traces are running: end one")),
+                Err(_) => reply.silent_shards.push(shard),
+            }
+        }
+        reply.steps.sort_by_key(|step| step.at);
+        Ok(reply)
+    }
+
+    async fn node_page(
+        &self,
+        shard: ShardId,
+        service: &BareJid,
+        position: Position,
+    ) -> Result<Vec<PubsubNode>, Status> {
+        let page = Page {
+            max: Some(PAGE),
+            position,
+        };
+        let query = Element::new("query", NS_DISCO_ITEMS).with_child(page.to_element());
+        let list = self.ask_pubsub(shard, service, IqType::Get, &query).await?;
+        let items = list.iter().flat_map(Element::children);
+        let nodes = items.filter(|item| item.is("item", NS_DISCO_ITEMS)).filter_map(|item| {
+            Some(PubsubNode {
+                node: item.attr("node")?.to_owned(),
+                title: item.attr("name").unwrap_or_default().to_owned(),
+            })
+        });
+        Ok(nodes.collect())
+    }
+
+    async fn ask_pubsub(
+        &self,
+        shard: ShardId,
+        service: &BareJid,
+        type_: IqType,
+        query: &Element,
+    ) -> Result<Option<Element>, Status> {
+        let domain = self.config().domains.first().map_or("", String::as_str);
+        let request = Stanza::iq(type_, OPERATOR_RESOURCE, Some(query))
+            .with_from(address(&format!("{domain}/{OPERATOR_RESOURCE}"))?)
+            .with_to(service.clone());
+        let Administered::Reply(reply) = self.ask_shard(shard, Administer::Pubsub(Arc::new(request))).await? else {
+            return Err(Status::internal(format!("{service} has not answered")));
+        };
+        let Some(error) = reply.stanza_error() else {
+            return Ok(reply.payload_element().ok());
+        };
+        let text = error.text.as_ref().map(|text| format!(" ({text})")).unwrap_or_default();
+        let sentence = format!("{service} answers {error}{text}");
+        Err(match error.type_ {
+            ErrorType::Wait => Status::unavailable(sentence),
+            _ => Status::failed_precondition(sentence),
+        })
+    }
+
+    /// The service at an address; the first one when that is empty.
+    fn pubsub_service(&self, named: &str) -> Result<BareJid, Status> {
+        let services = self.config().pubsub_services();
+        let found = services
+            .iter()
+            .find(|service| named.is_empty() || service.eq_ignore_ascii_case(named));
+        match found {
+            Some(service) => Ok(address(service)?.to_bare()),
+            None if services.is_empty() => Err(Status::failed_precondition(
+                "there is no pubsub service: set `pubsub.service`",
+            )),
+            None => Err(Status::invalid_argument(format!(
+                "there is no pubsub service {named:?}, only {}",
+                services.join(", ")
+            ))),
+        }
+    }
+
+    async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, Status> {
+        self.broker().ask_shard(shard, request).await.map_err(status)
+    }
+
+    fn shard_of(&self, slot: u16) -> Result<ShardId, Status> {
+        Ok(self.broker().shard_map().map_err(status)?.shard_of(slot))
+    }
+
+    fn shards(&self) -> Result<u16, Status> {
+        Ok(self.broker().shard_map().map_err(status)?.shards())
+    }
+}
+
+fn address(text: &str) -> Result<Jid, Status> {
+    Jid::parse(text).map_err(|_| Status::invalid_argument(format!("{text:?} is not an address")))
+}
+
+fn element(xml: &[u8]) -> Result<Element, Status> {
+    Element::parse(xml, &Limits::default())
+        .map_err(|error| Status::invalid_argument(format!("no stanza can carry that: {error}")))
+}
+
+fn random() -> Result<u64, Status> {
+    getrandom::u64().map_err(|error| Status::internal(format!("the system gives no random bytes: {error}")))
+}

@@ -1,0 +1,82 @@
+//! `heronry hook`: what an orchestrator runs before it stops a node or upgrades a cluster. The image has no shell for scripts.
+
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use clap::Subcommand;
+use heronry_proto::admin::{ClusterNode, Health};
+
+use super::{Failure, client, cluster, failure, probe, quorum, say};
+use crate::config::{Config, Role};
+
+/// The pause before the cluster is asked again.
+const AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Subcommand)]
+pub(super) enum HookCommand {
+    /// Before SIGTERM: a core waits until its shards can spare it, and stays a member; an edge hands its devices over, and leaves
+    PreStop {
+        /// How long a core waits at most, and how long an edge tries to begin
+        #[arg(long, value_name = "TIME", default_value = "60s", value_parser = humantime::parse_duration)]
+        timeout: Duration,
+    },
+    /// Before an upgrade: exit code 1 when the cluster is degraded, or a core would be removed that has not left
+    PreUpgrade {
+        /// The address of a core that exists after the upgrade; without any, all do
+        #[arg(long = "core", value_name = "ADDRESS")]
+        cores: Vec<String>,
+    },
+}
+
+pub(super) fn run(command: HookCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        // A node that failed its liveness probe is restarted in place: it has nothing to hand over, and stays a member.
+        HookCommand::PreStop { .. } if probe::get("/healthz", config).is_err() => Ok(()),
+        HookCommand::PreStop { timeout } if config.roles.contains(&Role::Core) => {
+            repeat(timeout, || can_be_spared(config))
+        }
+        HookCommand::PreStop { timeout } => repeat(timeout, || cluster::drain(String::new(), true, config)),
+        HookCommand::PreUpgrade { cores } => may_be_upgraded(&cores, config),
+    }
+}
+
+/// Tries until it succeeds, is refused, or the time is over.
+fn repeat(timeout: Duration, attempt: impl Fn() -> Result<(), Failure>) -> Result<(), Failure> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(failure) if failure.code != failure::REFUSED && began.elapsed() < timeout => sleep(AGAIN_AFTER),
+            result => return result,
+        }
+    }
+}
+
+fn can_be_spared(config: &Config) -> Result<(), Failure> {
+    let status = client::ask(config, cluster::ask)?;
+    match &quorum::stopped_without(&status, status.node_id)[..] {
+        [] => Ok(()),
+        shards => Err(Failure::new(
+            failure::DEGRADED,
+            format!("without this node these shards stop: {}", shards.join(", ")),
+        )),
+    }
+}
+
+fn may_be_upgraded(cores: &[String], config: &Config) -> Result<(), Failure> {
+    let status = client::ask(config, cluster::ask)?;
+    say(cluster::as_text(&status));
+    let is_removed = |node: &&ClusterNode| {
+        let is_core = node.roles.iter().any(|role| role == Role::Core.name());
+        is_core && cluster::is_member(node) && !cores.is_empty() && !cores.contains(&node.address)
+    };
+    let sentence = match status.nodes.iter().find(is_removed) {
+        Some(ClusterNode { address, .. }) => {
+            format!("the upgrade removes {address}, which has not left: run `heronry cluster drain --wait {address}` first")
+        }
+        None if status.health() == Health::Healthy => return Ok(()),
+        None => "the cluster is degraded: upgrade when it is healthy, or leave this check out (Helm: --set upgradeCheck=false)".to_owned(),
+    };
+    Err(Failure::new(failure::DEGRADED, sentence))
+}

@@ -1,0 +1,227 @@
+//! `heronry pubsub list|show|items|delete` and `heronry publish`: requests of XEP-0060 with an owner's rights.
+
+use clap::{Args, Subcommand};
+use heronry_proto::admin::{PubsubListRequest, PubsubQueryRequest};
+use heronry_xmpp::{
+    xep::{
+        data_forms,
+        pubsub::{NS, NS_OWNER},
+        rsm,
+    },
+    xml::{Element, Limits},
+};
+use serde_json::{Map, Value, json};
+
+use super::{Failure, client, failure, printable, say};
+use crate::config::Config;
+
+/// The namespace of XEP-0335.
+const NS_JSON: &str = "urn:xmpp:json:0";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum PubsubCommand {
+    /// Print the nodes of a service, one a line: id, title
+    List(ServiceArgs),
+    /// Print a node's configuration, affiliations and subscriptions
+    Show(NodeArgs),
+    /// Print a node's newest items, one a line: id, payload
+    Items {
+        #[command(flatten)]
+        node: NodeArgs,
+        /// How many at most
+        #[arg(long, default_value_t = 10, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        last: u32,
+    },
+    /// Delete a node with its items; its subscribers are notified
+    Delete(NodeArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ServiceArgs {
+    /// The pubsub service, for example pubsub.example.org [default: that of the first domain]
+    #[arg(long, value_name = "JID", default_value = "", hide_default_value = true)]
+    service: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NodeArgs {
+    /// The id of the pubsub node
+    node: String,
+    #[command(flatten)]
+    at: ServiceArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PublishArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// An XML element; or JSON or any other text, which travels as JSON (XEP-0335)
+    #[arg(allow_negative_numbers = true)]
+    payload: String,
+    /// The id of the item, which replaces one with the same id [default: a new one]
+    #[arg(long)]
+    id: Option<String>,
+}
+
+pub(super) fn run(command: PubsubCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        PubsubCommand::List(args) => list(args, config),
+        PubsubCommand::Show(node) => show(&node, config),
+        PubsubCommand::Items { node, last } => items(&node, last, config),
+        PubsubCommand::Delete(node) => {
+            node.ask(true, Element::new("delete", NS_OWNER), None, config)?;
+            node.at
+                .print(&json!({ "deleted": node.node }), [format!("{} deleted", node.node)]);
+            Ok(())
+        }
+    }
+}
+
+pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure> {
+    let PublishArgs { node, payload, id } = args;
+    let mut item = Element::new("item", NS).with_child(payload_of(&payload)?);
+    if let Some(id) = id {
+        item.set_attr("id", id);
+    }
+    let answer = node.ask(true, Element::new("publish", NS).with_child(item), None, config)?;
+    let id = entries(&answer).find_map(|item| item.attr("id")).unwrap_or_default();
+    let line = format!("item {id} published to {}", node.node);
+    node.at.print(&json!({ "node": node.node, "id": id }), [line]);
+    Ok(())
+}
+
+fn payload_of(text: &str) -> Result<Element, Failure> {
+    if text.trim_start().starts_with('<') {
+        return Element::parse(text.trim(), &Limits::default())
+            .map_err(|error| Failure::new(failure::USAGE, format!("the payload is not one XML element: {error}")));
+    }
+    let json = match serde_json::from_str::<Value>(text) {
+        Ok(_) => text.to_owned(),
+        Err(_) => Value::from(text).to_string(),
+    };
+    Ok(Element::new("json", NS_JSON).with_text(json))
+}
+
+fn list(args: ServiceArgs, config: &Config) -> Result<(), Failure> {
+    let request = PubsubListRequest {
+        service: args.service.clone(),
+    };
+    let mut nodes = Vec::new();
+    client::ask_for_long(config, async |admin| {
+        let mut pages = admin.pubsub_list(request).await?.into_inner();
+        while let Some(page) = pages.message().await? {
+            nodes.extend(page.nodes.into_iter().map(|node| (node.node, node.title)));
+        }
+        Ok(())
+    })?;
+    nodes.sort_unstable();
+    args.print_pairs(["node", "title"], &nodes);
+    Ok(())
+}
+
+fn items(node: &NodeArgs, last: u32, config: &Config) -> Result<(), Failure> {
+    let request = Element::new("items", NS).with_attr("max_items", last.to_string());
+    let answer = node.ask(false, request, None, config)?;
+    let item = |item: &Element| (attribute(item, "id"), item.children().map(xml).collect());
+    let items: Vec<_> = entries(&answer).map(item).collect();
+    node.at.print_pairs(["id", "payload"], &items);
+    Ok(())
+}
+
+fn show(node: &NodeArgs, config: &Config) -> Result<(), Failure> {
+    let form = node.ask(false, Element::new("configure", NS_OWNER), None, config)?;
+    let fields = entries(&form).flat_map(Element::children).filter_map(|field| {
+        let name = field.attr("var").filter(|name| *name != "FORM_TYPE")?;
+        let values = field.children().filter(|child| child.is("value", data_forms::NS));
+        Some((
+            name.to_owned(),
+            values.map(Element::text).collect::<Vec<_>>().join(", "),
+        ))
+    });
+    let sections = [
+        ("configuration", fields.collect()),
+        ("affiliations", node.members("affiliations", "affiliation", config)?),
+        ("subscriptions", node.members("subscriptions", "subscription", config)?),
+    ];
+    let (mut object, mut lines) = (Map::new(), Vec::new());
+    for (section, pairs) in sections {
+        lines.push(section.to_owned());
+        lines.extend(pairs.iter().map(|(name, value)| format!("  {name}  {value}")));
+        object.insert(section.to_owned(), Value::from_iter(pairs));
+    }
+    node.at.print(&object.into(), lines);
+    Ok(())
+}
+
+impl NodeArgs {
+    /// Addresses with their affiliation or subscription, of all pages (XEP-0059).
+    fn members(&self, list: &'static str, state: &str, config: &Config) -> Result<Vec<(String, String)>, Failure> {
+        let (mut members, mut position) = (Vec::new(), rsm::Position::First);
+        loop {
+            let page = rsm::Page { max: None, position };
+            let answer = self.ask(false, Element::new(list, NS_OWNER), Some(page), config)?;
+            members.extend(entries(&answer).map(|entry| (attribute(entry, "jid"), attribute(entry, state))));
+            match answer.child("set", rsm::NS).and_then(|set| set.child("last", rsm::NS)) {
+                Some(last) => position = rsm::Position::After(last.text()),
+                None => return Ok(members),
+            }
+        }
+    }
+
+    /// Asks the node; gives the `<pubsub/>` of the result, an empty one when there is none.
+    fn ask(&self, set: bool, action: Element, page: Option<rsm::Page>, config: &Config) -> Result<Element, Failure> {
+        let empty = Element::new("pubsub", action.ns().to_owned());
+        let query = empty.clone().with_child(action.with_attr("node", &self.node));
+        let request = PubsubQueryRequest {
+            service: self.at.service.clone(),
+            set,
+            xml: xml(&query.with_children(page.map(|page| page.to_element()))),
+        };
+        let reply = client::ask(config, async |admin| admin.pubsub_query(request).await)
+            .map_err(|failure| Failure::new(failure.code, format!("node {:?}: {}", self.node, failure.sentence)))?;
+        match reply.into_inner().xml.as_str() {
+            "" => Ok(empty),
+            xml => Element::parse(xml, &Limits::trusted())
+                .map_err(|error| Failure::new(1, format!("the broker's answer cannot be read: {error}"))),
+        }
+    }
+}
+
+impl ServiceArgs {
+    fn print(&self, json: &Value, lines: impl IntoIterator<Item = String>) {
+        match self.json {
+            true => say(json),
+            false => lines.into_iter().for_each(|line| say(printable(line.trim_end()))),
+        }
+    }
+
+    fn print_pairs(&self, [first, second]: [&str; 2], pairs: &[(String, String)]) {
+        let objects = pairs
+            .iter()
+            .filter(|_| self.json)
+            .map(|pair| json!({ first: pair.0, second: pair.1 }));
+        self.print(
+            &objects.collect(),
+            pairs.iter().map(|pair| format!("{}  {}", pair.0, pair.1)),
+        );
+    }
+}
+
+/// What the list, or the form, in an answer consists of.
+fn entries(answer: &Element) -> impl Iterator<Item = &Element> {
+    let lists = answer.children().filter(|child| child.ns() != rsm::NS);
+    lists.flat_map(Element::children)
+}
+
+fn attribute(element: &Element, name: &str) -> String {
+    element.attr(name).unwrap_or_default().to_owned()
+}
+
+fn xml(element: &Element) -> String {
+    let mut xml = String::new();
+    element.write_str(&mut xml, "");
+    xml
+}
