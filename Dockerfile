@@ -25,12 +25,11 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
  && ROCKSDB_LIB_DIR=$(tools/rocksdb.sh) cargo build --release --locked -p heronry-node \
  && strip --strip-debug -o /heronry.stripped target/release/heronry
 
-# What the program needs of a system, and nothing else: its libraries, a user, and how names are looked up.
+# What the program needs of a system, and nothing else: its libraries, public authorities, a user, and how names are looked up.
 FROM debian:${DEBIAN}-slim AS files
 COPY --from=build /heronry.stripped /image/usr/local/bin/heronry
-# The hooks of pods (helm/heronry) are small scripts; nothing else uses these two.
-RUN mkdir -p /image/bin && cp /bin/sh /bin/sleep /image/bin/
-RUN ldd /image/usr/local/bin/heronry /image/bin/* | grep -o '/lib[^ ]*' | sort -u | xargs cp --dereference --parents --target-directory /image \
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/
+RUN ldd /image/usr/local/bin/heronry | grep -o '/lib[^ ]*' | sort -u | xargs cp --dereference --parents --target-directory /image \
  && mkdir -p /image/etc/heronry /image/var/lib /image/tmp && chmod 1777 /image/tmp \
  && echo 'heronry:x:5222:5222::/var/lib/heronry:/bin/false' >/image/etc/passwd \
  && echo 'heronry:x:5222:' >/image/etc/group \
@@ -47,7 +46,7 @@ LABEL org.opencontainers.image.title="Heronry" \
       org.opencontainers.image.revision="${REVISION}"
 COPY --from=files /image /
 COPY --from=files --chown=5222:5222 /data /var/lib/heronry
-ENV PATH=/usr/local/bin:/bin
+ENV PATH=/usr/local/bin
 USER 5222:5222
 # The data directory is here unless the configuration names another one. Everything else may be read-only.
 WORKDIR /var/lib/heronry

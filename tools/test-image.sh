@@ -53,8 +53,12 @@ buildah "${store[@]}" bud --quiet --isolation chroot --tag "docker.io/library/de
 
 # The Dockerfile without its compilers: what they leave is there already.
 mkdir "$work/image"
-cp "$binary" "$work/image/heronry.stripped"
-{ echo "ARG DEBIAN=$release"; echo 'FROM scratch AS build'; echo 'COPY heronry.stripped /'; sed -n '/^FROM debian/,$p' Dockerfile; } >"$work/image/Dockerfile"
+strip --strip-debug -o "$work/image/heronry.stripped" "$binary"
+cp /etc/ssl/certs/ca-certificates.crt "$work/image/"
+{
+  printf '%s\n' "ARG DEBIAN=$release" 'FROM scratch AS build' 'COPY heronry.stripped /' 'COPY ca-certificates.crt /etc/ssl/certs/'
+  sed -n '/^FROM debian/,$p' Dockerfile
+} >"$work/image/Dockerfile"
 buildah "${store[@]}" bud --quiet --isolation chroot --pull-never --format docker --tag localhost/heronry "$work/image" >/dev/null
 container=$(buildah "${store[@]}" from --pull-never localhost/heronry)
 within() { buildah "${store[@]}" run --isolation chroot "$container" -- "$@"; }
@@ -62,31 +66,27 @@ within() { buildah "${store[@]}" run --isolation chroot "$container" -- "$@"; }
 # Ports are the machine's own, so the broker gets an address that nobody else has.
 ip=127.$((RANDOM % 200 + 20)).$((RANDOM % 250)).1
 flags=(--set "admin.listen=$ip:5280" --set "edge.c2s=$ip:5222" --set "edge.c2s_tls=$ip:5223")
-# shellcheck disable=SC2016 # the image's shell knows them
-within sh -c 'echo $$ >/var/lib/heronry/pid; exec heronry run "$@"' sh "${flags[@]}" >"$work/out" 2>"$work/log" &
+within heronry run "${flags[@]}" >"$work/out" 2>"$work/log" &
 running=$!
 for _ in $(seq 300); do
   grep -q '^heronry: ready' "$work/out" && break
   kill -0 "$running" 2>/dev/null || break
   sleep 0.1
 done
-# shellcheck disable=SC2016 # as above
-pid=$(within sh -c 'read -r pid </var/lib/heronry/pid; echo "$pid"')
+pid=$(ss --no-header --listening --tcp --processes src "$ip:5280" | sed -n 's/.*pid=\([0-9]*\).*/\1/p')
 grep '^heronry: ready' "$work/out" || { cat "$work/log" >&2; say "the broker does not start in the image"; exit 1; }
 
 fail=0
 expect() {
   if [ "$2" = "$3" ]; then echo "ok      $1: ${2:-nothing}"; else say "$1: '$2', not '$3'"; fail=1; fi
 }
-within heronry user add juliet@localhost --password wherefore "${flags[@]}"
+within heronry self-test "${flags[@]}"
 within heronry status "${flags[@]}" >/dev/null || { say "heronry status in the image ends with $?"; fail=1; }
-if within heronry probe --help >/dev/null 2>&1; then
-  within heronry probe healthz "${flags[@]}" || { say "heronry probe healthz, the image's health check, ends with $?"; fail=1; }
-fi
+within heronry probe healthz "${flags[@]}" || { say "heronry probe healthz, the image's health check, ends with $?"; fail=1; }
 root=$(buildah "${store[@]}" mount "$container")
 expect 'the user of the process' "$(awk '/^Uid/ { print $2 }' "/proc/$pid/status")" 5222
 expect 'what it has written elsewhere' "$(find "$root" -path "$root/var/lib/heronry" -prune -o -user 5222 -print)" ''
-expect 'programs' "$(find "$root/bin" "$root/usr/local/bin" -type f -printf '%f ')" 'sh sleep heronry '
+expect 'programs' "$(find "$root" -type f -executable ! -name '*.so*' -printf '%f ')" 'heronry '
 inspect() { buildah "${store[@]}" inspect --type image --format "$1" localhost/heronry; }
 expect 'the signal that ends it' "$(inspect '{{.Docker.Config.StopSignal}}')" SIGTERM
 expect 'its health check' "$(inspect '{{.Docker.Config.Healthcheck.Test}}')" '[CMD heronry probe healthz]'

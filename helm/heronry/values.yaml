@@ -12,6 +12,15 @@ single: false
 # (domains, roles, certificates, addresses) are not among them.
 config: {}
 
+# Settings of the whole cluster (`heronry cluster settings`), which each core sets when it starts. Write "off" with quotes.
+clusterSettings:
+  # Other cores get the replicas of one that is dead for so long; a core that comes back with an empty volume gets them at once.
+  replace_after: 30m
+  # An edge whose pod vanished without its hook counts as gone after this time.
+  forget_edges_after: 5m
+  # New cores get their share of the replicas.
+  rebalance: always
+
 # A secret whose files are at /etc/heronry/files, for keys that name files, such as config.tls.client_ca.
 files:
   existingSecret: ""
@@ -30,7 +39,7 @@ cores:
     size: 20Gi
     # Empty: the storage class that is the default in the cluster.
     storageClass: ""
-  # How long a core that is to stop waits at most until the others have all replicas of what it holds.
+  # How long a core that is to stop waits at most until its shards keep their quorums without it.
   waitForOthersSeconds: 60
   # Empty: as long as it waits for others, and half a minute to end.
   terminationGracePeriodSeconds: null
@@ -58,7 +67,7 @@ edges:
     max: 10
     # Percent of the CPU that is requested.
     cpu: 70
-    # Connections per edge; wants a metrics adapter that offers edge_connections of pods. 0: by CPU only.
+    # Connections per edge; wants a metrics adapter that offers heronry_edge_connections of pods. 0: by CPU only.
     connections: 0
     # How long there must have been too many edges before one is taken away, and how long after it the next.
     scaleDownAfterSeconds: 1800

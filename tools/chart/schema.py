@@ -28,6 +28,7 @@ OURS = {
     "peer.key",
     "peer.listen",
     "peer.seeds",
+    "peer.settings",
     "peer.zone",
     "storage.data",
     "tls.certificate",

@@ -28,7 +28,11 @@
   "key" "/etc/heronry/peer/tls.key"
   "ca" "/etc/heronry/peer/ca.crt"
 }}
-{{- if eq .role "core" }}{{ $_ := set $peer "bootstrap" (len $seeds) }}{{ end }}
+{{- if eq .role "core" }}
+{{- $settings := list }}
+{{- range $name, $value := $values.clusterSettings }}{{ $settings = append $settings (print $name "=" $value) }}{{ end }}
+{{- $_ := merge $peer (dict "bootstrap" (len $seeds) "settings" $settings) }}
+{{- end }}
 {{- $_ := set $ours "peer" $peer }}
 {{- end }}
 {{- include "heronry.toml" (dict "prefix" "" "values" (mergeOverwrite (deepCopy $values.config) $ours)) | trim }}

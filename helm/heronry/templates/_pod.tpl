@@ -88,11 +88,8 @@ spec:
       lifecycle:
         preStop:
           exec:
-            command:
-              - /bin/sh
-              - -c
-              - |
-                {{- include (printf "heronry.%sPreStop" .role) .root | nindent 16 }}
+            # A core waits until its shards can spare it, and stays a member. An edge hands its devices over, and leaves.
+            command: [heronry, hook, pre-stop, --timeout={{ eq .role "core" | ternary .root.Values.cores.waitForOthersSeconds 10 }}s]
       {{- end }}
       resources: {{- toYaml .values.resources | nindent 8 }}
       volumeMounts:
@@ -126,35 +123,6 @@ spec:
     - name: data
       emptyDir: {}
     {{- end }}
-{{- end }}
-
-{{/* A core stays a member. It waits for as long as another one lacks something, because the loss of two could stop a shard. Exit code 1 means
-degraded. One that holds no replicas, because it was drained, is missed by nobody. */}}
-{{- define "heronry.corePreStop" -}}
-waited=0
-while [ "$waited" -lt {{ .Values.cores.waitForOthersSeconds }} ]; do
-  status=$(heronry cluster status --check 2>/dev/null)
-  [ $? = 1 ] || break
-  echo "$status" | while read -r _ _ _ _ _ address _ replicas _; do
-    if [ "$address $replicas" = "$HERONRY_PEER__ADVERTISE 0" ]; then exit 1; fi
-  done || break
-  sleep 1
-  waited=$((waited + 1))
-done
-{{- end }}
-
-{{/* An edge leaves: the next pod is a new one. Its devices are sent to the others a few at a time. Only a container that is restarted because it
-is of no use (1) stays in its pod and has to remain a member. Exit code 10 means that it cannot be done at this moment, as when a core restarts. */}}
-{{- define "heronry.edgePreStop" -}}
-heronry probe healthz >/dev/null 2>&1
-[ $? != 1 ] || exit 0
-tries=0
-while [ "$tries" -lt 10 ]; do
-  heronry cluster drain --wait "$HERONRY_PEER__ADVERTISE"
-  [ $? = 10 ] || break
-  sleep 1
-  tries=$((tries + 1))
-done
 {{- end }}
 
 {{/* For every pod, those of hooks included. */}}
@@ -192,10 +160,15 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/component: helper
 {{- end }}
 
-{{/* How a pod that is no broker asks one: Kubernetes tells every pod the addresses of Services. */}}
+{{/* The address of a Service, which Kubernetes tells every pod: dict "root" $ "suffix" ""|"-admin" "port" PORT. */}}
+{{- define "heronry.serviceAddress" -}}
+{{- $host := printf "$(%s_SERVICE_HOST)" (print (include "heronry.fullname" .root) .suffix | upper | replace "-" "_") -}}
+{{ printf (.root.Values.ipv6 | ternary "[%s]:%d" "%s:%d") $host (int .port) | quote }}
+{{- end }}
+
+{{/* How a pod that is no broker asks one. */}}
 {{- define "heronry.askVariables" -}}
-{{- $host := printf "$(%s_ADMIN_SERVICE_HOST)" (include "heronry.fullname" . | upper | replace "-" "_") -}}
 - name: HERONRY_ADMIN__LISTEN
-  value: {{ .Values.ipv6 | ternary (printf "[%s]:5280" $host) (printf "%s:5280" $host) | quote }}
+  value: {{ include "heronry.serviceAddress" (dict "root" . "suffix" "-admin" "port" 5280) }}
 {{ include "heronry.tokenVariable" . }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- /* Values that fit their types and not each other. Each is refused with what to do. */}}
-{{- if and (not .Values.single) (lt (int .Values.cores.count) 3) }}
-{{- fail (printf "cores.count is %d, and every shard has 3 replicas: take at least 3, or single=true for one pod" (int .Values.cores.count)) }}
+{{- $replicas := max 3 (.Values.clusterSettings.replicas | default 3) }}
+{{- if and (not .Values.single) (lt (int .Values.cores.count) $replicas) }}
+{{- fail (printf "cores.count is %d, and every shard has %d replicas: take at least %d, or single=true for one pod" (int .Values.cores.count) $replicas $replicas) }}
 {{- end }}
 {{- with .Values.edges.terminationGracePeriodSeconds }}
 {{- $needed := add (include "heronry.handoverSeconds" $) (include "heronry.endSeconds" $) }}

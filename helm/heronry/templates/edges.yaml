@@ -42,7 +42,7 @@ spec:
     {{- if .connections }}
     - type: Pods
       pods:
-        metric: {name: edge_connections}
+        metric: {name: heronry_edge_connections}
         target: {type: AverageValue, averageValue: {{ .connections | quote }}}
     {{- end }}
   behavior:

@@ -21,31 +21,15 @@ spec:
       containers:
         - name: ask
           {{- include "heronry.container" . | nindent 10 }}
-          command:
-            - /bin/sh
-            - -c
-            - |
-              {{- include "heronry.upgradeCheck" . | nindent 14 }}
+          # Nothing may be wrong, and a core that this upgrade takes away must have left.
+          args:
+            - hook
+            - pre-upgrade
+            {{- range $core := until (.Values.single | ternary 0 (int .Values.cores.count)) }}
+            - --core={{ include "heronry.coreAddress" (dict "root" $ "core" $core) }}
+            {{- end }}
           env: {{- include "heronry.askVariables" . | nindent 12 }}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 128Mi}
-{{- end }}
-
-{{/* Nothing may be wrong, and a core that this upgrade takes away must have left. */}}
-{{- define "heronry.upgradeCheck" -}}
-status=$(heronry cluster status --check) || {
-  echo "$status"
-  echo 'upgrade when the cluster is healthy; if the upgrade is to mend it, add --set upgradeCheck=false'
-  exit 1
-}
-{{- if not .Values.single }}
-stay=' {{ range $core := until (int .Values.cores.count) }}{{ include "heronry.coreAddress" (dict "root" $ "core" $core) }} {{ end }}'
-echo "$status" | while read -r _ state _ roles _ address _; do
-  case "$state $roles" in 'active core' | 'draining core') ;; *) continue ;; esac
-  case $stay in *" $address "*) continue ;; esac
-  echo "cores.count is {{ .Values.cores.count }}, and $address has not left: run 'heronry cluster drain --wait $address' in one of the pods first"
-  exit 1
-done
-{{- end }}
 {{- end }}

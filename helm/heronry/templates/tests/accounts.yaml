@@ -1,4 +1,4 @@
-{{- /* An account is made and removed again: a request reaches a shard, a majority writes it, and the answer comes back. */}}
+{{- /* A temporary account logs in at the Service for devices, and sends itself a message. */}}
 apiVersion: v1
 kind: Pod
 metadata:
@@ -13,14 +13,7 @@ spec:
   containers:
     - name: test
       {{- include "heronry.container" . | nindent 6 }}
-      command:
-        - /bin/sh
-        - -ec
-        - |
-          heronry cluster status
-          account=helm-test@{{ include "heronry.domains" . | fromJsonArray | first }}
-          heronry user add "$account" --password "$HERONRY_ADMIN_TOKEN"
-          heronry user delete "$account"
+      args: [self-test, --server, {{ include "heronry.serviceAddress" (dict "root" . "suffix" "" "port" .Values.service.c2s) }}]
       env: {{- include "heronry.askVariables" . | nindent 8 }}
       resources:
         requests: {cpu: 50m, memory: 64Mi}
