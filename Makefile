@@ -77,7 +77,7 @@ test-rust:
 
 # What runs the broker elsewhere: the chart and its pods, alerts, the Debian package, the image.
 test-operations:
-	@tools/link-binaries.sh debug heronry
+	@tools/link-binaries.sh debug heronry heronry-loadtest
 	@tools/test-alerts.sh
 	@export HERONRY_BIN=$$PWD/target/debug/heronry; tools/test-chart.sh && tools/test-chart.sh lives && tools/test-image.sh
 	@tools/test-package.sh dev

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test-chart.sh [check|lives|update]: tests helm/heronry without a cluster, with the broker in $HERONRY_BIN, or the one that was built last.
 #   check   what the chart renders for tools/chart/accepted is good for Helm, Kubernetes and the broker; tools/chart/refused is refused
-#   lives   its pods live as processes on loopback addresses: they found a cluster, restart, leave, and lose a disk
+#   lives   its pods live as processes in network namespaces, under load: they found a cluster, grow, shrink, are killed, and lose a disk
 #   update  writes the keys of docs/configuration.md into the chart's schema
 set -euo pipefail
 cd "$(dirname "$0")/.."

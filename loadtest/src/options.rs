@@ -275,7 +275,7 @@ pub struct SteadyOptions {
     /// A device publishes an item to a pubsub node, which it shares with two others, in every so many rounds; 0 is never.
     #[arg(long, value_name = "ROUNDS", default_value_t = 0)]
     pub publish_every: u32,
-    /// How long, in seconds. What is under way then may arrive within a minute.
+    /// How long, in seconds; Ctrl-C ends it sooner. What is under way then may arrive within a minute.
     #[arg(long, value_parser = seconds, default_value = "10")]
     pub duration: Duration,
     /// Write what devices see to this file, as lines of JSON for `check`.

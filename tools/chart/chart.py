@@ -82,11 +82,16 @@ def until(what: str, seconds: float, check: Callable[[], bool]) -> None:
         time.sleep(0.2)
 
 
+def expanded(text: str, variables: dict[str, str]) -> str:
+    """A text in which `$(NAME)` is replaced, as Kubernetes does in arguments and variables."""
+    return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
+
+
 @dataclass
 class Pod:
     """A pod's only container as a process, with its files, variables, probes and hooks, and an address of its own.
 
-    `names` says which texts of the manifests mean something else here, such as names of pods in the cluster's DNS.
+    With `isolated` its processes run in the network namespace that has the pod's name.
     """
 
     name: str
@@ -95,14 +100,15 @@ class Pod:
     manifests: list[Manifest]
     root: Path
     binary: Path
-    names: dict[str, str] = field(default_factory=dict)
+    isolated: bool = False
     labels: dict[str, str] = field(default_factory=dict)
     process: subprocess.Popen[bytes] | None = None
 
     def __post_init__(self) -> None:
         (self.container,) = self.spec["containers"]
         mounts = [mount["mountPath"] for mount in self.container.get("volumeMounts", [])]
-        self.here = self.names | {"0.0.0.0": self.ip} | {path: f"{self.root}{path}" for path in mounts}
+        self.here = {path: f"{self.root}{path}" for path in mounts}
+        self.enter = ["nsenter", f"--net=/run/netns/{self.name}"] if self.isolated else []
         for mount in self.container.get("volumeMounts", []):
             self._mount(mount)
         programs = self.root / "bin"
@@ -112,6 +118,8 @@ class Pod:
 
     def translate(self, text: str) -> str:
         """A text of the manifests as it has to be on this machine."""
+        if not self.here:
+            return text
         longest_first = sorted(self.here, key=len, reverse=True)
         return re.sub("|".join(map(re.escape, longest_first)), lambda found: self.here[found[0]], text)
 
@@ -126,6 +134,7 @@ class Pod:
         path.mkdir(parents=True, exist_ok=True)
         if "secret" in volume:
             for name, value in self._secret(volume["secret"]["secretName"]).items():
+                (path / name).unlink(missing_ok=True)
                 (path / name).write_bytes(value)
                 (path / name).chmod(volume["secret"]["defaultMode"] & 0o700)
 
@@ -150,7 +159,7 @@ class Pod:
             elif "fieldRef" in source:
                 value = fields.get(source["fieldRef"]["fieldPath"], "")
             else:
-                value = re.sub(r"\$\((\w+)\)", lambda found: known[found[1]], variable["value"])
+                value = expanded(variable["value"], known)
             known[variable["name"]] = value
         path = f"{self.root}/bin:{os.environ['PATH']}"
         return {name: self.translate(value) for name, value in known.items()} | {"PATH": path}
@@ -161,7 +170,7 @@ class Pod:
         """Does what `kubectl exec` does."""
         environment = self.environment(services)
         return subprocess.run(
-            [self.translate(word) for word in command],
+            [*self.enter, *(self.translate(expanded(word, environment)) for word in command)],
             env=environment,
             cwd=self.root,
             capture_output=True,
@@ -169,9 +178,21 @@ class Pod:
             timeout=seconds,
         )
 
+    def heronry(self, *arguments: str) -> str:
+        """The output of a command that has to succeed."""
+        done = self.run("heronry", *arguments, seconds=300)
+        assert done.returncode == 0, f"heronry {' '.join(arguments)} in {self.name}:\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def update_volume(self, name: str, manifests: list[Manifest]) -> None:
+        """Does what the kubelet does when the secret of a volume has become the one in these manifests."""
+        installed, self.manifests = self.manifests, manifests
+        self._mount(next(mount for mount in self.container["volumeMounts"] if mount["name"] == name))
+        self.manifests = installed
+
     def start(self) -> None:
         """Starts the container with the arguments that the chart gives it."""
-        command = [str(self.binary), *self.container["args"]]
+        command = [*self.enter, str(self.binary), *self.container["args"]]
         with (self.root / "log").open("ab") as log:
             self.process = subprocess.Popen(command, env=self.environment(), cwd=self.root, stdout=log, stderr=log)
 

@@ -90,12 +90,11 @@ pub async fn run(options: &SteadyOptions) -> anyhow::Result<Report<Steady>> {
     };
     let mut devices = Devices::start(devices?, plan, recorder).await?;
     let (tally, watch) = (devices.tally(), Watch::start()?);
-    match options.watch {
-        true => tokio::select! {
-            said = say(&tally) => said?,
-            () = sleep(options.duration) => {}
-        },
-        false => show(&tally, options.duration).await,
+    tokio::select! {
+        said = say(&tally), if options.watch => said?,
+        () = sleep(options.duration), if options.watch => {}
+        () = show(&tally, options.duration), if !options.watch => {}
+        interrupted = tokio::signal::ctrl_c() => interrupted?,
     }
     let verdict = watch.end()?;
     let lost = devices.rest(REST).await.len();
