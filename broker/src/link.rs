@@ -1,4 +1,4 @@
-//! What edges and shards, and shards among themselves, say to each other.
+//! Link protocol: what edges and shards, and shards among themselves, say to each other.
 //!
 //! Edge and core are two parties that exchange these messages, also inside one process. Between any two of them messages
 //! arrive in the order they were sent or not at all: when one of them dies, or when the link between their nodes breaks, after

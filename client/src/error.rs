@@ -1,4 +1,4 @@
-//! What can go wrong, by who can do something about it.
+//! Errors: what can go wrong, by who can do something about it.
 
 use std::{io, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What a client tells its application.
+//! Events: what a client tells its application.
 
 use std::{
     pin::Pin,

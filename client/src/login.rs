@@ -1,4 +1,5 @@
-//! What a client logs in with: its password at first, then a token that the server has given it (XEP-0484).
+//! Login credentials. What a client logs in with: its password at first, then a token that the server has given it
+//! (XEP-0484).
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! How to connect, as what, and what to do when the connection is lost.
+//! Client options: how to connect, as what, and what to do when the connection is lost.
 
 use std::{
     net::{IpAddr, SocketAddr},

@@ -1,4 +1,4 @@
-//! Which servers are believed to be who they say.
+//! Server certificate verification: which servers are believed to be who they say.
 
 use std::{io, sync::Arc};
 

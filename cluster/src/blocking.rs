@@ -1,4 +1,4 @@
-//! What waits for the disk.
+//! Blocking store calls: what waits for the disk.
 
 use tokio::{
     runtime::{Handle, RuntimeFlavor},

@@ -1,4 +1,4 @@
-//! What can go wrong with groups.
+//! Errors: what can go wrong with groups.
 
 use heronry_storage::{NodeId, ShardId, StoreError};
 

@@ -1,4 +1,4 @@
-//! All groups of this node.
+//! Group registry: all groups of this node.
 
 use std::{
     collections::BTreeMap,

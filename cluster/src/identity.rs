@@ -1,4 +1,4 @@
-//! Which cluster this is.
+//! Cluster identity: which cluster this is.
 
 use std::{fmt, str::FromStr};
 

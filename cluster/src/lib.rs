@@ -1,4 +1,4 @@
-//! Where shards live, and how their writes agree.
+//! Clustering: where shards live, and how their writes agree.
 //!
 //! A *node* is a process with a store. A *shard* is a slice of all addresses; the nodes that hold a *replica* of it are one
 //! Raft *group*, which has a *log* of *entries* and, in each *term*, one *leader* at most. An entry is a list of batches of row

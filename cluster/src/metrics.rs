@@ -1,4 +1,4 @@
-//! What operators see of groups: one function for each event.
+//! Raft metrics. What operators see of groups: one function for each event.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How groups behave.
+//! Group options: how groups behave.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Why a broker does not start, as the exit codes that scripts rely on.
+//! Start errors: why a broker does not start, as the exit codes that scripts rely on.
 
 use std::{io, net::SocketAddr, path::PathBuf};
 

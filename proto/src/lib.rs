@@ -1,5 +1,5 @@
-//! What cluster nodes say to each other, and what they write down: the `.proto` files under `heronry/v1` and the code
-//! generated from them. No logic and no conversions live here.
+//! Protobuf definitions. What cluster nodes say to each other, and what they write down: the `.proto` files under
+//! `heronry/v1` and the code generated from them. No logic and no conversions live here.
 
 /// The generated code, in modules that are nested as the packages are: they refer to each other.
 #[allow(

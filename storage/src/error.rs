@@ -1,4 +1,4 @@
-//! What can go wrong with a store, by who can do something about it.
+//! Errors: what can go wrong with a store, by who can do something about it.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! How keys look on disk. All numbers are big endian, so that the order of bytes is the order of numbers.
+//! Key layout: how keys look on disk. All numbers are big endian, so that the order of bytes is the order of numbers.
 //!
 //! | column family | key | value |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! What survives a crash, and nothing else knows how: RocksDB appears in this crate only.
+//! Storage. What survives a crash, and nothing else knows how: RocksDB appears in this crate only.
 //!
 //! A [`Store`] holds, for every shard this node has a replica of, the shard's log and its applied rows. There are two:
 //! [`RocksStore`] keeps them on disk, [`MemoryStore`] keeps them in memory and loses on [`MemoryStore::crash`] exactly what was

@@ -1,4 +1,5 @@
-//! What operators see of a store: one function for each event. And what every metric of the program is described with.
+//! Storage metrics. What operators see of a store: one function for each event. And what every metric of the program is
+//! described with.
 
 use std::time::Duration;
 

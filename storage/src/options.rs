@@ -1,4 +1,4 @@
-//! How a store behaves. The defaults suit a laptop as well as a node with a few million sessions.
+//! Store options: how a store behaves. The defaults suit a laptop as well as a node with a few million sessions.
 
 /// Options of a [`RocksStore`](crate::RocksStore).
 #[derive(Clone, Debug, PartialEq, Eq)]

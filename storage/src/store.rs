@@ -1,4 +1,4 @@
-//! What a cluster needs of a store.
+//! Store trait: what a cluster needs of a store.
 
 use std::{fmt, ops::Range, sync::Arc, time::Duration};
 

@@ -1,4 +1,5 @@
-//! What somebody who is nobody in particular may do (XEP-0175 §3): talk, and leave nothing behind.
+//! Restrictions on anonymous accounts. What somebody who is nobody in particular may do (XEP-0175 §3): talk, and leave
+//! nothing behind.
 //!
 //! A temporary account has no row but that of its session, which goes with the socket: it cannot be resumed. Nothing is stored
 //! for it, it stores nothing, and it is in nobody's roster.

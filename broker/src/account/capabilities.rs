@@ -1,4 +1,5 @@
-//! What devices want to be notified of, as their capabilities say (XEP-0115, XEP-0390; XEP-0060 §9.2).
+//! Entity capabilities: what devices want to be notified of, as their capabilities say (XEP-0115, XEP-0390; XEP-0060
+//! §9.2).
 //!
 //! The shard that has a device's session finds it out: it looks up the hash in the device's presence, and asks the device when nobody has
 //! told it yet what that stands for. Nothing waits for the answer. What it says is kept in the session's [`SessionFlags`](crate::link::Memory), so the next

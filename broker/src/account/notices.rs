@@ -1,5 +1,5 @@
-//! What everybody is told once (XEP-0133 §4.24 to §4.28). Whoever is there hears a message of the day as an announcement, others when they
-//! are available the next time.
+//! Message of the day and welcome message: what everybody is told once (XEP-0133 §4.24 to §4.28). Whoever is there
+//! hears a message of the day as an announcement, others when they are available the next time.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What a device says and only its server may say. Whoever reads it would believe that the server did, so it is taken out before anybody
-//! does; everything else stays byte for byte.
+//! Forged elements: what a device says and only its server may say. Whoever reads it would believe that the server did,
+//! so it is taken out before anybody does; everything else stays byte for byte.
 //!
 //! Most stanzas have nothing of the kind, and looking for it in them costs a search for one word.
 

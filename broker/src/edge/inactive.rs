@@ -1,5 +1,5 @@
-//! What an inactive device is spared (XEP-0352): presence, of which only the newest of each sender is kept, and messages that say
-//! no more than that somebody types.
+//! Client state indication. What an inactive device is spared (XEP-0352): presence, of which only the newest of each
+//! sender is kept, and messages that say no more than that somebody types.
 //!
 //! They wait here and are written, in the order they came, before anything else is, or when the device is active again. To
 //! the shard they are on their way: it keeps them like everything that is not released, and its credit counts them. So what

@@ -1,4 +1,4 @@
-//! One connection of a device at its edge: from the first byte to the last.
+//! Client connection. One connection of a device at its edge: from the first byte to the last.
 //!
 //! Sans-io. The caller frames the bytes of a socket ([`heronry_xmpp::xml::Framer`]), feeds frames ([`Connection::frame`]) and
 //! what shards say ([`Connection::from_shard`]), and performs the [`Output`]s. While [`Connection::wants_frames`] is false it does

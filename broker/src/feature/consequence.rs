@@ -1,4 +1,5 @@
-//! What an evaluation causes besides its rows and its reply, in the words of accounts and their resources.
+//! Consequences: what an evaluation causes besides its rows and its reply, in the words of accounts and their
+//! resources.
 
 use crate::account::commands::Gather;
 use crate::account::roster::reading::RosterReading;

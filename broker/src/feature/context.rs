@@ -1,4 +1,4 @@
-//! All a feature may see and cause.
+//! Feature context: all a feature may see and cause.
 
 use super::{Audience, Consequence, Said};
 use crate::account::commands::Gather;

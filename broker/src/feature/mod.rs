@@ -1,4 +1,4 @@
-//! What an extension tells the broker about itself, and all it may see and cause.
+//! Feature trait: what an extension tells the broker about itself, and all it may see and cause.
 //!
 //! A feature is a plain function: a request, rows and the time in; writes, a reply and consequences out. It never waits and never
 //! sends.

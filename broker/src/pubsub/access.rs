@@ -1,4 +1,5 @@
-//! Who may do what at a node: affiliations (XEP-0060 §4.1), access models (§4.5, §6.5.1) and publish models.
+//! Access control. Who may do what at a node: affiliations (XEP-0060 §4.1), access models (§4.5, §6.5.1) and publish
+//! models.
 
 use super::config::{AccessModel, Config, PublishModel};
 use super::errors;

@@ -1,4 +1,4 @@
-//! Where a pubsub node is: its service and its id.
+//! Node addresses. Where a pubsub node is: its service and its id.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! What happens to a node by itself: items and subscriptions end (XEP-0060 §12.19, `pubsub#item_expire`), and subscribers turn out to be gone or to
-//! be let in no more.
+//! Expiry. What happens to a node by itself: items and subscriptions end (XEP-0060 §12.19, `pubsub#item_expire`), and
+//! subscribers turn out to be gone or to be let in no more.
 
 use super::config::{AccessModel, SendLast};
 use super::effect::Finding;

@@ -1,4 +1,4 @@
-//! One evaluation by a pubsub node: all it may see and cause, and the use cases by what is asked.
+//! Node evaluation. One evaluation by a pubsub node: all it may see and cause, and the use cases by what is asked.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

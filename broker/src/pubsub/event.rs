@@ -1,4 +1,4 @@
-//! What subscribers and owners are told: the messages of XEP-0060, written.
+//! Event notifications. What subscribers and owners are told: the messages of XEP-0060, written.
 
 use super::address::{NodeId, notification_id};
 use super::body;

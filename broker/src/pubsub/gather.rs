@@ -1,5 +1,5 @@
-//! What is asked of all nodes of a service: each shard answers for its own ([`super::listing`]), and the answers are merged in the order of
-//! node ids ([`super::merging`]). It is no snapshot.
+//! Service-wide queries. What is asked of all nodes of a service: each shard answers for its own ([`super::listing`]),
+//! and the answers are merged in the order of node ids ([`super::merging`]). It is no snapshot.
 
 use std::collections::BTreeMap;
 

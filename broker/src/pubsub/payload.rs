@@ -1,4 +1,4 @@
-//! What is asked of a pubsub node: the elements of XEP-0060's requests, read.
+//! Request payloads. What is asked of a pubsub node: the elements of XEP-0060's requests, read.
 
 use std::collections::BTreeSet;
 

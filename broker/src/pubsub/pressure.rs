@@ -1,5 +1,5 @@
-//! Whether subscribers can be notified of more: their shards say how they keep up. A publish that would only add to what waits is refused, to
-//! be tried again; what was accepted is delivered.
+//! Backpressure. Whether subscribers can be notified of more: their shards say how they keep up. A publish that would
+//! only add to what waits is refused, to be tried again; what was accepted is delivered.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What follows for subscribers when a node is configured otherwise: a slice of them at a time ([`LeftoverRow`]).
+//! Reconfiguration. What follows for subscribers when a node is configured otherwise: a slice of them at a time
+//! ([`LeftoverRow`]).
 
 use super::access::Found;
 use super::config::{AccessModel, Config, SendLast};

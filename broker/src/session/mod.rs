@@ -1,4 +1,4 @@
-//! One bound resource of an account: its frames, its deliveries, its row.
+//! Session. One bound resource of an account: its frames, its deliveries, its row.
 //!
 //! That a session exists is replicated (its row); what it last said is not: its edge keeps a copy and attaches it again
 //! (docs/design.md §4.4). This module is the record; what happens to it is decided in [`crate::shard`].

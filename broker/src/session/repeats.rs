@@ -1,4 +1,5 @@
-//! What a device has been sent lately, so that a repeat after a failover does not reach it (docs/design.md §4.7).
+//! Duplicate detection: what a device has been sent lately, so that a repeat after a failover does not reach it
+//! (docs/design.md §4.7).
 //!
 //! The session's edge drops repeats. What it remembers goes with the session: to a new leader when it attaches, from there into the
 //! session's row when it loses its socket, and to the edge at which it is resumed.

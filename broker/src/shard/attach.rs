@@ -1,5 +1,6 @@
-//! How a term begins (docs/design.md §4.5): session rows say which edges held sessions; each of them attaches what it still holds
-//! or counts as dead. Until then nothing is evaluated, so nobody is told that a device is gone that is not.
+//! Session attachment. How a term begins (docs/design.md §4.5): session rows say which edges held sessions; each of
+//! them attaches what it still holds or counts as dead. Until then nothing is evaluated, so nobody is told that a
+//! device is gone that is not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What an operator may want to read later: who did what to whom. Never what somebody said.
+//! Audit events. What an operator may want to read later: who did what to whom. Never what somebody said.
 
 use heronry_xmpp::jid::Jid;
 

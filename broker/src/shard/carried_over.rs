@@ -1,4 +1,4 @@
-//! What was under way to devices when a shard starts over, here or elsewhere.
+//! Deliveries in flight across terms: what was under way to devices when a shard starts over, here or elsewhere.
 //!
 //! A message that an edge on another node has confirmed is safe with two: that edge, and the shard (docs/design.md §4.2). Neither may
 //! forget it alone. So a shard that begins another round of its term keeps what was under way until each edge has attached, and one that

@@ -1,4 +1,4 @@
-//! What a shard must be told: domains, the table of shards, limits.
+//! Shard configuration. What a shard must be told: domains, the table of shards, limits.
 
 use std::sync::Arc;
 use std::time::Duration;

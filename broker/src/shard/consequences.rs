@@ -1,4 +1,4 @@
-//! What an evaluation of an account causes, in the words of sessions, shards and edges.
+//! Consequences as effects: what an evaluation of an account causes, in the words of sessions, shards and edges.
 
 use std::sync::Arc;
 

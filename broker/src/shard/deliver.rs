@@ -1,4 +1,5 @@
-//! From an account to its device: the session's queue, its credit, and rows when the device cannot take a stanza now.
+//! Delivery. From an account to its device: the session's queue, its credit, and rows when the device cannot take a
+//! stanza now.
 
 use std::sync::Arc;
 

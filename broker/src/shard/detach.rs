@@ -1,4 +1,4 @@
-//! How sessions lose their socket, and how they end.
+//! Session detachment: how sessions lose their socket, and how they end.
 //!
 //! A session that may be resumed commits its queue and goes on without a socket: until its device is back, every stanza
 //! for it is a row before it is accepted (docs/design.md §4.4). Any other session ends: its row goes, and what its device did not get

@@ -1,5 +1,6 @@
-//! What was executed stays executed: a frame whose evaluation wrote something is noted in the same batch, with its answer. A
-//! repeat of the frame after a failover finds the note and gets that answer, so no request is carried out twice.
+//! Idempotent frames. What was executed stays executed: a frame whose evaluation wrote something is noted in the same
+//! batch, with its answer. A repeat of the frame after a failover finds the note and gets that answer, so no request is
+//! carried out twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

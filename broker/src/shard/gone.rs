@@ -1,5 +1,5 @@
-//! How many stanzas of its device a session had handled when it ended. Who wants to go on with it hears that (XEP-0198 §5), and need not
-//! send again what came through.
+//! Counters of ended sessions: how many stanzas of its device a session had handled when it ended. Who wants to go on
+//! with it hears that (XEP-0198 §5), and need not send again what came through.
 //!
 //! It is no more than a courtesy, so it is kept in memory: a new leader says only that there is no such session.
 

@@ -1,4 +1,4 @@
-//! What a shard is given, and what it wants done.
+//! Shard inputs and outputs: what a shard is given, and what it wants done.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a connection asks of its account before and beside stanzas: credentials, bind, resume, stream management.
+//! Session negotiation. What a connection asks of its account before and beside stanzas: credentials, bind, resume,
+//! stream management.
 //!
 //! Each request may come again after a failover, from the same connection; the session row says whether it was carried out.
 

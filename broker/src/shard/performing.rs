@@ -1,4 +1,4 @@
-//! How a turn ends: what it wrote is proposed, and what it caused is done when that may be.
+//! Effect execution. How a turn ends: what it wrote is proposed, and what it caused is done when that may be.
 
 use super::transaction::{Effect, Entity, Transaction};
 use super::{Administered, Io, Output, Shard, operator};

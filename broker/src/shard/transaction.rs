@@ -1,4 +1,4 @@
-//! One evaluation by one entity: what it writes, and what it causes.
+//! Transaction. One evaluation by one entity: what it writes, and what it causes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! One search for a server: the places in their order, each looked up when its turn comes.
+//! Connection plan. One search for a server: the places in their order, each looked up when its turn comes.
 
 use std::{
     collections::VecDeque,

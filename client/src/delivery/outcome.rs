@@ -1,4 +1,4 @@
-//! What becomes of a message.
+//! Delivery outcomes: what becomes of a message.
 
 use std::{
     future::Future,

@@ -1,4 +1,4 @@
-//! Who is there, shared by the driver, which alone changes it, and whoever looks at it.
+//! Presence table: who is there, shared by the driver, which alone changes it, and whoever looks at it.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,5 @@
-//! Nodes in nodes (XEP-0248). Who subscribes to a collection says by [`SubscribeOptions::below`](super::SubscribeOptions::below) what it wants to hear of them.
+//! Collection nodes: nodes in nodes (XEP-0248). Who subscribes to a collection says by
+//! [`SubscribeOptions::below`](super::SubscribeOptions::below) what it wants to hear of them.
 
 use heronry_xmpp::xml::Element;
 

@@ -1,4 +1,5 @@
-//! What a node can be told to do: a form, with methods for the fields that are used most (XEP-0060 §16.4.4).
+//! Node configuration. What a node can be told to do: a form, with methods for the fields that are used most (XEP-0060
+//! §16.4.4).
 
 use std::time::Duration;
 

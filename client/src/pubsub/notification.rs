@@ -1,4 +1,4 @@
-//! What a pubsub service tells subscribers, read (XEP-0060 §7.1.2, §7.2.2, §8).
+//! Notifications: what a pubsub service tells subscribers, read (XEP-0060 §7.1.2, §7.2.2, §8).
 
 use heronry_xmpp::{
     jid::Jid,

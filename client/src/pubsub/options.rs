@@ -1,4 +1,5 @@
-//! What a subscription can be told to do: a form, with methods for the fields that are used most (XEP-0060 §16.4.2).
+//! Subscription options. What a subscription can be told to do: a form, with methods for the fields that are used most
+//! (XEP-0060 §16.4.2).
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! What only owners may ask of a node (XEP-0060 §8).
+//! Owner use cases: what only owners may ask of a node (XEP-0060 §8).
 
 use heronry_xmpp::{jid::BareJid, xml::Element};
 

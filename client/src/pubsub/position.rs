@@ -1,4 +1,4 @@
-//! How far a subscriber has come.
+//! Subscriber position: how far a subscriber has come.
 
 use std::{fmt, str::FromStr};
 

@@ -1,4 +1,5 @@
-//! Who reads the notifications of which node: shared by the driver, which has them, and [`Following`](super::Following).
+//! Notification readers. Who reads the notifications of which node: shared by the driver, which has them, and
+//! [`Following`](super::Following).
 
 use std::{
     collections::HashMap,

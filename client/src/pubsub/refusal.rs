@@ -1,4 +1,4 @@
-//! What pubsub services object to, in XEP-0060's own words.
+//! Pubsub errors: what pubsub services object to, in XEP-0060's own words.
 
 use heronry_xmpp::{stanza::StanzaError, xml::Element};
 

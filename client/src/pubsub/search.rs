@@ -1,4 +1,4 @@
-//! Nodes that are found by what their configuration says of them (XEP-0055 with fields of Heronry's).
+//! Node search: nodes that are found by what their configuration says of them (XEP-0055 with fields of Heronry's).
 
 use std::{fmt, str::FromStr};
 

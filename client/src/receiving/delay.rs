@@ -1,4 +1,4 @@
-//! When something was sent that comes late (XEP-0203).
+//! Delayed delivery: when something was sent that comes late (XEP-0203).
 
 use std::time::SystemTime;
 

@@ -1,5 +1,5 @@
-//! What is done with a message before the application sees it: receipts found and asked for, copies unwrapped, duplicates
-//! dropped.
+//! Inbound messages. What is done with a message before the application sees it: receipts found and asked for, copies
+//! unwrapped, duplicates dropped.
 
 mod carbon;
 mod delay;

@@ -1,4 +1,4 @@
-//! One contact, and how the server writes it (RFC 6121 §2.1.2).
+//! Roster items: one contact, and how the server writes it (RFC 6121 §2.1.2).
 
 use heronry_xmpp::{jid::BareJid, xml::Element};
 

@@ -1,4 +1,5 @@
-//! Who makes shards be where they should: the controller, which runs where the metadata group is led.
+//! Placement controller. Who makes shards be where they should: the controller, which runs where the metadata group is
+//! led.
 //!
 //! [`Controller::next`] looks at the map and at what nodes and leaders report, and says what to do: commands for the map, and
 //! steps for shards. It does nothing itself, and everything it remembers is what it has asked for a moment ago, so another one

@@ -1,4 +1,4 @@
-//! What an operator may ask for, and what must be said about it first.
+//! Drain and eviction checks: what an operator may ask for, and what must be said about it first.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What an entry depends on: it was evaluated upon the one before it.
+//! Entry chaining. What an entry depends on: it was evaluated upon the one before it.
 
 /// A place in a chain, as an entry names it; the term is that of the entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! Who stands for election, and when. No group has a timer: a node looks at all of its groups some times a second.
+//! Elections: who stands for election, and when. No group has a timer: a node looks at all of its groups some times a
+//! second.
 
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;

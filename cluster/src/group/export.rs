@@ -1,4 +1,4 @@
-//! All rows of a shard, for whoever keeps them elsewhere: a backup.
+//! Shard export. All rows of a shard, for whoever keeps them elsewhere: a backup.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};

@@ -1,4 +1,4 @@
-//! What this replica has promised to the leader of its group, looked at before anybody else gets its vote.
+//! Vote guard: what this replica has promised to the leader of its group, looked at before anybody else gets its vote.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

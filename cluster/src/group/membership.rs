@@ -1,4 +1,4 @@
-//! Who holds replicas of a group, and how that is changed. Only its leader can.
+//! Group membership: who holds replicas of a group, and how that is changed. Only its leader can.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! One shard's group: who leads, what is proposed, what is applied. All of openraft is below here.
+//! Raft group. One shard's group: who leads, what is proposed, what is applied. All of openraft is below here.
 
 mod backoff;
 mod chain;

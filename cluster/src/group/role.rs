@@ -1,4 +1,4 @@
-//! What this node is in a group, told to whoever evaluates; and the upkeep of the group's log.
+//! Replica role: what this node is in a group, told to whoever evaluates; and the upkeep of the group's log.
 
 use std::sync::{Arc, atomic::Ordering};
 

@@ -1,4 +1,4 @@
-//! What other replicas ask of this one.
+//! Raft RPC server: what other replicas ask of this one.
 
 use std::sync::{Arc, atomic::Ordering};
 

@@ -1,4 +1,4 @@
-//! What a member answers to a process that wants to be let in.
+//! Admission of nodes: what a member answers to a process that wants to be let in.
 
 use heronry_storage::NodeId;
 

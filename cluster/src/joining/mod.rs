@@ -1,4 +1,4 @@
-//! How a node comes into a cluster: by founding one, or by being let in.
+//! Joining. How a node comes into a cluster: by founding one, or by being let in.
 //!
 //! A node's disk says whether it is a member ([`JoinState`]). Without seeds, one that is not founds a cluster of itself. With
 //! seeds it never does by itself: it asks them to be let in, and asks again until it is. A cluster begins otherwise only

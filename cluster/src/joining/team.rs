@@ -1,4 +1,4 @@
-//! Who founds a cluster together.
+//! Founding nodes: who founds a cluster together.
 
 use std::collections::{BTreeMap, BTreeSet};
 

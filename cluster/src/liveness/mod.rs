@@ -1,4 +1,4 @@
-//! Which nodes live, and what they have promised each other (docs/decisions/0005-cluster.md).
+//! Liveness: which nodes live, and what they have promised each other (docs/decisions/0005-cluster.md).
 //!
 //! Liveness is judged per pair of nodes and not per group. Who answers a ping promises its sender to support nobody else, for a
 //! while, as leader of any group that the sender leads. A leader that is supported by a majority has its lease.

@@ -1,4 +1,4 @@
-//! What changes the map: pure functions from a map to writes.
+//! Map commands. What changes the map: pure functions from a map to writes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What can be set for a whole cluster, while it runs.
+//! Cluster settings: what can be set for a whole cluster, while it runs.
 
 use std::{collections::BTreeMap, time::Duration};
 

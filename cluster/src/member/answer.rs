@@ -1,4 +1,4 @@
-//! What other nodes ask of this one.
+//! Calls from peers: what other nodes ask of this one.
 
 use std::sync::{Arc, Weak};
 

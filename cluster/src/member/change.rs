@@ -1,4 +1,5 @@
-//! Who holds replicas of a group: changed by its leader, wherever that is; and what is known of groups here and elsewhere.
+//! Membership changes. Who holds replicas of a group: changed by its leader, wherever that is; and what is known of
+//! groups here and elsewhere.
 
 use std::{
     collections::BTreeSet,

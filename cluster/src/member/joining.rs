@@ -1,4 +1,5 @@
-//! How a node comes into its cluster: the state machine of [`crate::joining`], with a disk, a network and a clock.
+//! Join driver. How a node comes into its cluster: the state machine of [`crate::joining`], with a disk, a network and
+//! a clock.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Which nodes should hold which replicas, and how to get there: pure functions.
+//! Placement. Which nodes should hold which replicas, and how to get there: pure functions.
 //!
 //! [`solve`] says where the voters of every shard should be; [`next_steps`] says what to do now so that it becomes true, one
 //! thing at a time per shard. Neither remembers anything.

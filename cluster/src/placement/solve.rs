@@ -1,4 +1,4 @@
-//! Where voters and leaders should be.
+//! Placement solver: where voters and leaders should be.
 
 use std::collections::{BTreeMap, BTreeSet};
 

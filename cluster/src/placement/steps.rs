@@ -1,4 +1,4 @@
-//! What to do next, so that shards become what is planned.
+//! Placement steps: what to do next, so that shards become what is planned.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! One call between processes that need not be members of the same cluster: how a node asks to join.
+//! Join calls. One call between processes that need not be members of the same cluster: how a node asks to join.
 
 use std::{sync::Arc, time::Duration};
 

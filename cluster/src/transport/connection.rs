@@ -1,5 +1,5 @@
-//! One connection below a lane: closed from any place at once, also when the peer takes nothing more; and short of time and bytes as
-//! long as nobody knows who is at its other end.
+//! Peer connection. One connection below a lane: closed from any place at once, also when the peer takes nothing more;
+//! and short of time and bytes as long as nobody knows who is at its other end.
 
 use std::{
     io,

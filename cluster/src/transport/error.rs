@@ -1,4 +1,4 @@
-//! What can go wrong with links.
+//! Errors: what can go wrong with links.
 
 use std::{io, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Who is at the ends of a link, and who hears what comes over it.
+//! Link handler: who is at the ends of a link, and who hears what comes over it.
 
 use std::{fmt, sync::Arc};
 

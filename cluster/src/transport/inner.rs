@@ -1,4 +1,4 @@
-//! What all tasks of a transport share.
+//! Transport state: what all tasks of a transport share.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! How links behave, and their bounds.
+//! Link limits: how links behave, and their bounds.
 
 use std::time::Duration;
 

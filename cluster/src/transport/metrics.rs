@@ -1,4 +1,4 @@
-//! What operators see of links: one function for each event.
+//! Link metrics. What operators see of links: one function for each event.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What links run on: TCP, or a network that a test simulates.
+//! Network abstraction. What links run on: TCP, or a network that a test simulates.
 
 use std::{
     future::Future,

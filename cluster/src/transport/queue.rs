@@ -1,4 +1,4 @@
-//! What waits to be written to one peer.
+//! Send queue: what waits to be written to one peer.
 
 use std::{
     collections::VecDeque,

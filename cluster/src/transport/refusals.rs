@@ -1,4 +1,4 @@
-//! Who was refused and why: said once, and again when the reason changes.
+//! Refusal log. Who was refused and why: said once, and again when the reason changes.
 
 use std::{
     collections::HashMap,

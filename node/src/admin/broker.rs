@@ -1,4 +1,4 @@
-//! What the admin port asks of the broker.
+//! Broker trait: what the admin port asks of the broker.
 
 use std::{future::Future, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Who may speak to the admin port at all.
+//! Host and origin checks: who may speak to the admin port at all.
 //!
 //! A web page that an operator visits can make its browser send requests to this machine. It cannot choose the `Host` header
 //! freely: it has to be a name that the page's owner controls (DNS rebinding), so names other than ours are refused. And its

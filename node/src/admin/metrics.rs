@@ -1,4 +1,4 @@
-//! What operators see of the admin port: one function for each event.
+//! Admin port metrics. What operators see of the admin port: one function for each event.
 
 use heronry_proto::admin::UserImportReply;
 use heronry_storage::Metric;

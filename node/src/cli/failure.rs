@@ -1,4 +1,4 @@
-//! How a command ends when it did not do what it was told: one sentence on standard error, and a code.
+//! Exit codes. How a command ends when it did not do what it was told: one sentence on standard error, and a code.
 //!
 //! | code | meaning |
 //! |---|---|

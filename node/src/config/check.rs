@@ -1,4 +1,5 @@
-//! What types cannot say: keys that must fit each other, and keys that ask for what this version cannot do.
+//! Configuration checks. What types cannot say: keys that must fit each other, and keys that ask for what this version
+//! cannot do.
 
 use heronry_xmpp::jid::BareJid;
 

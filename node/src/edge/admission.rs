@@ -1,5 +1,6 @@
-//! Which connections are taken, and what strangers may do: as many connections as the process may have, so many that have not
-//! logged in, of all and of one block of addresses, and so often; and while the edge is behind with those it has, no others.
+//! Connection admission. Which connections are taken, and what strangers may do: as many connections as the process may
+//! have, so many that have not logged in, of all and of one block of addresses, and so often; and while the edge is
+//! behind with those it has, no others.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! What an edge holds of a shard, collected from its connections when a new term begins, and sent in parts.
+//! Session attachment: what an edge holds of a shard, collected from its connections when a new term begins, and sent
+//! in parts.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! Where others leave messages for one connection. An idle connection's port holds nothing.
+//! Connection mailbox: where others leave messages for one connection. An idle connection's port holds nothing.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

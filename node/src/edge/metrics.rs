@@ -1,4 +1,4 @@
-//! What operators see of edges: one function for each event.
+//! Edge metrics. What operators see of edges: one function for each event.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;

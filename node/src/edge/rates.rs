@@ -1,4 +1,5 @@
-//! How often strangers may do something: a bucket of permits for each block of addresses, filled at a steady rate.
+//! Rate limits before authentication. How often strangers may do something: a bucket of permits for each block of
+//! addresses, filled at a steady rate.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

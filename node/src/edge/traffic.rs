@@ -1,4 +1,5 @@
-//! How much those may say who have a session: of a connection, an account, a block of addresses, and all of them.
+//! Traffic limits. How much those may say who have a session: of a connection, an account, a block of addresses, and
+//! all of them.
 //!
 //! Each has a bucket that fills within a minute. A stanza takes what is more, its part of the stanzas or its part of the bytes, so that one
 //! number keeps both rates. Whoever finds a bucket empty is read later; nobody is refused anything. Accounts and blocks are not in a

@@ -1,4 +1,4 @@
-//! What operators see of health: the judgement as metrics.
+//! Health metrics. What operators see of health: the judgement as metrics.
 
 use heronry_storage::Metric;
 use metrics::gauge;

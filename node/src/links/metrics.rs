@@ -1,4 +1,4 @@
-//! What operators see of what goes between nodes: one function for each event.
+//! Link metrics. What operators see of what goes between nodes: one function for each event.
 
 use heronry_storage::Metric;
 use metrics::counter;

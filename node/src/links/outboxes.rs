@@ -1,4 +1,4 @@
-//! What waits to go over links: one outbox for each node there is a link to.
+//! Outboxes. What waits to go over links: one outbox for each node there is a link to.
 //!
 //! Whoever adds to an outbox sends it before its thread rests ([`flush_now`]), so a frame holds what many had to say. The order of
 //! what is added is that of what is sent.

@@ -1,4 +1,4 @@
-//! Who leads what, and what nodes tell each other of it.
+//! Router: who leads what, and what nodes tell each other of it.
 
 use std::collections::BTreeMap;
 use std::sync::{

@@ -1,4 +1,5 @@
-//! What operators do with accounts, wherever their shards are led: here it is asked of the shard itself, elsewhere of the node that leads it.
+//! Account administration. What operators do with accounts, wherever their shards are led: here it is asked of the
+//! shard itself, elsewhere of the node that leads it.
 
 use std::{
     sync::{Arc, OnceLock},

@@ -1,4 +1,4 @@
-//! What operators ask of a cluster, through the member that this node is.
+//! Cluster administration: what operators ask of a cluster, through the member that this node is.
 
 use std::{collections::BTreeMap, time::Duration};
 

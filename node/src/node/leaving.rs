@@ -1,4 +1,5 @@
-//! What being drained means for the devices of this node: its edge learns of it, and of edges that can take them.
+//! Edge drain. What being drained means for the devices of this node: its edge learns of it, and of edges that can take
+//! them.
 
 use std::{sync::Arc, time::Duration};
 

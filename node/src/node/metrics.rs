@@ -1,4 +1,4 @@
-//! What operators see of the data directory's file system: one function for each event.
+//! Disk metrics. What operators see of the data directory's file system: one function for each event.
 
 use heronry_storage::Metric;
 

@@ -1,4 +1,5 @@
-//! What a node runs on: a disk, a network, a clock and threads. A process has real ones, a simulation has its own.
+//! Platform. What a node runs on: a disk, a network, a clock and threads. A process has real ones, a simulation has its
+//! own.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! What a node's edge and its core have in common: the middle, over which both speak, with each other and with other nodes.
+//! Routing. What a node's edge and its core have in common: the middle, over which both speak, with each other and with
+//! other nodes.
 
 use std::sync::Arc;
 

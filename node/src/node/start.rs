@@ -1,4 +1,4 @@
-//! How a node comes up.
+//! Start-up: how a node comes up.
 
 use std::{
     sync::{Arc, Mutex, OnceLock},

@@ -1,4 +1,4 @@
-//! One shard at work: a run of messages in, what comes of it performed.
+//! Shard evaluator. One shard at work: a run of messages in, what comes of it performed.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What waits for a shard. Mailboxes of actors have no bound, so a shard's mail is kept here and counted; its actor is only
-//! told that there is some, once for a whole run of messages.
+//! Shard inbox: what waits for a shard. Mailboxes of actors have no bound, so a shard's mail is kept here and counted;
+//! its actor is only told that there is some, once for a whole run of messages.
 
 use std::cell::RefCell;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! What operators see of shards: one function for each event.
+//! Shard metrics. What operators see of shards: one function for each event.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! From batches to entries: whatever is pending is proposed as one entry, a few entries at a time (docs/design.md §7).
+//! Proposer. From batches to entries: whatever is pending is proposed as one entry, a few entries at a time
+//! (docs/design.md §7).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What shards tell of themselves, for whoever asks at any time.
+//! Shard status: what shards tell of themselves, for whoever asks at any time.
 
 use std::sync::{
     Mutex, PoisonError,

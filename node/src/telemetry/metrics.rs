@@ -1,4 +1,4 @@
-//! All metrics: the recorder behind `/metrics`, their descriptions, and the page that documents them.
+//! Metrics registry. All metrics: the recorder behind `/metrics`, their descriptions, and the page that documents them.
 
 use std::{fmt::Write as _, time::SystemTime};
 

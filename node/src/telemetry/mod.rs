@@ -1,4 +1,4 @@
-//! What operators see of the process: log lines, metrics, and traces of stanzas.
+//! Telemetry. What operators see of the process: log lines, metrics, and traces of stanzas.
 
 mod audit;
 mod former_names;

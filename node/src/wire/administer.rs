@@ -1,4 +1,5 @@
-//! What a node asks of a shard's leader on another node for an operator, as bytes: `proto/heronry/v1/administer.proto`.
+//! Encoding of administrative requests. What a node asks of a shard's leader on another node for an operator, as bytes:
+//! `proto/heronry/v1/administer.proto`.
 
 use std::sync::Arc;
 

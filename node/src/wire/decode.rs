@@ -1,4 +1,4 @@
-//! From the wire's form to messages; whatever a peer may have sent.
+//! Decoding: from the wire's form to messages; whatever a peer may have sent.
 
 use std::{sync::Arc, time::Duration};
 

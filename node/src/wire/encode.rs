@@ -1,4 +1,4 @@
-//! From messages to their form on the wire.
+//! Encoding: from messages to their form on the wire.
 
 use bytes::Bytes;
 use heronry_broker::link::{

@@ -1,4 +1,5 @@
-//! What edges and shards say to each other, as bytes for the connection between two nodes: `proto/heronry/v1/link.proto`.
+//! Wire format. What edges and shards say to each other, as bytes for the connection between two nodes:
+//! `proto/heronry/v1/link.proto`.
 //!
 //! Stanzas travel as [`heronry_xmpp::stanza::Stanza::encode`] puts them, so nobody parses XML again. Several messages make one
 //! frame. What cannot be read as a whole is refused as a whole: its sender and its receiver then do not agree on what was said.

@@ -1,5 +1,5 @@
-//! How many stores this process has open. RocksDB's threads use what the end of a process takes away: a process that ends while one
-//! is being closed, on whichever thread, may be aborted.
+//! Count of open stores: how many stores this process has open. RocksDB's threads use what the end of a process takes
+//! away: a process that ends while one is being closed, on whichever thread, may be aborted.
 
 use std::{
     sync::{Condvar, Mutex, PoisonError},

@@ -1,4 +1,4 @@
-//! How the store keeps up.
+//! Write pressure: how the store keeps up.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},

@@ -1,4 +1,4 @@
-//! How far the store is known to have been synced.
+//! Sync mark: how far the store is known to have been synced.
 //!
 //! RocksDB cannot tell a write that a crash cut off from one that was synced and has been damaged since: it drops both, and
 //! all that follows, without a word. So the number of the last synced write is kept in a file of its own, overwritten in place

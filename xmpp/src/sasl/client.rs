@@ -1,4 +1,4 @@
-//! One exchange on the client's side, of whichever mechanism.
+//! SASL client: one exchange on the client's side, of whichever mechanism.
 
 use zeroize::Zeroizing;
 

@@ -1,4 +1,4 @@
-//! Why an authentication did not succeed, as the peer is told (RFC 6120 §6.5).
+//! SASL failures: why an authentication did not succeed, as the peer is told (RFC 6120 §6.5).
 
 use std::borrow::Cow;
 

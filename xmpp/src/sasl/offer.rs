@@ -1,5 +1,5 @@
-//! What a server offered, as both sides hash it (XEP-0474 §6.1): whoever takes a mechanism or a channel binding type out of the list on
-//! its way is found out by SCRAM, which signs the hash.
+//! Downgrade protection. What a server offered, as both sides hash it (XEP-0474 §6.1): whoever takes a mechanism or a
+//! channel binding type out of the list on its way is found out by SCRAM, which signs the hash.
 
 /// Stands between the names of one list.
 const AND: char = '\u{1e}';

@@ -1,4 +1,4 @@
-//! One exchange on the server's side, of whichever mechanism.
+//! SASL server: one exchange on the server's side, of whichever mechanism.
 
 use super::password::Password;
 use super::plain::Plain;

@@ -1,5 +1,5 @@
-//! What namespaces a stanza names, found in its bytes: most messages are read by nobody on the way, and asking them costs a search for
-//! one word.
+//! Declared namespaces. What namespaces a stanza names, found in its bytes: most messages are read by nobody on the
+//! way, and asking them costs a search for one word.
 
 use std::sync::LazyLock;
 

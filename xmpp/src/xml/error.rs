@@ -1,4 +1,4 @@
-//! Why a stream cannot go on after what was read.
+//! XML errors: why a stream cannot go on after what was read.
 
 /// An unrecoverable fault of the XML a peer sent. Each maps to one stream error condition of RFC 6120 §4.9.3.
 ///

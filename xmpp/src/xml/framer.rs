@@ -1,4 +1,4 @@
-//! Where a stream's bytes are cut: the header, each top-level element, the closing tag.
+//! Framer. Where a stream's bytes are cut: the header, each top-level element, the closing tag.
 //!
 //! The framer looks at no more than it must to find the end of a frame while bounding what it keeps: tags and their nesting,
 //! quotes, CDATA. It refuses at once what no later byte can mend: comments, processing instructions, DTDs (RFC 6120 §11.1),

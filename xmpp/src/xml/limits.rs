@@ -1,4 +1,4 @@
-//! How much XML one peer may make us hold or walk through.
+//! XML limits: how much XML one peer may make us hold or walk through.
 
 /// What no configuration may allow more of: elements are written and dropped recursively, on stacks of 2 MiB.
 pub const DEPTH_CEILING: u16 = 256;

@@ -1,4 +1,4 @@
-//! What the sender of rules is told (XEP-0079 §2.2.5, §3.4, §6).
+//! AMP replies: what the sender of rules is told (XEP-0079 §2.2.5, §3.4, §6).
 
 use super::rules::Rule;
 use super::{Action, NS, NS_ERRORS, Rules};

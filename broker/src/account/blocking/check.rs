@@ -1,4 +1,5 @@
-//! Whether an account wants to hear of somebody (XEP-0191): nearly always yes, and then without reading a row.
+//! Block list checks. Whether an account wants to hear of somebody (XEP-0191): nearly always yes, and then without
+//! reading a row.
 
 use crate::account::blocking;
 use crate::shard::{Io, SessionIndex, Shard};

@@ -1,4 +1,4 @@
-//! What an operator does with accounts.
+//! Account management: what an operator does with accounts.
 
 mod import;
 mod listing;

@@ -1,4 +1,5 @@
-//! One change of one contact: its row, the roster's row, and the push that goes with it (RFC 6121 §2.1.6, §2.6).
+//! Roster changes. One change of one contact: its row, the roster's row, and the push that goes with it (RFC 6121
+//! §2.1.6, §2.6).
 
 use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, decode, roster_key};
 use super::{item, payload};

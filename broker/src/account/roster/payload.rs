@@ -1,4 +1,4 @@
-//! What is in a roster's iqs (RFC 6121 §2.1): gets and sets are read, results and pushes written.
+//! Roster payloads. What is in a roster's iqs (RFC 6121 §2.1): gets and sets are read, results and pushes written.
 
 use std::collections::HashSet;
 

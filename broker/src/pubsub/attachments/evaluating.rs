@@ -1,4 +1,4 @@
-//! What nodes with attachments, their targets and their summaries do.
+//! Attachment nodes: what nodes with attachments, their targets and their summaries do.
 
 use super::summary::{Attachments, Summary};
 use super::{NS, Target, is_summary, summary_of};

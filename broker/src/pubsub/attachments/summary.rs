@@ -1,4 +1,5 @@
-//! What is attached, and how that is counted (§4.7.3, §4.8.2). What nobody here knows how to summarise is left out.
+//! Attachment summaries: what is attached, and how that is counted (§4.7.3, §4.8.2). What nobody here knows how to
+//! summarise is left out.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a node and its collections owe each other, as durable effects.
+//! Collection notices: what a node and its collections owe each other, as durable effects.
 
 use std::sync::Arc;
 

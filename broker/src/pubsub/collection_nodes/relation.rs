@@ -1,4 +1,4 @@
-//! What one node asks another before it becomes its child or its collection.
+//! Collection queries: what one node asks another before it becomes its child or its collection.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,4 +1,4 @@
-//! What a collection keeps of its children, and a child of its collections.
+//! Collection rows: what a collection keeps of its children, and a child of its collections.
 
 use crate::pubsub::{NodeAddress, NodeId, of_node};
 use crate::tables::Table;

@@ -1,4 +1,4 @@
-//! What a field of a configuration may hold: how a form shows it, and how it is read from one.
+//! Configuration values. What a field of a configuration may hold: how a form shows it, and how it is read from one.
 
 use super::super::limits::Limits;
 use crate::pubsub::node_search::area::GeoPoint;

@@ -1,4 +1,4 @@
-//! What pubsub nodes and the shards of their subscribers owe each other, as durable effects.
+//! Pubsub effects: what pubsub nodes and the shards of their subscribers owe each other, as durable effects.
 
 mod row;
 

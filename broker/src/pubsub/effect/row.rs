@@ -1,4 +1,4 @@
-//! How effects are written: what is in an outbox, and what cluster nodes say to each other.
+//! Encoding of pubsub effects. How effects are written: what is in an outbox, and what cluster nodes say to each other.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Who is notified without having subscribed (XEP-0163 §4): contacts, as far as the node lets them in, and the account's own resources. Which
-//! of their resources want to be, is known where those are.
+//! PEP recipients. Who is notified without having subscribed (XEP-0163 §4): contacts, as far as the node lets them in,
+//! and the account's own resources. Which of their resources want to be, is known where those are.
 
 use std::collections::BTreeSet;
 

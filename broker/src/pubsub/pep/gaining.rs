@@ -1,4 +1,5 @@
-//! Who gains access to an account's node is brought its last item (XEP-0060 §12.2, 5 and 6), if its devices are interested in it.
+//! Last items on gaining access: who gains access to an account's node is brought its last item (XEP-0060 §12.2, 5 and
+//! 6), if its devices are interested in it.
 
 use std::collections::BTreeSet;
 

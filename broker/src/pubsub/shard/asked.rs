@@ -1,4 +1,4 @@
-//! Whom a stanza for a pubsub service is for: the service, one of its nodes, all of them.
+//! Request routing. Whom a stanza for a pubsub service is for: the service, one of its nodes, all of them.
 
 use std::sync::Arc;
 

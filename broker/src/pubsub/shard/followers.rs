@@ -1,4 +1,4 @@
-//! Whom of this shard to notify of which nodes, and what their presence has to do with it.
+//! Subscribers of a shard: whom of this shard to notify of which nodes, and what their presence has to do with it.
 
 use prost::Message;
 

@@ -1,4 +1,5 @@
-//! Who is subscribed to a node because an owner's roster lets it in, is subscribed as long as it does (XEP-0163 §7.1).
+//! Roster grants: who is subscribed to a node because an owner's roster lets it in, is subscribed as long as it does
+//! (XEP-0163 §7.1).
 //!
 //! The owner's account keeps a row for each contact and node. One whose subscription has ended otherwise stays until the roster changes: then the
 //! node has nothing to end.

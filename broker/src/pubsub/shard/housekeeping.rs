@@ -1,4 +1,4 @@
-//! What time does to pubsub nodes: things end, and what is left of nodes is removed, in slices.
+//! Housekeeping. What time does to pubsub nodes: things end, and what is left of nodes is removed, in slices.
 
 use std::collections::HashMap;
 

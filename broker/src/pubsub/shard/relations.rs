@@ -1,5 +1,5 @@
-//! What a pubsub node must hear from elsewhere before it can answer: what an account's roster says about somebody (XEP-0060 §4.5), and
-//! whether another node wants to be its child or its collection (XEP-0248).
+//! Relation queries. What a pubsub node must hear from elsewhere before it can answer: what an account's roster says
+//! about somebody (XEP-0060 §4.5), and whether another node wants to be its child or its collection (XEP-0248).
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Whose notification is delivered next: that of the node whose turn is due first. A page at a time, so that a large audience holds up
-//! nobody.
+//! Notification scheduling. Whose notification is delivered next: that of the node whose turn is due first. A page at a
+//! time, so that a large audience holds up nobody.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! What other shards, and this one itself, have had done here.
+//! Inbox of durable effects: what other shards, and this one itself, have had done here.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What this shard owes others.
+//! Outbox of durable effects: what this shard owes others.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! One shard's rows in a file: chunks of a snapshot (`proto/heronry/v1/raft.proto`), each with its length before it (4 bytes, big
-//! endian).
+//! Backup files. One shard's rows in a file: chunks of a snapshot (`proto/heronry/v1/raft.proto`), each with its length
+//! before it (4 bytes, big endian).
 
 use std::{
     fs::{File, OpenOptions},

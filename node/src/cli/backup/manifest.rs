@@ -1,4 +1,4 @@
-//! What a backup is of, and by what its files are checked: `manifest.json`.
+//! Backup manifest. What a backup is of, and by what its files are checked: `manifest.json`.
 
 use std::{
     fs::{self, File, OpenOptions},

@@ -1,4 +1,5 @@
-//! From the socket to the connection: the TLS handshake, bytes, frames, and how much of them there may be.
+//! Socket reads. From the socket to the connection: the TLS handshake, bytes, frames, and how much of them there may
+//! be.
 
 use std::{
     task::{Context, Poll},

@@ -1,4 +1,4 @@
-//! What a connection is told: by its shard, by others in this process, by the clock.
+//! Connection inputs. What a connection is told: by its shard, by others in this process, by the clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! From the connection to the socket, until the stream is over and the socket closed.
+//! Socket writes: from the connection to the socket, until the stream is over and the socket closed.
 
 use std::task::{Context, Poll};
 

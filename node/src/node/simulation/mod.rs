@@ -1,5 +1,6 @@
-//! Whole nodes in virtual time: edges, shards, groups, members and links as they are, on machines, disks, a network and clocks that are
-//! simulated. One number, the seed, makes everything that happens; what devices see of it is judged by [`heronry_loadtest::history`].
+//! Simulation. Whole nodes in virtual time: edges, shards, groups, members and links as they are, on machines, disks, a
+//! network and clocks that are simulated. One number, the seed, makes everything that happens; what devices see of it
+//! is judged by [`heronry_loadtest::history`].
 //!
 //! | | |
 //! |---|---|

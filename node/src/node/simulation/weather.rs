@@ -1,4 +1,4 @@
-//! What goes wrong, when.
+//! Fault schedule: what goes wrong, when.
 //!
 //! At most a few things are wrong at a time, and each for a few seconds; in the end everything is well again.
 

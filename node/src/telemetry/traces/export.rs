@@ -1,4 +1,4 @@
-//! From the queue of spans to the endpoint, some at a time.
+//! Span export: from the queue of spans to the endpoint, some at a time.
 
 use std::{mem, path::Path, time::Duration};
 

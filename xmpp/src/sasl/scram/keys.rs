@@ -1,4 +1,4 @@
-//! What each side keeps instead of the password.
+//! SCRAM keys: what each side keeps instead of the password.
 
 use subtle::ConstantTimeEq as _;
 

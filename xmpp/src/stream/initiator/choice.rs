@@ -1,4 +1,5 @@
-//! Which mechanism a client uses (RFC 6120 §6.3.3): the strongest that both sides have, and what after it failed.
+//! Mechanism choice. Which mechanism a client uses (RFC 6120 §6.3.3): the strongest that both sides have, and what
+//! after it failed.
 
 use crate::sasl::{BindingType, ChannelBindings, ClientBinding, Mechanism};
 

@@ -1,4 +1,5 @@
-//! What a client asks for together with its authentication, and what it gets (XEP-0388 §2.3, XEP-0386 §3.2, XEP-0198 §9).
+//! Inline features: what a client asks for together with its authentication, and what it gets (XEP-0388 §2.3, XEP-0386
+//! §3.2, XEP-0198 §9).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

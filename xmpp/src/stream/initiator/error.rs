@@ -1,4 +1,4 @@
-//! Why a client's negotiation came to nothing.
+//! Negotiation errors: why a client's negotiation came to nothing.
 
 use super::super::StreamError;
 use crate::sasl::{ClientError, Failure, Mechanism};

@@ -1,4 +1,4 @@
-//! What a server's listener offers its clients.
+//! Responder configuration: what a server's listener offers its clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,4 @@
-//! What a negotiation says to its caller.
+//! Responder outputs: what a negotiation says to its caller.
 
 use super::binding::{BindRequest, ResumeRequest};
 use super::registering::RegisterRequest;

@@ -1,4 +1,4 @@
-//! How a client proves who it is (RFC 6120 §6, XEP-0388), and is let in.
+//! Authentication: how a client proves who it is (RFC 6120 §6, XEP-0388), and is let in.
 
 use super::authenticating::{Authenticating, Proven, Step};
 use super::binding::Binding;

@@ -1,4 +1,4 @@
-//! How a disco#info becomes a hash: XEP-0115 §5.1 and §5.4, XEP-0390 §4.1.
+//! Capabilities hashes. How a disco#info becomes a hash: XEP-0115 §5.1 and §5.4, XEP-0390 §4.1.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Which messages are copied to an account's other resources (XEP-0280 §6.1), and what a copy looks like (§7, §8).
+//! Message carbons: which messages are copied to an account's other resources (XEP-0280 §6.1), and what a copy looks
+//! like (§7, §8).
 //!
 //! `<private/>` stays in the message: the version that had servers take it out let a sender hide what it did (§9).
 

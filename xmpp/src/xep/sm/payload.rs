@@ -1,4 +1,5 @@
-//! What stream management looks like on the wire: its elements, and the arithmetic of its counters.
+//! Stream management elements. What stream management looks like on the wire: its elements, and the arithmetic of its
+//! counters.
 
 use crate::stanza::{Condition, StanzaError};
 use crate::stream::StreamError;

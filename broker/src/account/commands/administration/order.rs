@@ -1,4 +1,5 @@
-//! What an administrator wants done, read the same by the shard that is asked and by those that do it.
+//! Administrative orders: what an administrator wants done, read the same by the shard that is asked and by those that
+//! do it.
 
 use super::{ACCOUNT, ACCOUNTS, ANNOUNCEMENT, MAX_ITEMS, Notice, Task, keys};
 use crate::shard::Config;

@@ -1,4 +1,4 @@
-//! What came of an order: each shard says its part, and the parts are one answer.
+//! Results of administrative orders. What came of an order: each shard says its part, and the parts are one answer.
 
 use std::collections::BTreeMap;
 
