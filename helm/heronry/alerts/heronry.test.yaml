@@ -366,9 +366,9 @@ tests:
   - name: HeronryEdgeBehind
     interval: 1m
     input_series:
-      - {series: 'heronry_edge_behind_seconds{job="heronry", instance="bad"}', values: '3x20'}
+      - {series: 'heronry_edge_scheduling_delay_seconds{job="heronry", instance="bad"}', values: '3x20'}
       # A fleet comes back.
-      - {series: 'heronry_edge_behind_seconds{job="heronry", instance="good"}', values: '0x4 8x4 0x12'}
+      - {series: 'heronry_edge_scheduling_delay_seconds{job="heronry", instance="good"}', values: '0x4 8x4 0x12'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="HeronryEdgeBehind", alertstate="firing"})
         eval_time: 15m

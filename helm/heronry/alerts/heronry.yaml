@@ -315,7 +315,7 @@ groups:
 
       # From 5 s on (limits.before_auth.behind_max) devices that connect are sent away. A fleet that comes back at once is served in minutes.
       - alert: HeronryEdgeBehind
-        expr: heronry_edge_behind_seconds > 1
+        expr: heronry_edge_scheduling_delay_seconds > 1
         for: 10m
         labels:
           severity: warning
