@@ -313,7 +313,7 @@ groups:
           description: '{{ $value | humanizePercentage }} of the connections that {{ $labels.instance }} can have are taken. It closes further ones.'
           runbook_url: docs/runbook.md#heronryconnectionsnearbound
 
-      # From 5 s on (limits.before_auth.behind_max) devices that connect are sent away. A fleet that comes back at once is served in minutes.
+      # From 5 s on (limits.before_auth.scheduling_delay_max) devices that connect are sent away. A fleet that comes back at once is served in minutes.
       - alert: HeronryEdgeBehind
         expr: heronry_edge_scheduling_delay_seconds > 1
         for: 10m

@@ -38,7 +38,11 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
             };
             let loaded = Loaded::load(&sources)?;
             loaded.check_runnable()?;
-            for warning in certificates(&loaded.config)? {
+            for warning in certificates(&loaded.config)?
+                .iter()
+                .map(String::as_str)
+                .chain(loaded.notices())
+            {
                 let _ = writeln!(std::io::stderr(), "heronry: {warning}");
             }
             say(format_args!("{}: ok", file.display()));

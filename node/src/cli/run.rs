@@ -40,6 +40,7 @@ pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Fa
     let metrics = telemetry::metrics()?.with_former_names(config.admin.former_metric_names);
     let format = args.log_format.unwrap_or(config.log.format);
     telemetry::logs(filter, format, config.limits.log_bytes_waiting_max)?;
+    loaded.notices().for_each(|notice| tracing::info!("{notice}"));
     data::make(config.data()).map_err(|error| StartError::data(config.data(), error))?;
     small_pages();
     let runtime = tokio::runtime::Builder::new_multi_thread()

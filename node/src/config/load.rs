@@ -1,7 +1,7 @@
 //! Reads the four sources and merges them key by key, remembering where each value came from.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::{Path, PathBuf},
 };
@@ -13,7 +13,7 @@ use toml::{
 };
 
 use super::{
-    Config, check,
+    Config, check, former_keys,
     keys::{self, Key, Kind},
 };
 use crate::text_file;
@@ -124,6 +124,8 @@ pub struct Loaded {
     pub config: Config,
     /// By key, for those that somebody set.
     sources: BTreeMap<String, Source>,
+    /// A sentence for each former name of a key that was used.
+    notices: BTreeSet<String>,
 }
 
 impl Loaded {
@@ -163,6 +165,11 @@ impl Loaded {
         self.sources.get(key).cloned().unwrap_or(Source::Default)
     }
 
+    /// Sentences for the operator about keys that were written with a former name.
+    pub fn notices(&self) -> impl Iterator<Item = &str> {
+        self.notices.iter().map(String::as_str)
+    }
+
     /// Refuses what is written correctly and asks for something this version cannot do.
     ///
     /// # Errors
@@ -174,7 +181,10 @@ impl Loaded {
 
 /// Values by key as they were given, the strongest source last.
 #[derive(Default)]
-struct Given(BTreeMap<String, (Value, Source)>);
+struct Given {
+    values: BTreeMap<String, (Value, Source)>,
+    notices: BTreeSet<String>,
+}
 
 impl Given {
     fn read_file(&mut self, file: &Path) -> Result<(), ConfigError> {
@@ -210,9 +220,10 @@ impl Given {
             } else {
                 format!("{path}.{}", name.get_ref())
             };
+            let name = self.current_name(&name).to_owned();
             if let Some(key) = keys::all().key(&name) {
                 let value = one_or_many(key, plain(value));
-                self.0.insert(name, (value, origin_here));
+                self.values.insert(name, (value, origin_here));
             } else if keys::all().is_section(&name) {
                 let DeValue::Table(inner) = value.get_ref() else {
                     let expected = format!("a section, written [{name}]");
@@ -231,6 +242,16 @@ impl Given {
         Ok(())
     }
 
+    /// The name of a key that may have been written with a former one.
+    fn current_name<'a>(&mut self, written: &'a str) -> &'a str {
+        let Some(key) = former_keys::key_of(written) else {
+            return written;
+        };
+        self.notices
+            .insert(format!("`{written}` is a former name of `{key}`; both work"));
+        key
+    }
+
     fn read_environment(&mut self, variables: &[(String, String)]) -> Result<(), ConfigError> {
         for (variable, text) in variables {
             let Some(rest) = variable.strip_prefix("HERONRY_") else {
@@ -247,6 +268,7 @@ impl Given {
 
     /// A value written as text, in a flag or in the environment: what it is depends on the key.
     fn text(&mut self, name: &str, text: &str, origin: Source) -> Result<(), ConfigError> {
+        let name = self.current_name(name);
         let key = keys::all().key(name).ok_or_else(|| unknown(name, origin.clone()))?;
         let value = match key.kind {
             Kind::Boolean => text.parse().map(Value::Boolean).ok(),
@@ -259,13 +281,13 @@ impl Given {
             }
         };
         let value = value.ok_or_else(|| wrong_type(key, format!("`{text}`"), origin.clone()))?;
-        self.0.insert(name.to_owned(), (value, origin));
+        self.values.insert(name.to_owned(), (value, origin));
         Ok(())
     }
 
     /// Has paths that begin with `~` begin in the home directory, as a shell does: it does not in files, nor behind an equals sign.
     fn expand_paths(&mut self, environment: &[(String, String)]) -> Result<(), ConfigError> {
-        for (name, (value, origin)) in &mut self.0 {
+        for (name, (value, origin)) in &mut self.values {
             if !keys::all().key(name).is_some_and(Key::is_path) {
                 continue;
             }
@@ -291,14 +313,14 @@ impl Given {
     fn merge(self) -> Result<Loaded, ConfigError> {
         let mut table = toml::Table::new();
         let mut sources = BTreeMap::new();
-        for (name, (value, origin)) in &self.0 {
+        for (name, (value, origin)) in &self.values {
             insert(&mut table, name, value.clone());
             sources.insert(name.clone(), origin.clone());
         }
         let config = serde_path_to_error::deserialize(table).map_err(|error| {
             let path = error.path().to_string();
             let name = path.split('[').next().unwrap_or_default();
-            match (keys::all().key(name), self.0.get(name)) {
+            match (keys::all().key(name), self.values.get(name)) {
                 (Some(key), Some((value, origin))) => wrong_type(key, value.to_string(), origin.clone()),
                 // Not reached: only what was given is deserialized.
                 _ => ConfigError::Value {
@@ -308,7 +330,11 @@ impl Given {
                 },
             }
         })?;
-        Ok(Loaded { config, sources })
+        Ok(Loaded {
+            config,
+            sources,
+            notices: self.notices,
+        })
     }
 }
 

@@ -8,6 +8,7 @@
 mod archive;
 mod check;
 mod contact;
+mod former_keys;
 pub mod keys;
 mod limits;
 mod load;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use super::{
-    Config, Loaded, Source,
+    Config, Loaded, Source, former_keys,
     keys::{self, Key, Section},
 };
 
@@ -83,6 +83,9 @@ pub fn markdown() -> String {
                 .map_or_else(|| "not set".to_owned(), |value| format!("`{}`", text(value)));
             let _ = writeln!(out, "- default: {default}");
             let _ = writeln!(out, "- environment: `{}`", variable(key));
+            if let Some(former) = former_keys::former_name(&key.name) {
+                let _ = writeln!(out, "- former name, which works too: `{former}`");
+            }
         }
     }
     out

@@ -84,7 +84,10 @@ fn quiet_devices_stay_connected_though_packets_are_lost() {
         return;
     }
     let Some(network) = Network::of(1) else { return };
-    let flags = ["--set=limits.edge.probe_after=3s", "--set=limits.edge.lost_after=3s"];
+    let flags = [
+        "--set=limits.edge.keepalive_after=3s",
+        "--set=limits.edge.tcp_user_timeout=3s",
+    ];
     let place = place(&network, DEVICES, &flags);
     let _broker = place.start();
     accounts(&place, DEVICES);
@@ -104,7 +107,7 @@ fn noticed_after(network: &Network, flags: &[&str]) -> Duration {
     let place = place(
         network,
         DEVICES,
-        &[flags, &["--set=limits.edge.lost_after=4s"]].concat(),
+        &[flags, &["--set=limits.edge.tcp_user_timeout=4s"]].concat(),
     );
     let _broker = place.start();
     accounts(&place, DEVICES);
@@ -128,12 +131,12 @@ fn devices_that_are_gone_are_noticed_in_the_time_that_is_promised() {
         return;
     }
     let Some(network) = Network::of(1) else { return };
-    // Nothing is said: `probe_after` and `lost_after` together.
-    let silent = noticed_after(&network, &["--set=limits.edge.probe_after=2s"]);
+    // Nothing is said: `keepalive_after` and `tcp_user_timeout` together.
+    let silent = noticed_after(&network, &["--set=limits.edge.keepalive_after=2s"]);
     assert!(silent <= Duration::from_secs(6) + SLACK, "{silent:?}");
-    // Something is on its way to them, a question after two seconds: `lost_after` counts from there.
+    // Something is on its way to them, a question after two seconds: `tcp_user_timeout` counts from there.
     let flags = [
-        "--set=limits.edge.probe_after=0s",
+        "--set=limits.edge.keepalive_after=0s",
         "--set=limits.edge.ping_after=2s",
         "--set=limits.edge.ping_timeout=1h",
     ];

@@ -68,6 +68,7 @@ pub struct BeforeAuth {
     /// once. Beyond it those that connect are told when to come again, until it has caught up. `0s`: it takes them whatever happens.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
+    #[serde(rename = "scheduling_delay_max", alias = "behind_max")]
     pub behind_max: Duration,
     /// Most connections that have no session yet, or one of an anonymous account; the next is closed at once.
     pub connections_max: u32,

@@ -26,11 +26,13 @@ pub struct Edge {
     /// acknowledge it. `0s`: for ever.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
+    #[serde(rename = "keepalive_after", alias = "probe_after")]
     pub probe_after: Duration,
     /// How long the device's operating system may take to acknowledge that, or anything else; then the connection is lost. Meanwhile it is sent again
     /// and again, so a packet that is lost does no harm. `0s`: as long as this operating system is ready to wait.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
+    #[serde(rename = "tcp_user_timeout", alias = "lost_after")]
     pub lost_after: Duration,
     /// Most bytes that the operating system takes for a device before it can send them, which is most of the memory of its own that a device costs
     /// that reads nothing. `0`: as many as it is set to (`net.ipv4.tcp_notsent_lowat`), which may be megabytes.

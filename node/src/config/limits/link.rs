@@ -35,6 +35,7 @@ pub struct Link {
     /// Most transfers of one cluster node, and to one, at a time; further ones fail as busy.
     pub transfers_max: u32,
     /// Most connections that have not said which node they are; the oldest is closed for the next.
+    #[serde(rename = "handshakes_max", alias = "strangers_max")]
     pub strangers_max: u32,
     /// Most requests of nodes that are no members (yet) at a time; further ones fail as busy.
     pub asks_max: u32,
