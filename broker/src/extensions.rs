@@ -49,6 +49,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &sasl_upgrade::SPEC,
         &sm::SPEC,
         &csi::SPEC,
+        &heronry_xmpp::xep::component::SPEC,
         &caps::SPEC,
         &caps::SPEC_2,
         &contact_addresses::SPEC_EXTENSIONS,

@@ -8,6 +8,7 @@
 //! - [`account`]: what an account does: roster, presence, messages, and the extensions that it answers;
 //! - [`archive`]: the message archives of accounts and rooms;
 //! - [`pubsub`]: pubsub nodes, and who is notified of their items;
+//! - `foreign`: routing for addresses of other domains; [`component`]: those that components serve;
 //! - `services`: which kind of entity answers for which address;
 //! - [`extensions`]: every document that is followed; [`tables`]: every kind of row, and what becomes of it;
 //! - [`link`]: messages between edges and shards; [`feature`]: what an extension may see and cause;
@@ -15,9 +16,11 @@
 
 pub mod account;
 pub mod archive;
+pub mod component;
 pub mod edge;
 pub mod extensions;
 pub mod feature;
+mod foreign;
 pub mod link;
 pub mod pubsub;
 pub mod rows;

@@ -78,14 +78,14 @@ impl Capabilities {
         };
     }
 
-    fn nodes(&mut self, proof: &Proof) -> Option<Nodes> {
+    pub(super) fn nodes(&mut self, proof: &Proof) -> Option<Nodes> {
         self.uses += 1;
         let known = self.known.get_mut(proof)?;
         known.used = self.uses;
         Some(Arc::clone(&known.nodes))
     }
 
-    fn learn(&mut self, proof: Proof, nodes: Nodes, max: usize) {
+    pub(super) fn learn(&mut self, proof: Proof, nodes: Nodes, max: usize) {
         if self.known.len() >= max.max(1) {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.used);
             if let Some(oldest) = oldest.map(|(proof, _)| proof.clone()) {
@@ -224,7 +224,7 @@ impl Shard {
     }
 
     /// As many interests as a session keeps.
-    fn bounded(&self, mut interests: Vec<Box<str>>) -> Nodes {
+    pub(super) fn bounded(&self, mut interests: Vec<Box<str>>) -> Nodes {
         let mut left = self.config.limits.interests_bytes_max;
         interests.retain(|node| {
             let fits = node.len() <= left;

@@ -15,6 +15,7 @@ pub mod commands;
 pub mod delivery;
 pub mod disco;
 pub mod entity_time;
+pub(crate) mod foreign_interests;
 pub mod last_activity;
 pub mod management;
 pub(crate) mod notices;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::changing::{self, Change};
+use super::component;
 use super::forged::without_forged;
 use super::inactive::can_wait;
 use super::outgoing::{Outgoing, Told};
@@ -14,7 +15,7 @@ use crate::account::ping;
 use crate::link::{
     Addressee, Attachment, Binding, Conn, Delivery, Finding, Managed, SessionFlags, SessionId, ShardId, ToEdge, ToShard,
 };
-use crate::session::Repeats;
+use crate::session::{GIVEN_MAX, Repeats};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::random::token;
 use heronry_xmpp::sasl::{self, PasswordJob};
@@ -119,6 +120,10 @@ impl Bound {
         self.full.bare_str()
     }
 
+    fn is_component(&self) -> bool {
+        self.full.local().is_none()
+    }
+
     pub(super) fn is_anonymous(&self) -> bool {
         self.full.local().is_some_and(sasl::is_reserved)
     }
@@ -136,6 +141,11 @@ impl Bound {
             Frame::Close => return Err(End::Closed),
             Frame::Open(_) => return Err(StreamError::invalid_xml().into()),
         };
+        if self.is_component() {
+            let (stanza, finding) = component::stanza(bytes, self.full.domain(), &self.prefixes, config)?;
+            self.keep_and_submit(conn, Arc::new(stanza), finding, io);
+            return Ok(());
+        }
         match Stanza::parse(bytes, &config.responder.limits_after_auth, &self.prefixes) {
             Ok(Parsed::Stanza(stanza)) => match changing::change(&self.full, &stanza, &config.responder, io.random) {
                 None => self.stanza(conn, without_forged(stanza, &config.responder.domains), None, io),
@@ -202,12 +212,16 @@ impl Bound {
             Kind::Presence(PresenceType::Unavailable) if stanza.to.is_none() => self.presence = None,
             _ => {}
         }
+        self.keep_and_submit(conn, stanza, finding, io);
+        Ok(())
+    }
+
+    fn keep_and_submit(&mut self, conn: Conn, stanza: Arc<Stanza>, finding: Option<Finding>, io: &mut Io<'_>) {
         let finding = finding.map(Box::new);
         let kept = UnacceptedFrame { stanza, finding };
         self.frames_bytes += kept.stanza.size();
         self.frames.push_back(kept.clone());
         self.submit(conn, self.last_frame(), kept, false, io);
-        Ok(())
     }
 
     fn last_frame(&self) -> u64 {
@@ -490,17 +504,21 @@ impl Bound {
             Verdict::Wait => {}
             Verdict::Probe => io.bytes.push(b' '),
             Verdict::Ask if self.managed.is_some() => self.write_nonza(&Nonza::Request, io),
-            Verdict::Ask => self.ping(io),
+            Verdict::Ask => self.ping(config, io),
             Verdict::Gone => return true,
         }
         false
     }
 
     /// XEP-0199 §4.1. Whatever the device answers, it is there.
-    fn ping(&self, io: &mut Io<'_>) {
+    fn ping(&self, config: &Config, io: &mut Io<'_>) {
         let ping = Element::new("ping", ping::NS);
         let mut ping = Stanza::iq(IqType::Get, token(io.random), Some(&ping)).with_to(&self.full);
         ping.from = BareJid::new(None, self.full.domain()).ok().map(Jid::from);
+        if self.is_component() {
+            ping.to = ping.from.take();
+            ping.from = config.responder.domains.first().map(Jid::from);
+        }
         ping.write(io.bytes);
     }
 
@@ -589,6 +607,11 @@ impl Bound {
     pub(super) fn attachment(&mut self, conn: Conn) -> Attachment {
         // What was dropped as a repeat is simply not among what is unreleased.
         self.outgoing.tell();
+        let mut seen = self.repeats.as_ref().map(|repeats| repeats.seen()).unwrap_or_default();
+        if self.is_component() {
+            // It hears from thousands, and an attachment is one message. The other repeats are still dropped here.
+            seen.drain(..seen.len().saturating_sub(GIVEN_MAX));
+        }
         Attachment {
             session: self.session,
             conn,
@@ -597,7 +620,7 @@ impl Bound {
             received: self.outgoing.received(),
             released: self.outgoing.released(),
             acknowledged: self.outgoing.acknowledged(),
-            seen: self.repeats.as_ref().map(|repeats| repeats.seen()).unwrap_or_default(),
+            seen,
             unreleased: self.unreleased(),
             presence: self.presence.clone(),
             memory: self.memory.clone(),

@@ -18,6 +18,22 @@ pub(super) fn without_forged(stanza: Stanza, domains: &[BareJid]) -> Stanza {
     stanza.without(|child| is_forged(child, domains))
 }
 
+/// As [`without_forged`], for a component or another server, which may speak for its own domain: it has archives and assigns stanza ids.
+pub(crate) fn without_forged_by(sender: &str, stanza: Stanza, domains: &[BareJid]) -> Stanza {
+    if matches!(stanza.kind, Kind::Iq(_)) || !may_claim(&stanza) {
+        return stanza;
+    }
+    let is_its_own = |child: &Element| {
+        let author = match child.name() {
+            "stanza-id" | "archived" => child.attr("by"),
+            "delay" => child.attr("from"),
+            name => return name == "result",
+        };
+        author.is_some_and(|author| Jid::parse(author).is_ok_and(|author| author.domain() == sender))
+    };
+    stanza.without(|child| is_forged(child, domains) && !is_its_own(child))
+}
+
 fn may_claim(stanza: &Stanza) -> bool {
     stanza.may_have(|ns| match ns {
         delay::NS => true,

@@ -10,6 +10,7 @@
 
 mod bound;
 mod changing;
+mod component;
 mod forged;
 mod inactive;
 mod negotiating;

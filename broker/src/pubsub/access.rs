@@ -11,7 +11,7 @@ use heronry_xmpp::stanza::StanzaError;
 /// Who may make nodes of a service. Administrators may in any case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Creators {
-    /// Whoever may speak to the service.
+    /// Accounts and components of this broker.
     #[default]
     Everybody,
     /// Accounts of the domain that the service is of.
@@ -60,7 +60,7 @@ impl Evaluation<'_> {
             // XEP-0163 §2.2: its own, and nobody else.
             _ if self.address.is_of_account() => true,
             _ if self.is_admin() => true,
-            Creators::Everybody => true,
+            Creators::Everybody => !self.config.is_remote(self.origin),
             Creators::Domain => self.origin.local().is_some() && domain() == Some(self.origin.domain()),
             Creators::Admins => false,
         }

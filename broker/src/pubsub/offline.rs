@@ -43,7 +43,7 @@ impl Evaluation<'_> {
             subid: PUBLISHER.to_owned(),
             row,
         };
-        let shard = self.config.shard_of(self.origin.bare_str());
+        let shard = self.config.shard_of_jid(self.origin);
         self.effects.push(NodeEffect::Owe(shard, follow));
         Ok(())
     }
@@ -56,7 +56,7 @@ impl Evaluation<'_> {
             jid: publisher.clone(),
             subid: PUBLISHER.to_owned(),
         };
-        let shard = self.config.shard_of(publisher.bare_str());
+        let shard = self.config.shard_of_jid(publisher);
         self.effects.push(NodeEffect::Owe(shard, unfollow));
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.incarnation() != incarnation {

@@ -140,7 +140,7 @@ impl Evaluation<'_> {
 
     /// A subscription comes into force: it is kept and counted, its shard notifies it, it gets the last item, owners hear of it.
     pub(crate) fn begin_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
-        node.state.follow(self.config.shard_of(found.jid.bare_str()).0);
+        node.state.follow(self.config.shard_of_jid(&found.jid).0);
         if node.state.subscriptions == 1 {
             self.tell_whether_rooted(node);
         }
@@ -172,7 +172,7 @@ impl Evaluation<'_> {
     /// The subscriber's shard notifies this subscription from now on.
     pub(crate) fn follow_anyway(&mut self, node: &Node, found: &Found) {
         let row = FollowerRow::of(&node.config, &found.row);
-        let shard = self.config.shard_of(found.jid.bare_str());
+        let shard = self.config.shard_of_jid(&found.jid);
         let follow = PubsubEffect::Follow {
             address: self.address.clone(),
             incarnation: node.incarnation(),
@@ -206,7 +206,7 @@ impl Evaluation<'_> {
         if found.row.pending {
             self.end_waiting(node, found);
         } else {
-            let shard = self.config.shard_of(found.jid.bare_str());
+            let shard = self.config.shard_of_jid(&found.jid);
             node.state.unfollow(shard.0);
             if node.state.subscriptions == 0 {
                 self.tell_whether_rooted(node);

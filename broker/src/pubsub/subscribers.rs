@@ -174,7 +174,8 @@ impl Evaluation<'_> {
     /// An owner subscribes somebody.
     fn subscribe_for(&mut self, node: &mut Node, jid: &Jid) -> Result<bool, StanzaError> {
         let affiliation = self.affiliation(node, &jid.to_bare())?;
-        let reachable = self.config.is_account(jid);
+        // An address at another server subscribes itself, or any owner could flood it.
+        let reachable = self.config.is_account(jid) || self.config.component(jid.domain()).is_some();
         let barred = matches!(affiliation, Affiliation::Outcast | Affiliation::PublishOnly);
         if !reachable || barred || node.state.subscriptions >= self.limits().subscriptions_per_node_max {
             return Ok(false);

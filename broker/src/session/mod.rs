@@ -23,12 +23,13 @@ use crate::account::presence;
 use crate::feature::Audience;
 use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionFlags, SessionId};
 use crate::pubsub::NodeAddress;
+use crate::shard::Limits;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
 /// How much of what its device was given lately goes into a session's row, and with it from one edge to the next.
-const GIVEN_MAX: usize = 2048;
+pub(crate) const GIVEN_MAX: usize = 2048;
 
 /// One bound resource.
 #[derive(Debug)]
@@ -171,6 +172,24 @@ impl Session {
             unreleased: unreleased.into_iter().map(addressed).collect(),
             presence: self.presence.clone(),
             memory: self.memory.clone(),
+        }
+    }
+
+    /// Whether it speaks for a whole domain: it is the stream of a component or of another server.
+    pub(crate) fn is_domain(&self) -> bool {
+        self.full.local().is_none()
+    }
+
+    /// Whether less than its credit is under way to it.
+    pub(crate) fn has_credit(&self, limits: &Limits) -> bool {
+        self.outbound.bytes() < self.credit(limits)
+    }
+
+    /// Bytes that may be under way to it.
+    pub(crate) fn credit(&self, limits: &Limits) -> usize {
+        match self.is_domain() {
+            true => limits.component.credit_bytes,
+            false => limits.session_credit_bytes,
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::archive;
+use crate::component::{self, Component};
 use crate::feature::Feature;
 use crate::link::{NodeId, ShardId};
 use crate::{extensions, pubsub};
@@ -53,6 +54,8 @@ pub struct Config {
     pub pubsub_creators: pubsub::Creators,
     /// Accounts that administer the broker, as bare JIDs.
     pub admins: Vec<Box<str>>,
+    /// The components that may connect (XEP-0114).
+    pub components: Vec<Component>,
     /// Which shard each slot belongs to.
     pub map: ShardMap,
     /// The cluster node the shard is evaluated on.
@@ -91,6 +94,7 @@ impl Config {
             pubsub_services: vec![format!("pubsub.{domain}").into()],
             pubsub_creators: pubsub::Creators::default(),
             admins: Vec::new(),
+            components: Vec::new(),
             map: ShardMap::even(shards),
             node: NodeId::default(),
             alone: true,
@@ -186,6 +190,8 @@ pub struct Limits {
     pub session_credit_bytes: usize,
     /// Bytes one session may have queued in rows. Beyond: it ends, and what is queued is stored for its account.
     pub session_queue_bytes_max: usize,
+    /// Of components, in place of the bounds of a session.
+    pub component: component::Limits,
     /// Messages stored for one account. Beyond: the sender gets `service-unavailable` (XEP-0160 §3).
     pub stored_messages_max: u32,
     /// Bytes of the messages stored for one account. Beyond: the same.
@@ -241,6 +247,7 @@ impl Default for Limits {
             tokens_per_account_max: 16,
             session_credit_bytes: 64 << 10,
             session_queue_bytes_max: 512 << 10,
+            component: component::Limits::default(),
             stored_messages_max: 1000,
             stored_bytes_max: 4 << 20,
             archive: archive::Limits::default(),

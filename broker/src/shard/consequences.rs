@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Io, Output, SessionIndex, Shard, Transaction};
+use super::{Effect, Io, Output, SessionIndex, Shard, Transaction};
 use crate::feature::{Audience, Consequence, Said};
 use crate::link::{SessionFlags, ToEdge};
 use heronry_rows::Timestamp;
@@ -40,6 +40,11 @@ impl Shard {
                 Consequence::Show(to) => {
                     for (_, presence) in self.shown_by(account) {
                         self.tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
+                    }
+                    if self.reaches(&to) {
+                        transaction
+                            .effects
+                            .push(Effect::WelcomeForeign(account.clone(), to.to_bare()));
                     }
                 }
                 Consequence::Hide(from) => self.hide(transaction, account, &from, io),

@@ -28,12 +28,11 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let at = self.stamp(io);
-        let credit = self.config.limits.session_credit_bytes;
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
         // One stanza may go beyond: whatever is small enough to be sent is small enough to be delivered.
-        session.queue_beyond(credit);
+        session.queue_beyond(session.credit(&self.config.limits));
         if session.drain.is_some() {
             return self.wait_in_row(transaction, place, &Item { origin, at, stanza }, owed, io);
         }
@@ -64,11 +63,10 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let at = self.stamp(io);
-        let credit = self.config.limits.session_credit_bytes;
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
-        session.queue_beyond(credit);
+        session.queue_beyond(session.credit(&self.config.limits));
         let Some(drain) = &mut session.drain else {
             return self.enqueue(transaction, place, origin, stanza, None, io);
         };
@@ -83,7 +81,7 @@ impl Shard {
     }
 
     /// Whether the session has been given a stanza that its sender says it may have sent before. Then `owed` hears that it is safe, or will.
-    pub(super) fn comes_again(
+    pub(crate) fn comes_again(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,
@@ -129,11 +127,10 @@ impl Shard {
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let credit = self.config.limits.session_credit_bytes;
         let Some(session) = self.sessions.get(place) else {
             return;
         };
-        if session.drain.is_some() || session.outbound.bytes() >= credit {
+        if session.drain.is_some() || !session.has_credit(&self.config.limits) {
             self.enqueue(transaction, place, Origin::None, stanza, None, io);
         } else {
             let at = self.stamp(io);
@@ -201,8 +198,15 @@ impl Shard {
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
+        let is_component = session.is_domain();
         let Some(drain) = &mut session.drain else { return };
-        if drain.queued_bytes + stanza.size() > max {
+        if is_component && drain.queued_bytes + stanza.size() > self.config.limits.component.queue_bytes_max {
+            // To end the session would cut off everything that is behind it.
+            io.out.push(Output::Count(Event::Refused("component-queue-full")));
+            let error = StanzaError::resource_constraint().with_text("the component does not keep up");
+            return self.return_to_sender(transaction, stanza, owed, &error, io);
+        }
+        if !is_component && drain.queued_bytes + stanza.size() > max {
             io.out.push(Output::Count(Event::Refused("session-queue-full")));
             // Whatever was left out, the device would count on having got everything (XEP-0198 §5).
             return self.overwhelmed(transaction, place, stanza, owed, io);
@@ -384,7 +388,7 @@ impl Shard {
         let Some(session) = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place)) else {
             return;
         };
-        let room = session.outbound.bytes() < limits.session_credit_bytes;
+        let room = session.has_credit(limits);
         if !session.is_attached() || !room {
             return;
         }
@@ -443,7 +447,7 @@ impl Shard {
             let Some(session) = self.sessions.get_mut(place) else {
                 return;
             };
-            if session.outbound.bytes() >= config.limits.session_credit_bytes {
+            if !session.has_credit(&config.limits) {
                 held_up = true;
                 break;
             }
@@ -517,6 +521,12 @@ impl Shard {
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
+        if session.is_domain()
+            && let Some(drain) = &mut session.drain
+        {
+            // The queue of a busy component may never be empty.
+            drain.queued_bytes = drain.queued_bytes.saturating_sub(item.stanza.size());
+        }
         let seq = session.outbound.last() + 1;
         if stage == Stage::UnderWay && order(&key) != seq {
             // The row of what is under way has its delivery's number.

@@ -225,6 +225,9 @@ impl Shard {
         heir: Heir,
         io: &mut Io<'_>,
     ) {
+        if self.sessions.get(place).is_some_and(Session::is_domain) {
+            return self.end_domain(transaction, place, reason, io);
+        }
         let took = self.sessions.get(place).is_some_and(Session::takes_bare);
         // Who has never been available has no use for what waits for it, nor has its successor.
         let heir = if took { heir } else { Heir::Account };
@@ -269,6 +272,51 @@ impl Shard {
         if stored && heir == Heir::Account {
             self.offer_stored(transaction, &account);
         }
+    }
+
+    /// A domain session is over: what it has not got passes to the domain's other sessions. That may be more than one batch holds, so each
+    /// stanza is a transaction of its own, before the one that deletes the session's row.
+    fn end_domain(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        reason: &'static str,
+        io: &mut Io<'_>,
+    ) {
+        let Some(mut session) = self.sessions.remove(place) else {
+            return;
+        };
+        self.accepted.remove(&place);
+        let domain = session.full.bare();
+        transaction.delete(session_key(&domain, session.id));
+        transaction.effects.extend(until_in_rows(&session));
+        for queued in session.outbound.take() {
+            let mut passing = Transaction::of(&domain);
+            self.note_under_way(&mut passing, &domain, std::slice::from_ref(&queued), io);
+            if !queued.voided {
+                self.redeliver_to_component(&mut passing, &queued.delivery.stanza, io);
+            }
+            passing.writes.extend(queued.row.map(Write::Delete));
+            if let Some(receipt) = queued.receipt {
+                passing.answer(receipt, Vec::new());
+            }
+            self.finish(passing, io);
+        }
+        loop {
+            let queue = self.queue_of(&Transaction::of(&domain), &session, io);
+            if queue.is_empty() {
+                break;
+            }
+            for (key, row) in queue {
+                let mut passing = Transaction::of(&domain);
+                if let Some(stanza) = row.stanza() {
+                    self.redeliver_to_component(&mut passing, &stanza, io);
+                }
+                passing.delete(key);
+                self.finish(passing, io);
+            }
+        }
+        io.out.push(Output::Count(Event::SessionEnded(reason)));
     }
 
     /// XEP-0012: with the last session of an account it is noted when that was.
@@ -322,6 +370,10 @@ impl Shard {
         at: Timestamp,
         io: &mut Io<'_>,
     ) -> bool {
+        if account.local().is_none() {
+            self.redeliver_to_component(transaction, stanza, io);
+            return false;
+        }
         if is_storable(stanza) {
             if self.may_not_be_stored(transaction, stanza, io) {
                 return false;

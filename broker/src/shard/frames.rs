@@ -9,6 +9,7 @@ use crate::account::roster;
 use crate::account::subscription::states::Verb;
 use crate::account::{amp, blocking, commands};
 use crate::feature::{self, Consequence, Target};
+use crate::foreign::Outgoing;
 use crate::link::{Forward, Origin, SessionId, ShardId};
 use crate::services::{self, Service};
 use crate::session::{Numbered, Receipt};
@@ -23,11 +24,11 @@ enum Route {
     Own,
     /// The broker, in the sender's account.
     Host,
-    /// An account of this cluster.
+    /// An account of this cluster, or a foreign address.
     Account(BareJid),
     /// Another kind of entity of this cluster.
     Service(&'static dyn Service),
-    /// Another domain.
+    /// A domain that cannot be reached.
     Remote,
 }
 
@@ -74,8 +75,11 @@ impl Shard {
         // Presence that the former leader heard all of is said once.
         let said_before = repeat || session.inbound.is_resent(frame);
         let repeat = repeat || session.inbound.is_repeat(frame);
+        if session.is_domain() {
+            return self.domain_sent(place, frame, repeat, stanza, io);
+        }
         let stanza = stamped(stanza, &session.full);
-        if let Some(error) = anonymous::refusal(&session.full, &stanza) {
+        if let Some(error) = anonymous::refusal(&self.config, &session.full, &stanza) {
             return self.bounce(place, frame, &stanza, error, io);
         }
         if session.blocks
@@ -118,7 +122,11 @@ impl Shard {
             };
         };
         if !self.config.serves(to.domain()) {
-            return services::at(&self.config, to).map_or(Route::Remote, Route::Service);
+            return match services::at(&self.config, to) {
+                Some(service) => Route::Service(service),
+                None if self.reaches(to) => Route::Account(to.to_bare()),
+                None => Route::Remote,
+            };
         }
         if to.local().is_none() {
             return Route::Host;
@@ -248,7 +256,7 @@ impl Shard {
     }
 
     /// Lets the features answer a request: the reply, what it writes, and what it causes besides.
-    pub(super) fn evaluate(
+    pub(crate) fn evaluate(
         &mut self,
         origin: &Jid,
         account: &BareJid,
@@ -294,7 +302,7 @@ impl Shard {
         }
         let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
         // Whatever refuses the stanza comes before the turn causes anything: its effects would be lost with it.
-        let to = self.config.shard_of(account.as_str());
+        let to = self.config.shard_of_jid(&account.into());
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
             io.out.push(Output::Count(Event::Refused("forwards-full")));
             return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
@@ -335,7 +343,7 @@ impl Shard {
             return;
         };
         let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
-        let to = self.config.shard_of(to.bare_str());
+        let to = self.config.shard_of_jid(to);
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
             io.out.push(Output::Count(Event::Refused("forwards-full")));
             return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
@@ -425,6 +433,11 @@ impl Shard {
         reply: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
+        if let Some(session) = self.sessions.get(place).filter(|session| session.is_domain())
+            && self.config.component(session.full.domain()).is_none()
+        {
+            return self.send_foreign(transaction, Outgoing::answer(reply, session.id, frame), io);
+        }
         self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Event, Io, IqFromStrangers, Output, SessionIndex, Shard, Transaction};
 use crate::account::delivery::{self, Disposition, Resource};
 use crate::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
+use crate::account::subscription::states::Verb;
 use crate::account::{blocking, disco, last_activity};
 use crate::feature::Target;
 use crate::link::{Forward, Origin, ShardId};
@@ -25,6 +26,9 @@ impl Shard {
         if let Some(service) = services::at(&self.config, &to) {
             return service.forwarded(self, receipt, forward, io);
         }
+        if !self.config.serves(to.domain()) {
+            return self.foreign_forwarded(receipt, &to, forward, io);
+        }
         if to.local().is_none() {
             // Other stanzas for the domain are answered in their sender's account.
             return self.ordered(receipt, &forward, io);
@@ -35,6 +39,10 @@ impl Shard {
             && let Some(replies) = self.executed(&account, forward.session, forward.frame, io)
         {
             transaction.answer(receipt, replies);
+            return self.finish(transaction, io);
+        }
+        if let Some(verb) = Verb::of(forward.stanza.kind) {
+            self.foreign_subscription(&mut transaction, &account, verb, &forward, receipt, io);
             return self.finish(transaction, io);
         }
         if let Some(from) = &forward.stanza.from
@@ -200,9 +208,11 @@ impl Shard {
         receipt: Receipt,
         io: &mut Io<'_>,
     ) {
+        let foreign = forward.stanza.from.as_ref().filter(|from| self.config.is_foreign(from));
         let places = match kind {
             PresenceType::Available | PresenceType::Unavailable => self.shown_to(to),
-            PresenceType::Error if to.resource().is_some() => self.shown_to(to),
+            // RFC 6121 §3.1.2: another server returns a subscription request to the bare JID.
+            PresenceType::Error if to.resource().is_some() || foreign.is_some() => self.shown_to(to),
             PresenceType::Probe => {
                 let answers = self.probe(to, &forward.stanza, io);
                 return transaction.answer(receipt, answers);
@@ -218,6 +228,9 @@ impl Shard {
             if kind == PresenceType::Unavailable {
                 self.forget_who_leaves(to, from, io);
             }
+        }
+        if let Some(from) = foreign {
+            self.foreign_presence(transaction, &to.to_bare(), from, &forward.stanza, io);
         }
         transaction.answer(receipt, Vec::new());
     }
@@ -294,6 +307,7 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let Some(sender) = forward.stanza.from.clone().filter(|_| request) else {
+            self.foreign_capabilities_answered(transaction, account, &forward.stanza, io);
             return transaction.answer(receipt, Vec::new());
         };
         if self.resources(account).is_empty() && !self.account_exists(account, io) {

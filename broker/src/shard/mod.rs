@@ -70,6 +70,7 @@ use crate::account::commands::administration;
 use crate::account::commands::orders::Commands;
 use crate::account::notices::Notices;
 use crate::archive;
+use crate::component::Components;
 use crate::extensions;
 use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 use crate::pubsub::shard::Pubsub;
@@ -135,6 +136,8 @@ pub struct Shard {
     accepted: BTreeSet<SessionIndex>,
     /// What devices are interested in.
     pub(crate) capabilities: Capabilities,
+    /// How stanzas are spread over the connections of components.
+    pub(crate) components: Components,
     /// What pubsub has under way.
     pub(crate) pubsub: Pubsub,
     /// What administrators have under way.
@@ -175,6 +178,7 @@ impl Shard {
             peers: Peers::default(),
             accepted: BTreeSet::new(),
             capabilities: Capabilities::default(),
+            components: Components::default(),
             pubsub: Pubsub::default(),
             commands: Commands::default(),
             scans: Scans::default(),
@@ -562,6 +566,7 @@ impl Shard {
         self.late_farewells.clear();
         self.gone = Gone::default();
         self.heard = Heard::default();
+        self.components = Components::default();
         self.accepted.clear();
         self.pubsub = Pubsub::default();
         self.commands = Commands::default();

@@ -159,7 +159,11 @@ impl Shard {
         wanted: &Wanted<'_>,
         io: &mut Io<'_>,
     ) -> Result<(SessionIndex, Option<Managed>), StanzaError> {
-        let blocks = self.check_version(account, version, io)?.blocks;
+        let is_domain = account.local().is_none();
+        if is_domain {
+            self.admit_domain(account, io)?;
+        }
+        let blocks = !is_domain && self.check_version(account, version, io)?.blocks;
         let mut full = match wanted.resource {
             // RFC 6120 §7.7.2.1.
             Some(resource) => account
@@ -176,7 +180,7 @@ impl Shard {
                 _ => self.replace(transaction, former, io),
             }
         }
-        if !self.make_room_for_session(transaction, account, io) {
+        if !is_domain && !self.make_room_for_session(transaction, account, io) {
             io.out
                 .push(Output::Count(super::Event::Refused("sessions-per-account")));
             return Err(StanzaError::resource_constraint().with_text("too many resources are bound to this account"));
@@ -213,7 +217,7 @@ impl Shard {
             .enable
             .map(|enable| manage(&mut session, 0, enable, longest, io.random));
         transaction.put(session_key(account, id), &session.row());
-        if self.feature_level >= last_login::FEATURE_LEVEL && !is_anonymous(account) {
+        if self.feature_level >= last_login::FEATURE_LEVEL && !is_domain && !is_anonymous(account) {
             let at = self.stamp(io).0;
             transaction.put(last_login::key(account), &LastLoginRow { at });
         }

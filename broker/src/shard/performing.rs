@@ -62,6 +62,8 @@ impl Shard {
             Effect::Peer(to, message) => self.to_peer(to, message, io),
             Effect::Forward(to, forward) if to == self.id => self.forwarded(to, forward, io),
             Effect::Forward(to, forward) => self.forward(to, forward, io),
+            Effect::Foreign(outgoing) => self.send_foreign_now(*outgoing, io),
+            Effect::WelcomeForeign(account, contact) => self.welcome_foreign(&account, &contact.into(), io),
             Effect::PresenceBroadcast(to, tell, teller) if to == self.id => {
                 self.tell_arrives(to, tell, io);
                 if let Some(teller) = teller {

@@ -333,7 +333,7 @@ impl Shard {
                 return Ok(None);
             };
             let Some(stanza) = row.stanza() else { return Ok(None) };
-            if !is_storable(&stanza) {
+            if !is_storable(&stanza) || stanza.to.as_ref().is_some_and(|to| self.config.is_foreign(to)) {
                 // Its sender's session is as gone as its recipient's: there is nobody to tell.
                 return Ok(Some(()));
             }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use crate::foreign::Outgoing;
 use crate::link::{
     Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, ToEdge, ToPeer,
 };
@@ -65,6 +66,10 @@ pub(crate) enum Effect {
     Peer(ShardId, ToPeer),
     /// To an account: of this shard or another.
     Forward(ShardId, Forward),
+    /// To a foreign address whose domain is in this shard.
+    Foreign(Box<Outgoing>),
+    /// The account is seen by this foreign contact from now on.
+    WelcomeForeign(BareJid, BareJid),
     /// Presence for accounts: of this shard or another; and what waits for it to be told.
     PresenceBroadcast(ShardId, PresenceBroadcast, Option<PendingBroadcast>),
     /// Last items for a resource: of accounts of this shard or another.
@@ -132,6 +137,11 @@ impl Transaction {
             index: HashMap::new(),
             indexed: 0,
         }
+    }
+
+    /// Whether the entity of that name evaluates.
+    pub(crate) fn is_of(&self, name: &str) -> bool {
+        self.entity.as_ref().is_some_and(|entity| entity.name() == name)
     }
 
     pub(crate) fn put(&mut self, key: Key, row: &impl prost::Message) {

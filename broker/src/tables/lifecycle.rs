@@ -129,6 +129,7 @@ impl Table {
             | Self::Executed
             | Self::Deadline
             | Self::Farewell
+            | Self::ForeignResource
             | Self::Command
             | Self::PubsubDirectedPresence => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Tokens => OnRestore::LeftOut(LeftOut::Tokens),
@@ -144,6 +145,7 @@ impl Table {
             | Self::Stored
             | Self::StoredCount
             | Self::Executed
+            | Self::ForeignResource
             | Self::PrivateXml
             | Self::Contact
             | Self::Roster

@@ -62,6 +62,8 @@ pub enum Table {
     PrivateXml = 7,
     /// (account, contact): an item of the roster, or a request that waits. Written by the account.
     Contact = 8,
+    /// (account, contact, resource): what an available resource of a foreign contact wants to be notified of. Written by the account.
+    ForeignResource = 70,
     /// (account): the roster as a whole. Written by the account.
     Roster = 9,
     /// (account, address): whom it blocks. Written by the account.

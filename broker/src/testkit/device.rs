@@ -11,10 +11,10 @@ use heronry_xmpp::sasl::{ChannelBindings, ClientKeys, Mechanism, Password, Scram
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, Parsed, PresenceType, Stanza};
 use heronry_xmpp::stream::{AtOnce, Initiator, InitiatorConfig, InitiatorOutput, TlsDemand};
 use heronry_xmpp::xep::bind2::Bind;
-use heronry_xmpp::xep::csi;
 use heronry_xmpp::xep::sasl2::UserAgent;
 use heronry_xmpp::xep::sm::{self, Nonza};
-use heronry_xmpp::xml::{CLIENT, Element, Frame, Framer, Limits, StreamPrefixes};
+use heronry_xmpp::xep::{component, csi};
+use heronry_xmpp::xml::{CLIENT, Element, Frame, Framer, Limits, STREAM, StreamPrefixes, open};
 
 /// What a device does.
 #[derive(Clone, Debug)]
@@ -83,6 +83,8 @@ pub(super) struct Sent {
 enum Phase {
     Offline,
     Negotiating(Box<Initiator>),
+    /// Of a component (XEP-0114).
+    Handshaking,
     Online(StreamPrefixes),
 }
 
@@ -213,6 +215,10 @@ impl Device {
         resource.clone_into(&mut self.resource);
     }
 
+    pub(super) fn is_component(&self) -> bool {
+        self.account.local().is_none()
+    }
+
     pub(super) fn resource(&self) -> &str {
         &self.resource
     }
@@ -277,6 +283,11 @@ impl Device {
         }
         self.framer = Framer::new();
         self.early.clear();
+        if self.is_component() {
+            self.phase = Phase::Handshaking;
+            let (ns, name) = (component::NS, &self.account);
+            return format!("<stream:stream xmlns='{ns}' xmlns:stream='{STREAM}' to='{name}'>").into_bytes();
+        }
         let mut config = InitiatorConfig::new(self.account.clone(), Secret::new(password()).with_keys(keys().clone()));
         config.resource = Some(self.resource.clone());
         config.tls = TlsDemand::Never;
@@ -325,6 +336,19 @@ impl Device {
     fn frame(&mut self, frame: Frame, seed: &mut Seed, wishes: &mut Vec<Wish>) {
         match &mut self.phase {
             Phase::Offline => {}
+            Phase::Handshaking => match frame {
+                Frame::Open(header) => {
+                    let id = open::parse(&header, &Limits::trusted())
+                        .ok()
+                        .and_then(|header| header.id);
+                    let proof = component::handshake(&id.expect("a stream id"), super::components::SECRET);
+                    wishes.push(Wish::Send(format!("<handshake>{proof}</handshake>").into_bytes()));
+                }
+                Frame::Element(answer) if answer == "<handshake/>" => {
+                    self.phase = Phase::Online(StreamPrefixes::client());
+                }
+                Frame::Element(_) | Frame::Close => self.cut(),
+            },
             Phase::Negotiating(initiator) => {
                 for output in initiator.frame(frame, seed) {
                     self.negotiated(output, wishes);

@@ -36,6 +36,7 @@ impl CorePart {
             pubsub_services: config.pubsub_services(),
             pubsub_creators: config.pubsub.creators(),
             admins: config.auth.admins.iter().map(|admin| admin.as_str().into()).collect(),
+            components: Vec::new(),
             map: middle.map.clone(),
             node: middle.hub.id().node,
             alone: middle.router.is_alone(),

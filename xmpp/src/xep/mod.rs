@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod caps;
 pub mod carbons;
 pub mod commands;
+pub mod component;
 pub mod contact_addresses;
 pub mod csi;
 pub mod data_forms;

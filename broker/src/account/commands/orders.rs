@@ -400,7 +400,12 @@ impl Shard {
 
     /// The accounts with sessions such as these.
     fn present(&self, users: Users) -> HashSet<&str> {
-        let sessions = || self.sessions.iter().map(|(_, session)| session);
+        let sessions = || {
+            self.sessions
+                .iter()
+                .map(|(_, session)| session)
+                .filter(|session| !session.is_domain())
+        };
         let active = || sessions().filter(|session| session.presence.is_some());
         let active = || active().map(|session| session.full.bare_str()).collect::<HashSet<_>>();
         match users {

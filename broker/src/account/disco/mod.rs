@@ -105,6 +105,10 @@ fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&
     let services = domain
         .into_iter()
         .flat_map(|domain| services::of_domain(context.config, domain));
+    let components = domain
+        .into_iter()
+        .flat_map(|domain| context.config.components_of(domain));
+    let services = services.chain(components.map(|component| component.domain.as_str().into()));
     query.with_children(services.map(|service| Element::new("item", NS_ITEMS).with_attr("jid", &*service)))
 }
 

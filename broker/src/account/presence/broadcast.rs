@@ -10,6 +10,7 @@ use crate::account::last_activity;
 use crate::account::roster::row::{ContactRow, contacts, state_of};
 use crate::account::{delivery, presence};
 use crate::feature::Audience;
+use crate::foreign::Outgoing;
 use crate::link::{Origin, PresenceBroadcast, ShardId, ToPeer};
 use crate::session::Session;
 use crate::shard::{Effect, Io, PendingBroadcast, SessionIndex, Shard, Transaction};
@@ -275,20 +276,13 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> bool {
         let mut by_shard: BTreeMap<ShardId, (Vec<Jid>, Vec<BareJid>)> = BTreeMap::new();
-        // RFC 6121 §4.2.2: somebody of another domain is reached when there is federation.
-        for jid in to.into_iter().filter(|jid| self.config.is_account(jid)) {
-            by_shard
-                .entry(self.config.shard_of(jid.bare_str()))
-                .or_default()
-                .0
-                .push(jid);
+        let is_routable = |jid: &Jid| self.config.is_account(jid) || self.reaches(jid);
+        for jid in to.into_iter().filter(is_routable) {
+            by_shard.entry(self.config.shard_of_jid(&jid)).or_default().0.push(jid);
         }
-        for account in probes
-            .into_iter()
-            .filter(|account| self.config.is_account(&Jid::from(account)))
-        {
+        for account in probes.into_iter().filter(|account| is_routable(&Jid::from(account))) {
             by_shard
-                .entry(self.config.shard_of(account.as_str()))
+                .entry(self.config.shard_of_jid(&Jid::from(&account)))
                 .or_default()
                 .1
                 .push(account);
@@ -324,6 +318,10 @@ impl Shard {
         } = tell;
         let Some(sender) = presence.from.clone() else { return };
         for to in to {
+            if self.config.is_foreign(&to) {
+                self.send_foreign_now(Outgoing::ephemeral(Stanza::clone(&presence).with_to(to)), io);
+                continue;
+            }
             let account = to.to_bare();
             if presence.kind == Kind::Presence(PresenceType::Unavailable) {
                 self.stops_sharing(&account, &sender, io);
@@ -341,6 +339,12 @@ impl Shard {
             self.finish(transaction, io);
         }
         for account in probes {
+            if !self.config.serves(account.domain()) {
+                // §4.3.1: from bare JID to bare JID.
+                let probe = Stanza::presence(PresenceType::Probe, []).with_from(sender.to_bare());
+                self.send_foreign_now(Outgoing::ephemeral(probe.with_to(account)), io);
+                continue;
+            }
             let mut transaction = Transaction::of(&account);
             self.probed(&mut transaction, &account, &sender, io);
             self.finish(transaction, io);

@@ -23,7 +23,7 @@ impl Shard {
         let (Kind::Presence(kind), Some(to)) = (stanza.kind, stanza.to.clone()) else {
             return Ok(false);
         };
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(place).filter(|session| !session.is_domain()) else {
             return Ok(false);
         };
         match kind {

@@ -3,6 +3,7 @@
 
 use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, decode, roster_key};
 use super::{item, payload};
+use crate::account::foreign_interests;
 use crate::account::subscription::states::State;
 use crate::feature::{Audience, Context};
 use crate::pubsub::RosterRelation;
@@ -44,6 +45,9 @@ pub(crate) fn change(
     }
     if before.state().discloses() != after.state().discloses() || before.groups != after.groups {
         context.relation_changed(jid.to_bare(), RosterRelation::of(after.clone()));
+    }
+    if !after.state().discloses() && !after.state().receives() && context.config.is_foreign(jid) {
+        foreign_interests::forget_contact(context, jid)?;
     }
     let mut roster = roster(context)?;
     count(context, &mut roster, jid, before, &after)?;

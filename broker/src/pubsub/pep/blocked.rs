@@ -37,7 +37,7 @@ impl Evaluation<'_> {
             jid: jid.clone(),
             subid: subid.to_owned(),
         };
-        let shard = self.config.shard_of(jid.bare_str());
+        let shard = self.config.shard_of_jid(jid);
         self.effects.push(NodeEffect::Owe(shard, unfollow));
     }
 

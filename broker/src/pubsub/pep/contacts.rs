@@ -19,11 +19,12 @@ impl Evaluation<'_> {
         let mut to = vec![Jid::from(account)];
         for (contact, row) in contacts {
             let (contact, standing) = (contact.to_bare(), RosterRelation::of(row));
+            let jid = Jid::from(&contact);
             if standing.subscribed
-                && self.config.is_account(&Jid::from(&contact))
+                && (self.config.is_account(&jid) || self.config.reaches(&jid))
                 && self.welcomes(node, &contact, &standing)?
             {
-                to.push(Jid::from(contact));
+                to.push(jid);
             }
         }
         for device in self.sharers.into_iter().flatten() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::ACCOUNTS_LEVEL;
 use super::fanout::Page;
 use crate::account::disco;
+use crate::foreign::Outgoing;
 use crate::link::{Durable, Forward, LastItemsRequest, Origin, ShardId, ToPeer};
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::pep;
@@ -72,10 +73,16 @@ impl Shard {
     ) {
         let account = &notify.address.service;
         let mut by_shard: BTreeMap<ShardId, Vec<Jid>> = BTreeMap::new();
+        let (foreign, mut contacts): (Vec<Jid>, Vec<Jid>) = contacts
+            .into_iter()
+            .partition(|contact| self.config.is_foreign(contact));
+        for contact in &foreign {
+            contacts.extend(self.interested_foreign(&notify.address, contact, io));
+        }
         for contact in contacts {
             if !self.blocks(account, &contact, io) {
                 by_shard
-                    .entry(self.config.shard_of(contact.bare_str()))
+                    .entry(self.config.shard_of_jid(&contact))
                     .or_default()
                     .push(contact);
             }
@@ -113,6 +120,13 @@ impl Shard {
         let mut page = Page::new(notify, stamp, self.perhaps_delivered_after(notify, stamp));
         let service = Jid::from(&notify.address.service);
         for contact in contacts {
+            if self.config.is_foreign(contact) {
+                if !(has_followers && self.is_follower(notify, contact, io)) {
+                    let stanza = Stanza::clone(&notify.stanza).with_to(contact.clone());
+                    self.send_foreign_now(Outgoing::replayed(stanza, stamp), io);
+                }
+                continue;
+            }
             let account = contact.to_bare();
             let mut transaction = Transaction::of(&account);
             if contact
@@ -253,7 +267,7 @@ impl Shard {
     }
 
     /// The message with the last item of a node, if this resource gets one.
-    fn last_item(&mut self, address: &NodeAddress, resource: &Jid, io: &mut Io<'_>) -> Option<Stanza> {
+    pub(crate) fn last_item(&mut self, address: &NodeAddress, resource: &Jid, io: &mut Io<'_>) -> Option<Stanza> {
         let (now, config, standings) = (self.stamp(io), Arc::clone(&self.config), HashMap::new());
         let rows = self.overlay.over(io.rows);
         let mut evaluation = Evaluation::new(resource, address, now, &config, &standings, rows);

@@ -180,6 +180,9 @@ impl Shard {
         let Some(stanza) = self.take_digest(transaction, name, false, io) else {
             return;
         };
+        if self.config.is_foreign(jid) {
+            return self.durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
+        }
         let follower = shard_key(Table::PubsubFollower, self.id.0, name);
         let follower = self.overlay.over(io.rows).row(&follower).ok().flatten();
         let follower = follower.and_then(|row| FollowerRow::decode(row).ok());

@@ -66,6 +66,14 @@ impl Shard {
             && !sees()
     }
 
+    /// Whether the account notifies a device for that reason.
+    pub(crate) fn is_sharer(&self, account: &BareJid, device: &Jid) -> bool {
+        self.pubsub
+            .sharers
+            .get(account)
+            .is_some_and(|known| known.contains(device))
+    }
+
     /// It does so no more.
     pub(crate) fn forget_sharer(&mut self, transaction: &mut Transaction, account: &BareJid, device: &Jid) {
         let Some(known) = self.pubsub.sharers.get_mut(account) else {

@@ -10,6 +10,7 @@ use prost::Message;
 use super::digests;
 use crate::account::delivery::Disposition;
 use crate::account::stored::is_storable;
+use crate::foreign::Outgoing;
 use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, ToEdge};
 use crate::pubsub::effect::{Finding, FollowerRow, Notify};
 use crate::pubsub::{NodeAddress, Options, followers_prefix, node_of_notification, subscriber_of};
@@ -131,6 +132,8 @@ impl Shard {
         let (mut wanting, mut digesting) = (Vec::new(), Vec::new());
         let mut places = Vec::new();
         let mut anyway = false;
+        // Its presence is not known here: its own server decides who is there.
+        let is_foreign = self.config.is_foreign(jid);
         for follower in subscriptions {
             let options = follower.options();
             if notify.ends {
@@ -140,7 +143,7 @@ impl Shard {
             } else if options.digest {
                 digesting.push(follower);
                 continue;
-            } else if notify.only_available || options.asks_for_presence() {
+            } else if !is_foreign && (notify.only_available || options.asks_for_presence()) {
                 let shown = self.shown_as(jid, &options);
                 if shown.is_empty() {
                     continue;
@@ -166,7 +169,12 @@ impl Shard {
         if notify.ends {
             own = self.last_of_digest(&mut transaction, subscriptions, &notify.stanza, io);
         }
-        if anyway {
+        if is_foreign {
+            let stanza = own
+                .unwrap_or_else(|| Stanza::clone(&notify.stanza))
+                .with_to(jid.clone());
+            self.send_foreign(&mut transaction, Outgoing::replayed(stanza, page.stamp), io);
+        } else if anyway {
             self.bring(&mut transaction, page, jid, own.as_ref(), io);
         } else {
             places.sort_unstable();

@@ -126,7 +126,7 @@ impl Shard {
             };
             self.find_by_entity(transaction, &address, node.incarnation, &jid.to_bare());
             if !row.pending && self.overlay.over(io.rows).row(key)?.is_none() {
-                let shard = self.config.shard_of(jid.bare_str());
+                let shard = self.config.shard_of_jid(&jid);
                 let mut state = self.restored_state(restored, &address, io)?;
                 state.follow(shard.0);
                 restored.states.insert(address.clone(), state);

@@ -7,6 +7,7 @@ use super::super::{Effect, Io, Shard, Transaction};
 use super::LastRow;
 use crate::account::delivery::Disposition;
 use crate::account::subscription::states::Verb;
+use crate::foreign::Outgoing;
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::services;
 use crate::tables::{Table, shard_key};
@@ -72,7 +73,7 @@ impl Shard {
             Durable::Stanza(stanza) => stanza
                 .to
                 .as_ref()
-                .map_or_else(Transaction::of_shard, |to| Transaction::of(&to.to_bare())),
+                .map_or_else(Transaction::of_shard, |to| Transaction::of(&self.config.entity_of(to))),
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::Gone(_) => Transaction::of_shard(),
         };
@@ -95,6 +96,9 @@ impl Shard {
     /// Subscription stanzas, errors for the resource that sent a message or request that came back, and messages of pubsub nodes.
     fn route_durable(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
         let Some(to) = &stanza.to.clone() else { return };
+        if self.config.is_foreign(to) {
+            return self.send_foreign(transaction, Outgoing::durable(stanza), io);
+        }
         let account = to.to_bare();
         if let Some(verb) = Verb::of(stanza.kind) {
             return self.subscription_arrives(transaction, &account, verb, &stanza, io);
@@ -107,6 +111,13 @@ impl Shard {
         };
         if stanza.from.as_ref().is_some_and(is_of_node) {
             return self.node_says(transaction, to, &stanza, io);
+        }
+        if stanza.kind.is_presence() && stanza.kind.is_error() {
+            // RFC 6121 §3.1.2: a subscription request comes back to the bare JID.
+            for place in self.shown_to(to) {
+                self.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
+            }
+            return;
         }
         let place = match stanza.kind {
             Kind::Message(kind) => match self.dispose(kind, to, &account, io) {

@@ -58,13 +58,11 @@ impl Outbox {
 impl Shard {
     /// Has a stanza routed to its `to` exactly once, whatever dies.
     pub(crate) fn durably(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
-        let Some(account) = stanza.to.as_ref().map(Jid::to_bare) else {
+        let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
+        let Some(to) = stanza.to.as_ref().filter(is_routable) else {
             return;
         };
-        if !self.config.serves(account.domain()) || account.local().is_none() {
-            return;
-        }
-        let to = self.config.shard_of(account.as_str());
+        let to = self.config.shard_of_jid(to);
         let row = stanza.encode();
         self.enqueue_durable(transaction, to, Durable::Stanza(stanza), row, io);
     }

@@ -11,6 +11,7 @@
 //!
 //! A step is a line and the indented lines after it. A device is `localpart/resource` of the domain `example.org`; every account
 //! that is named as a device exists from the beginning, others are made with `account`. `admin` administers the broker.
+//! A name with a dot, such as `gateway.example.org/1`, is a connection of a component.
 //!
 //! | step | meaning |
 //! |---|---|
@@ -246,7 +247,11 @@ fn joined(text: &str) -> Vec<(usize, String)> {
 
 fn device(name: &str) -> Result<FullJid, String> {
     let (local, resource) = name.split_once('/').ok_or_else(|| format!("not a device: {name}"))?;
-    let account = BareJid::new(Some(local), DOMAIN).map_err(|error| error.to_string())?;
+    let account = match local.contains('.') {
+        true => BareJid::new(None, local),
+        false => BareJid::new(Some(local), DOMAIN),
+    };
+    let account = account.map_err(|error| error.to_string())?;
     account.with_resource(resource).map_err(|error| error.to_string())
 }
 

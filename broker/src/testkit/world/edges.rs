@@ -311,7 +311,11 @@ impl World {
         edge.conns += 1;
         let conn = Conn(edge.conns);
         let channel = self.devices[device].channel();
-        let connection = Connection::new(conn, Arc::clone(&self.edge_config), channel);
+        let listener = match self.devices[device].is_component() {
+            true => crate::testkit::components::listener(&self.shard_config.components),
+            false => Arc::clone(&self.edge_config),
+        };
+        let connection = Connection::new(conn, listener, channel);
         let peer = Some((device, number));
         let socket = Socket {
             connection,

@@ -91,10 +91,16 @@ impl World {
         let mut responder = ResponderConfig::new(vec![domain], UnknownUsers::new(b"secret", &[4096]));
         responder.tls = TlsPolicy::Off;
         let alone = topology == Topology::Alone;
+        let names: BTreeSet<&BareJid> = devices
+            .iter()
+            .filter(|device| device.is_component())
+            .map(|device| &device.account)
+            .collect();
         let shard_config = Config {
             alone,
             features: features.as_slice(),
             admins: vec![super::conversation::ADMIN.into()],
+            components: names.into_iter().map(super::components::named).collect(),
             ..Config::alone("example.org", 3)
         };
         let mut world = Self {
@@ -129,7 +135,12 @@ impl World {
     }
 
     fn add_accounts(&mut self) {
-        let accounts: BTreeSet<BareJid> = self.devices.iter().map(|device| device.account.clone()).collect();
+        let accounts: BTreeSet<BareJid> = self
+            .devices
+            .iter()
+            .filter(|device| !device.is_component())
+            .map(|device| device.account.clone())
+            .collect();
         for (ticket, jid) in accounts.into_iter().enumerate() {
             let shard = usize::from(self.shard_config.shard_of(jid.as_str()).0);
             let account = Account {

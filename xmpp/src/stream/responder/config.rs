@@ -1,5 +1,6 @@
 //! Responder configuration: what a server's listener offers its clients.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -28,6 +29,8 @@ pub enum TlsPolicy {
 pub struct ResponderConfig {
     /// The domains that are served here, at least one; the first speaks for the server when a client names none of them.
     pub domains: Vec<BareJid>,
+    /// Set for a listener that takes components (XEP-0114) instead of clients: their secrets by domain.
+    pub component_secrets: Option<BTreeMap<BareJid, Box<str>>>,
     /// The policy for connections that do not begin with TLS.
     pub tls: TlsPolicy,
     /// The mechanisms in the order of our preference. Of these a stream is offered what its state permits: `-PLUS` where there are
@@ -69,6 +72,7 @@ impl ResponderConfig {
         mechanisms.reverse();
         Self {
             domains,
+            component_secrets: None,
             tls: TlsPolicy::Required,
             mechanisms,
             anonymous_domain: None,

@@ -13,6 +13,7 @@
 
 mod authenticating;
 mod binding;
+mod component;
 mod config;
 mod entering;
 mod named;
@@ -81,6 +82,10 @@ enum Phase {
     /// The client has proven who it is, and is told so when it has what it asked for besides (XEP-0388).
     Entering(Box<Entering>),
     Binding(Binding),
+    /// A component is to send a `<handshake/>` with this text (XEP-0114).
+    ComponentHandshake(String),
+    /// It has, and the caller is asked for its session.
+    ComponentBinding,
     Over,
 }
 
@@ -127,6 +132,8 @@ impl Responder {
         match &self.phase {
             Phase::Authenticating(authenticating) => authenticating.asked,
             Phase::Binding(binding) => !matches!(binding, Binding::Idle),
+            Phase::ComponentBinding => true,
+            Phase::ComponentHandshake(_) => false,
             Phase::Handshake | Phase::Greeting | Phase::Registering(_) | Phase::Entering(_) => true,
             Phase::Opening | Phase::Upgrading(_) | Phase::Over => false,
         }
@@ -141,6 +148,8 @@ impl Responder {
             Phase::Authenticating(authenticating) if authenticating.is_idle() => NegotiationPhase::Features,
             Phase::Authenticating(_) | Phase::Upgrading(_) => NegotiationPhase::Step,
             Phase::Binding(Binding::Idle) => NegotiationPhase::Binding,
+            Phase::ComponentHandshake(_) => NegotiationPhase::Step,
+            Phase::ComponentBinding => NegotiationPhase::Ours,
             Phase::Greeting | Phase::Registering(_) | Phase::Entering(_) | Phase::Binding(_) | Phase::Over => {
                 NegotiationPhase::Ours
             }
@@ -233,6 +242,7 @@ impl Responder {
     pub fn bound(mut self: Box<Self>, jid: &FullJid, enabled: Option<sm::Enabled>) -> Established {
         match std::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Binding(binding) => self.established(binding.bound(jid), false),
+            Phase::ComponentBinding => self.established(b"<handshake/>".to_vec(), false),
             Phase::Entering(entering) => {
                 let managed = enabled.is_some();
                 let (mut text, inactive) = entering.bound(jid, enabled);
@@ -248,6 +258,10 @@ impl Responder {
     pub fn bind_refused(&mut self, error: &StanzaError, random: &mut dyn Random) -> Vec<Output> {
         let send = match &mut self.phase {
             Phase::Binding(binding) => std::mem::take(binding).refused(error),
+            Phase::ComponentBinding => {
+                let text = error.text.as_deref().unwrap_or("the component cannot be served now");
+                return self.error(StreamError::resource_constraint().with_text(text.to_owned()), random);
+            }
             Phase::Entering(entering) => {
                 let step = entering.entered();
                 return self.entering_step(step);
@@ -316,6 +330,9 @@ impl Responder {
         if !matches!(self.phase, Phase::Opening) {
             return self.error(StreamError::bad_format(), random);
         }
+        if self.config.component_secrets.is_some() {
+            return self.open_component(header, random);
+        }
         let host = self.account.as_ref().map(|(account, _)| account.domain());
         let judged = match open::read(header, &self.limits()) {
             Ok(header) => self.stream.judge(&header, &self.config.domains, host),
@@ -352,6 +369,9 @@ impl Responder {
     }
 
     fn write_header(&mut self, random: &mut dyn Random, out: &mut String) {
+        if self.config.component_secrets.is_some() {
+            return self.write_component_header(&token(random), out);
+        }
         self.stream.answered = true;
         let own = || self.config.domains.first().map(BareJid::as_str);
         let header = Header {
@@ -383,6 +403,9 @@ impl Responder {
             Ok(element) => element,
             Err(error) => return self.error(error.into(), random),
         };
+        if matches!(self.phase, Phase::ComponentHandshake(_)) {
+            return self.verify_component(&element, random);
+        }
         let in_exchange = element.ns() == sasl2::NS && matches!(element.name(), "response" | "abort");
         if matches!(&self.phase, Phase::Authenticating(authenticating) if authenticating.is_strict()) && !in_exchange {
             let error = StreamError::not_authorized().with_text("an authentication is going on");

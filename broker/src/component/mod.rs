@@ -1,0 +1,83 @@
+//! Components (XEP-0114): programs that serve a domain of their own over one or more connections.
+//!
+//! Their addresses are foreign, and each connection is a domain session (`foreign`). `delivery` chooses the connection for a stanza.
+
+mod delivery;
+
+use std::collections::HashMap;
+
+use crate::shard::Config;
+use heronry_xmpp::jid::BareJid;
+
+/// A component as it is configured.
+#[derive(Clone, Debug)]
+pub struct Component {
+    /// The domain that it serves.
+    pub domain: BareJid,
+    /// The served domain that it belongs to, whose disco#items lists it.
+    pub host: BareJid,
+    /// How stanzas are spread over its connections.
+    pub balance: Balance,
+}
+
+/// Which of a component's connections gets a stanza. The response to an iq goes to the connection that sent the request in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Balance {
+    /// All stanzas from one bare JID take one connection.
+    #[default]
+    Sender,
+    /// All stanzas to one bare JID take one connection.
+    Recipient,
+    /// The connections take turns, which keeps no order.
+    RoundRobin,
+    /// The oldest connection gets everything, and the others stand by.
+    Standby,
+}
+
+/// Bounds for components, in place of those for a device.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// Connections of one component. Beyond: the stream error `resource-constraint`.
+    pub connections_max: usize,
+    /// Bytes under way to one connection, one stanza more or less. Beyond: its session queues in rows.
+    pub credit_bytes: usize,
+    /// Bytes queued in rows for one connection. Beyond: senders get `resource-constraint`, and the connection stays.
+    pub queue_bytes_max: usize,
+    /// Unanswered requests whose connection a shard remembers. Beyond: responses to the older half go to all connections.
+    pub open_requests_max: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            connections_max: 32,
+            credit_bytes: 128 << 10,
+            queue_bytes_max: 2 << 20,
+            open_requests_max: 65_536,
+        }
+    }
+}
+
+/// What a shard remembers of its components. A new leader begins without it.
+#[derive(Debug, Default)]
+pub(crate) struct Components {
+    requests: delivery::OpenRequests,
+    /// The next connection of each component with [`Balance::RoundRobin`].
+    turns: HashMap<Box<str>, usize>,
+}
+
+impl Config {
+    /// The component that serves a domain.
+    pub fn component(&self, domain: &str) -> Option<&Component> {
+        self.components
+            .iter()
+            .find(|component| component.domain.as_str() == domain)
+    }
+
+    /// The components that belong to a served domain.
+    pub(crate) fn components_of<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a Component> {
+        self.components
+            .iter()
+            .filter(move |component| component.host.as_str() == host)
+    }
+}

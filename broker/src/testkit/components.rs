@@ -1,0 +1,44 @@
+//! Components of the world: a conversation names a connection of one as `gateway.example.org/1`.
+
+use std::sync::Arc;
+
+use super::conversation::DOMAIN;
+use crate::component::{Balance, Component};
+use crate::edge;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::sasl::UnknownUsers;
+use heronry_xmpp::stream::ResponderConfig;
+
+/// The secret of every component.
+pub(super) const SECRET: &str = "wherefore";
+
+/// The component of a domain, whose first label says how it is configured.
+pub(super) fn named(domain: &BareJid) -> Component {
+    let mut component = Component {
+        domain: domain.clone(),
+        host: BareJid::new(None, DOMAIN).expect("a proper domain"),
+        balance: Balance::default(),
+    };
+    match domain.as_str().split('.').next() {
+        Some("round-robin") => component.balance = Balance::RoundRobin,
+        Some("recipient") => component.balance = Balance::Recipient,
+        Some("standby") => component.balance = Balance::Standby,
+        _ => {}
+    }
+    component
+}
+
+/// The listener for these components.
+pub(super) fn listener(components: &[Component]) -> Arc<edge::Config> {
+    let domain = BareJid::new(None, DOMAIN).expect("a proper domain");
+    let mut responder = ResponderConfig::new(vec![domain], UnknownUsers::new(b"secret", &[4096]));
+    let secrets = components
+        .iter()
+        .map(|component| (component.domain.clone(), SECRET.into()));
+    responder.component_secrets = Some(secrets.collect());
+    Arc::new(edge::Config {
+        responder: Arc::new(responder),
+        limits: edge::EdgeLimits::default(),
+        location: None,
+    })
+}
