@@ -15,6 +15,7 @@ pub mod disco;
 pub mod fast;
 pub mod hints;
 pub mod mam;
+pub mod iot;
 pub mod pubsub;
 pub mod registration;
 pub mod rsm;
