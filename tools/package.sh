@@ -5,12 +5,15 @@ cd "$(dirname "$0")/.."
 profile=${1:-release}
 folder=$profile
 [ "$profile" != dev ] || folder=debug
+# A package for tests is not worth compressing well.
+fast=()
+[ "$profile" = release ] || fast=(--fast)
 cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
 version=3.8.0
 tool=$cache/cargo-deb-$version
 if [ ! -x "$tool/bin/cargo-deb" ]; then
   echo "heronry: installing cargo-deb; it is compiled once per machine, for some minutes" >&2
-  CARGO_TARGET_DIR=$tool/target cargo install --locked --quiet --version "$version" --root "$tool" cargo-deb >&2
+  CARGO_PROFILE_DEV_DEBUG=false CARGO_TARGET_DIR=$tool/target cargo install --debug --locked --quiet --version "$version" --root "$tool" cargo-deb >&2
   rm -rf "$tool/target"
 fi
 
@@ -19,5 +22,5 @@ mkdir -p target/package
 "target/$folder/heronry" manual >target/package/heronry.1
 "target/$folder/heronry" completion bash >target/package/heronry
 rm -f target/package/*.deb
-"$tool/bin/cargo-deb" deb -p heronry-node --profile "$profile" --no-build --quiet --output target/package/ >&2
+"$tool/bin/cargo-deb" deb -p heronry-node --profile "$profile" --no-build --quiet "${fast[@]}" --output target/package/ >&2
 ls "$PWD"/target/package/*.deb

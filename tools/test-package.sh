@@ -24,7 +24,7 @@ cp "$(tools/package.sh "$profile")" "$work/first.deb"
 # The next version: the same files.
 dpkg-deb -R "$work/first.deb" "$work/next"
 sed -i 's/^Version: .*/Version: 99.0.0-1/' "$work/next/DEBIAN/control"
-dpkg-deb --root-owner-group -Zgzip -b "$work/next" "$root/next.deb" >/dev/null
+dpkg-deb --root-owner-group -Znone -b "$work/next" "$root/next.deb" >/dev/null
 cp "$work/first.deb" "$root/first.deb"
 
 within() { chroot "$root" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive "$@"; }
