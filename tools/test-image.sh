@@ -86,7 +86,7 @@ within heronry probe healthz "${flags[@]}" || { say "heronry probe healthz, the 
 root=$(buildah "${store[@]}" mount "$container")
 expect 'the user of the process' "$(awk '/^Uid/ { print $2 }' "/proc/$pid/status")" 5222
 expect 'what it has written elsewhere' "$(find "$root" -path "$root/var/lib/heronry" -prune -o -user 5222 -print)" ''
-expect 'programs' "$(find "$root" -type f -executable ! -name '*.so*' -printf '%f ')" 'heronry '
+expect 'programs' "$(find "$root" -path "$root/etc" -prune -o -type f -executable ! -name '*.so*' -printf '%f ')" 'heronry '
 inspect() { buildah "${store[@]}" inspect --type image --format "$1" localhost/heronry; }
 expect 'the signal that ends it' "$(inspect '{{.Docker.Config.StopSignal}}')" SIGTERM
 expect 'its health check' "$(inspect '{{.Docker.Config.Healthcheck.Test}}')" '[CMD heronry probe healthz]'

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use super::{Administered, Config, Effect, Io, Shard, Transaction};
+use crate::account::delivery::Disposition;
 use crate::link::{Forward, SessionId};
 use crate::session::Receipt;
 use heronry_xmpp::jid::Jid;
-use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::stanza::{MessageType, Stanza};
 
 /// The resource of a served domain from which operators' requests come. No stream may send from that address.
 pub const OPERATOR_RESOURCE: &str = "operator";
@@ -48,17 +49,26 @@ impl Shard {
         self.service_forwarded(receipt, forward, io);
     }
 
-    /// Routes a message to an account of this shard, once also across a failover.
-    pub(crate) fn operator_sends(&mut self, ticket: u64, message: Arc<Stanza>, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of_shard();
-        let account = message.to.as_ref().map(|to| self.account(&to.to_bare(), io));
-        let result = match account {
-            Some(Ok(Some(_))) => {
-                self.durably(&mut transaction, message, io);
+    /// Commits a message for an account of this shard: to its sessions' queues, or to its offline storage (RFC 6121 §8.5).
+    pub(crate) fn operator_sends(&mut self, ticket: u64, message: &Arc<Stanza>, io: &mut Io<'_>) {
+        let Some(to) = &message.to else { return };
+        let account = to.to_bare();
+        let mut transaction = Transaction::of(&account);
+        let result = match self.dispose(MessageType::Chat, to, &account, io) {
+            Disposition::Deliver(sessions) => {
+                for session in sessions {
+                    self.enqueue_durably(&mut transaction, session, Arc::clone(message), io);
+                }
                 Administered::Done
             }
-            Some(Ok(None)) | None => Administered::Unknown,
-            Some(Err(_)) => Administered::Unavailable,
+            Disposition::Store => {
+                let at = self.stamp(io);
+                match self.store(&mut transaction, &account, message, at, io) {
+                    true => Administered::Done,
+                    false => Administered::Full,
+                }
+            }
+            Disposition::Bounce(_) | Disposition::Ignore => Administered::Unknown,
         };
         transaction.effects.push(Effect::Administered(ticket, result));
         self.finish(transaction, io);

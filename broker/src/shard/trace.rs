@@ -70,7 +70,7 @@ impl Shard {
             self.traces.push(Trace::new(id, jid));
         }
         let Some(trace) = self.traces.iter_mut().find(|trace| trace.id == id) else {
-            return Administered::Exists;
+            return Administered::Full;
         };
         trace.polled = io.elapsed;
         Administered::Traced {

@@ -53,6 +53,9 @@ impl<B: Broker> AdminService<B> {
         let shard = self.shard_of(jid::slot(account.as_str()))?;
         match self.ask_shard(shard, Administer::Send(Arc::new(message))).await? {
             Administered::Done => Ok(id),
+            Administered::Full => Err(Status::failed_precondition(format!(
+                "{account} is offline and stores no more messages: see `heronry messages`"
+            ))),
             _ => Err(status(BrokerError::NotFound(account))),
         }
     }

@@ -150,6 +150,7 @@ impl LocalBroker {
             Administered::Unavailable
             | Administered::Sessions { .. }
             | Administered::Messages { .. }
+            | Administered::Full
             | Administered::Reply(_)
             | Administered::Traced { .. }
             | Administered::Restoring(_)

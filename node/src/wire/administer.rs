@@ -149,6 +149,7 @@ impl Answer {
         let what = match self {
             Self::Administered(Administered::Done) => outcome(proto::Outcome::Done),
             Self::Administered(Administered::Exists) => outcome(proto::Outcome::Exists),
+            Self::Administered(Administered::Full) => outcome(proto::Outcome::Full),
             Self::Administered(Administered::Unknown) => outcome(proto::Outcome::Unknown),
             Self::Administered(Administered::Unavailable) => outcome(proto::Outcome::Unavailable),
             Self::Administered(Administered::HasAccounts) => outcome(proto::Outcome::HasAccounts),
@@ -190,6 +191,7 @@ impl Answer {
             Some(answer::What::Outcome(outcome)) => Self::Administered(match proto::Outcome::try_from(outcome) {
                 Ok(proto::Outcome::Done) => Administered::Done,
                 Ok(proto::Outcome::Exists) => Administered::Exists,
+                Ok(proto::Outcome::Full) => Administered::Full,
                 Ok(proto::Outcome::Unknown) => Administered::Unknown,
                 Ok(proto::Outcome::Unavailable) => Administered::Unavailable,
                 Ok(proto::Outcome::HasAccounts) => Administered::HasAccounts,

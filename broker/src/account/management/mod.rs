@@ -80,7 +80,7 @@ pub enum Administer {
     Send(Arc<Stanza>),
     /// Has a pubsub service answer a request, for the nodes of this shard.
     Pubsub(Arc<Stanza>),
-    /// Begins or continues a live trace; [`Administered::Exists`] when there are too many.
+    /// Begins or continues a live trace.
     Trace {
         /// Names the trace; random.
         id: u64,
@@ -121,6 +121,8 @@ pub enum Administered {
         /// Their bytes.
         bytes: u64,
     },
+    /// The account stores no more messages, or the shard takes no more traces.
+    Full,
     /// The result of a request, or its error.
     Reply(Arc<Stanza>),
     /// What a live trace has seen after the request before.
@@ -174,7 +176,7 @@ impl Shard {
         }
         match request {
             Administer::Restore(step) => self.restore(ticket, step, io),
-            Administer::Send(message) => self.operator_sends(ticket, message, io),
+            Administer::Send(message) => self.operator_sends(ticket, &message, io),
             Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
             Administer::Trace { id, jid } => {
                 let result = self.poll_trace(id, jid, io);
