@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build package run cluster cluster-demo simulate fuzz test check test-rust test-operations deny docs clean
+.PHONY: help setup build package run cluster cluster-demo simulate fuzz test check test-rust test-operations test-install deny docs clean
 
 # Where rustup puts cargo, also in the run that installs it.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -19,6 +19,7 @@ help:
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
 	@echo 'make test     formatting, lints, licences, and every test'
+	@echo 'make test-install  cargo install into a folder outside of the checkout, and try the result'
 	@echo 'make check    formatting and lints only'
 	@echo 'make docs     write the pages that the program generates'
 	@echo 'make deny     check licences and sources of dependencies, installing cargo-deny first'
@@ -63,8 +64,10 @@ test: setup check test-rust test-operations
 	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
 	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
 
-check:
+check: setup_for := tests
+check: setup
 	@cargo fmt --all --check
+	@tools/lint.sh
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 
 test-rust:
@@ -81,6 +84,10 @@ test-operations:
 	@tools/test-alerts.sh
 	@export HERONRY_BIN=$$PWD/target/debug/heronry; tools/test-chart.sh && tools/test-chart.sh lives && tools/test-image.sh
 	@tools/test-package.sh dev
+
+# Not a part of `make test`: it compiles everything once more, as `make run` does.
+test-install: setup
+	@ROCKSDB_LIB_DIR=$$(tools/rocksdb.sh) ROCKSDB_STATIC=1 tools/test-install.sh
 
 deny:
 	@command -v cargo-deny >/dev/null || cargo install --locked cargo-deny

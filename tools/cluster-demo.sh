@@ -25,6 +25,7 @@ start() {
   pids[$node]=$!
 }
 
+# shellcheck disable=SC2317 # the trap calls it
 stop() {
   local result=$?
   trap - EXIT INT TERM

@@ -16,6 +16,8 @@ as_root() {
 needed=(g++ make curl ca-certificates clang libclang-dev)
 # For the interoperability tests, and for those that cut wires and freeze disks.
 [ "${1:-}" != tests ] || needed+=(python3-venv iproute2 nftables e2fsprogs)
+# For the image, and for linting scripts.
+[ "${1:-}" != tests ] || needed+=(buildah shellcheck)
 if command -v dpkg-query >/dev/null; then
   missing=()
   for package in "${needed[@]}"; do

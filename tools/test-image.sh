@@ -14,15 +14,6 @@ done
 [ -x "$binary" ] || { say "there is no broker to put into an image: run 'make build', or name one with HERONRY_BIN"; exit 1; }
 
 if [ "$(id -u)" != 0 ]; then say "only root can make a Debian for the image, so the image is not tested"; exit 0; fi
-missing=()
-for program in buildah; do command -v "$program" >/dev/null || missing+=("$program"); done
-if [ ${#missing[@]} -gt 0 ]; then
-  install="apt-get install -y -qq --no-install-recommends ${missing[*]}"
-  command -v apt-get >/dev/null || { say "the test of the image needs ${missing[*]}: install them, this is not a Debian system"; exit 1; }
-  say "installing ${missing[*]}"
-  export DEBIAN_FRONTEND=noninteractive
-  $install >&2 || { apt-get update -qq && $install >&2; } || { say "${missing[*]} could not be installed, so the image cannot be tested"; exit 1; }
-fi
 
 work=$(mktemp -d)
 store=(--root "$work/store" --runroot "$work/run" --storage-driver vfs)

@@ -173,7 +173,8 @@ class Figures:
         after = cluster.cpu_seconds()
         share = {node: (after[node] - before[node]) / seconds * 100 for node in after}
         memory = {node: cluster.nodes[node].memory() / 2**20 for node in after}
-        of = lambda values: (max(values[core] for core in cluster.cores), max(values[edge] for edge in EDGES))
+        def of(values):
+            return (max(values[core] for core in cluster.cores), max(values[edge] for edge in EDGES))
         (cpu, cpu_without), (core, without) = of(share), of(memory)
         self.row(
             f"{cluster.shards} idle replicas of a core: CPU, memory",
@@ -243,7 +244,8 @@ class Figures:
             cluster.nodes[1].kill()
 
         reports, histories = self.steady(cluster, self.options.devices, 40, kill_core)
-        total = lambda name: sum(report[name] for report in reports)
+        def total(name):
+            return sum(report[name] for report in reports)
         self.row("sessions, messages a second", f"{total('devices')}, {total('sent') / 40:.0f}")
         self.row("a core is killed: sockets lost", total("sockets_lost"))
         self.row("… acknowledged messages, of those lost", f"{total('acknowledged')}, {total('lost')}")
@@ -266,7 +268,8 @@ class Figures:
                     continue
                 led = {leaders.get(shard_of(by)), leaders.get(shard_of(to))}
                 (hit if 1 in led else others).append(wait)
-        form = lambda waits: f"{at(waits, .5):.2f} s, {at(waits, .99):.2f} s, {max(waits, default=float('nan')):.2f} s ({len(waits)})"
+        def form(waits):
+            return f"{at(waits, .5):.2f} s, {at(waits, .99):.2f} s, {max(waits, default=float('nan')):.2f} s ({len(waits)})"
         self.row("… latency of messages sent within a second after, shards that it led: p50, p99, longest (messages)", form(hit))
         self.row("… other shards", form(others))
         cluster.nodes[1].start()

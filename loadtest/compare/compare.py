@@ -91,8 +91,10 @@ class Run:
 
     def pubsub(self, server):
         seconds = ["--duration", self.options.seconds]
-        at = lambda: self.at(server, "none") + seconds
-        fanout = lambda subscribers: self.loadtest("fanout", *at(), "--subscribers", subscribers)
+        def at():
+            return self.at(server, "none") + seconds
+        def fanout(subscribers):
+            return self.loadtest("fanout", *at(), "--subscribers", subscribers)
         counts = [count for count in self.subscribers if server.name == "heronry" or count <= self.options.peers_up_to]
         scenarios = {f"fanout_{count}": lambda count=count: fanout(count) for count in counts}
         scenarios["telemetry"] = lambda: self.loadtest("telemetry", *at(), "--publishers", PUBLISHERS)
@@ -101,7 +103,8 @@ class Run:
     def storm(self, server):
         # One address may have 4096 connections that have not logged in. Who begins with TLS is not told when to come again.
         devices = ["--sessions", self.options.devices, "--source-addresses", 8]
-        storm = lambda how: self.loadtest("storm", *self.at(server, "starttls", None), *devices, "--return", how)
+        def storm(how):
+            return self.loadtest("storm", *self.at(server, "starttls", None), *devices, "--return", how)
         return {
             "storm_resume": lambda: storm("resume"),
             "storm_fast": lambda: storm("fast"),
@@ -111,7 +114,8 @@ class Run:
 
     def attackers(self, server):
         # For as long as it takes until the first strangers are thrown out.
-        hostile = lambda kinds: self.loadtest("hostile", *self.at(server, "none"), "--only", kinds)
+        def hostile(kinds):
+            return self.loadtest("hostile", *self.at(server, "none"), "--only", kinds)
         return {kinds: lambda kinds=kinds: hostile(kinds) for kinds in ATTACKERS}
 
     def slow(self, server):
@@ -212,8 +216,8 @@ def rows_of_sessions(results):
     for window in (1, 8):
         name = f"messages_window_{window}"
         rows.append((f"CPU per 1:1 message, window {window}", name, cost))
-        rows.append((f"… messages per second", name, rate("messages_per_second")))
-        rows.append((f"… latency p50 / p99", name, latency))
+        rows.append(("… messages per second", name, rate("messages_per_second")))
+        rows.append(("… latency p50 / p99", name, latency))
     for name, what in (("login_plain", "SCRAM, no TLS"), ("login_tls", "TLS 1.3 + SCRAM"),
                        ("login_contacts", "SCRAM, no TLS, roster and presence of ten contacts")):
         rows.append((f"logins per CPU second, {what}", name, rate("logins_per_server_cpu_second")))
@@ -260,7 +264,8 @@ def rows_of_storms(results):
 
 
 def rows_of_subscribers(results):
-    pair = lambda summary: "{:.0f} / {:.0f} ms".format(summary["p50_us"] / 1000, summary["p99_us"] / 1000)
+    def pair(summary):
+        return "{:.0f} / {:.0f} ms".format(summary["p50_us"] / 1000, summary["p99_us"] / 1000)
     many = f"{results['at_edges']:,}".replace(",", " ")
     return [
         (f"{many} subscribers at {results['edges']} edges: until the last has it, p50 / p99", "edges", lambda result: pair(result["last"])),

@@ -251,7 +251,8 @@ def import_accounts(binary, directory, flags, count, password=None):
     """Makes accounts of a Heronry with the keys ejabberd makes: SCRAM-SHA-1, 4096 iterations. With one password for all they have one salt as
     well, so that nobody derives more than one key: neither this nor the generator."""
     lines = ["jid,mechanism,iterations,salt,stored_key,server_key"]
-    keys_of = lambda n: ",".join(base64.b64encode(key).decode() for key in scram_keys(n, password))
+    def keys_of(n):
+        return ",".join(base64.b64encode(key).decode() for key in scram_keys(n, password))
     same = keys_of(0)
     for n in range(count):
         lines.append(f"u{n}@localhost,SCRAM-SHA-1,4096," + (same if password else keys_of(n)))

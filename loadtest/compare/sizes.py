@@ -154,8 +154,9 @@ class Run:
         for step in self.steps:
             with Heronry(self.options.heronry) as server:
                 server.start()
-                command = lambda *words: subprocess.run([server.binary, *words, *server.arguments()], check=True, stdout=subprocess.DEVNULL,
-                                                        stderr=subprocess.DEVNULL)
+                def command(*words):
+                    return subprocess.run([server.binary, *words, *server.arguments()], check=True, stdout=subprocess.DEVNULL,
+                                                                        stderr=subprocess.DEVNULL)
                 file = server.directory / "many.csv"
                 write_accounts(file, USUAL["accounts"] * step)
                 for name, words in (("import", ("user", "import", str(file))), ("list", ("user", "list")),
