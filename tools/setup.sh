@@ -28,6 +28,8 @@ if command -v dpkg-query >/dev/null; then
     as_root apt-get update -qq
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
   fi
+  # Other servers and a signed DNS, for the tests of federation.
+  [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl
 else
   for program in g++ make curl clang; do
     command -v "$program" >/dev/null || { say "not a Debian system: install what gives '$program', and libclang"; exit 1; }

@@ -81,6 +81,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
     ];
     streams
         .chain(stream::SPECS)
+        .chain(crate::federation::specs())
         .chain(shared)
         .chain(pubsub)
         .chain(MESSAGES.iter().copied())

@@ -9,6 +9,7 @@
 //! - [`archive`]: the message archives of accounts and rooms;
 //! - [`pubsub`]: pubsub nodes, and who is notified of their items;
 //! - `foreign`: routing for addresses of other domains; [`component`]: those that components serve;
+//! - [`federation`]: streams with other servers, and the queues that wait for them;
 //! - `services`: which kind of entity answers for which address;
 //! - [`extensions`]: every document that is followed; [`tables`]: every kind of row, and what becomes of it;
 //! - [`link`]: messages between edges and shards; [`feature`]: what an extension may see and cause;
@@ -20,6 +21,7 @@ pub mod component;
 pub mod edge;
 pub mod extensions;
 pub mod feature;
+pub mod federation;
 mod foreign;
 pub mod link;
 pub mod pubsub;

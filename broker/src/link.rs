@@ -22,6 +22,7 @@ use bytes::Bytes;
 pub(crate) use delivery::shared;
 pub use delivery::{Addressee, Delivery, Fanout, Recipient};
 
+use crate::federation::{Pair, Report};
 use crate::pubsub::RosterRelation;
 use crate::pubsub::effect::PubsubEffect;
 use heronry_rows::Timestamp;
@@ -262,6 +263,13 @@ pub enum ToShard {
         /// Whether the device closed its stream (RFC 6120 §4.4) or a stream error did: then there is nothing to resume.
         clean: bool,
     },
+    /// News of a stream with another server. Not below feature level 8.
+    Federation {
+        /// The stream's connection.
+        conn: Conn,
+        /// The news.
+        report: Box<Report>,
+    },
     /// The answer to [`ToEdge::Lead`]: everything this edge holds of the shard.
     Attach {
         /// Its sessions, a part of them.
@@ -443,6 +451,13 @@ pub enum ToEdge {
         conn: Conn,
         /// In place of what was to be remembered before; `None` for nothing.
         memory: Option<Arc<SessionFlags>>,
+    },
+    /// Asks for a stream to another server; answered by [`ToShard::Federation`]. Not below feature level 8.
+    Dial(Box<Pair>),
+    /// Another stream carries the queue that this one has offered to carry. Not below feature level 8.
+    Declined {
+        /// The stream's connection.
+        conn: Conn,
     },
     /// Answers [`ToShard::Detach`]: the edge may forget the session.
     Detached {

@@ -42,6 +42,11 @@ pub(crate) trait Service: Sync {
     fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>);
 }
 
+/// The domains of all services.
+pub(crate) fn domains(config: &Config) -> impl Iterator<Item = Box<str>> {
+    SERVICES.iter().flat_map(|service| service.domains(config))
+}
+
 /// The service that has an address.
 pub(crate) fn at(config: &Config, to: &Jid) -> Option<&'static dyn Service> {
     SERVICES.iter().copied().find(|service| service.has(config, to))

@@ -92,6 +92,13 @@ service:
   c2s: 5222
   c2sTls: 5223
 
+# Streams with other servers, through the Service above. Partners and trust are in config.federation (docs/federation.md).
+federation:
+  enabled: false
+  # Ports for STARTTLS and for TLS from the first byte.
+  s2s: 5269
+  s2sTls: 5270
+
 # The certificate that devices see: of a secret with tls.crt and tls.key, or of an issuer of cert-manager. With neither the chart signs one
 # itself. A renewed one is used without a restart.
 tls:

@@ -7,6 +7,7 @@ mod broker;
 mod cluster;
 mod core_part;
 mod edge_part;
+mod federation;
 mod health;
 mod leaving;
 mod membership;

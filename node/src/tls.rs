@@ -34,7 +34,8 @@ mod watch;
 
 #[cfg(test)]
 pub(crate) use both_sides::both_sides;
-pub(crate) use clients::{names, roots};
+pub(crate) use certificate::{ascii, covers};
+pub(crate) use clients::{XMPP_ADDR, names, roots};
 pub(crate) use unique::Noting;
 pub(crate) use watch::METRICS;
 pub use watch::{Looked, Tls};
@@ -202,6 +203,11 @@ impl TlsMaterial {
         &self.shown[chosen(certificates, domain)]
     }
 
+    /// All certificates with their keys, `tls.certificate` first.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Arc<CertifiedKey>> {
+        self.shown.iter().map(|shown| &shown.certificate.key)
+    }
+
     /// Whether the certificate of a client, which comes first in its chain, would still be accepted.
     pub(crate) fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
         let verified = |(client, others): (&CertificateDer<'_>, &[CertificateDer<'_>])| {
@@ -230,7 +236,7 @@ fn chosen<'c>(certificates: impl Iterator<Item = &'c Certificate>, domain: Optio
 }
 
 /// The versions from the lowest that is wanted on. Older ones than 1.2 do not exist here (RFC 9325 §3.1.1).
-fn versions(min: TlsVersion) -> Vec<&'static SupportedProtocolVersion> {
+pub(crate) fn versions(min: TlsVersion) -> Vec<&'static SupportedProtocolVersion> {
     match min {
         TlsVersion::Tls12 => vec![&version::TLS13, &version::TLS12],
         TlsVersion::Tls13 => vec![&version::TLS13],

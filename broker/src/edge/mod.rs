@@ -11,7 +11,7 @@
 mod bound;
 mod changing;
 mod component;
-mod forged;
+pub(crate) mod forged;
 mod inactive;
 mod negotiating;
 mod outgoing;

@@ -38,7 +38,7 @@ impl Shard {
         let limits = &self.config.limits;
         let max = match self.config.component(domain.as_str()) {
             Some(_) => limits.component.connections_max,
-            None => limits.sessions_per_account_max,
+            None => limits.federation.domain_streams_max,
         };
         if self.sessions.of_account(domain.as_str()).len() >= max {
             io.out.push(Output::Count(Event::Refused("sessions-per-domain")));

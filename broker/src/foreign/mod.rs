@@ -16,9 +16,8 @@ pub(crate) use outgoing::{Outgoing, hash};
 
 use crate::link::ShardId;
 use crate::services;
-use crate::shard::{Config, Io, Shard, Transaction};
+use crate::shard::{Config, Shard};
 use heronry_xmpp::jid::{BareJid, Jid};
-use heronry_xmpp::stanza::StanzaError;
 
 /// The feature level from which on all shards know foreign addresses.
 pub(crate) const FEATURE_LEVEL: u32 = 8;
@@ -43,7 +42,22 @@ impl Config {
 
     /// Whether the address is foreign and there is a way to it.
     pub fn reaches(&self, jid: &Jid) -> bool {
-        self.component(jid.domain()).is_some()
+        self.component(jid.domain()).is_some() || (self.federation && self.is_foreign(jid))
+    }
+
+    /// The domains that this cluster speaks for towards other servers: those served, and those of services and components.
+    pub fn local_domains(&self) -> Vec<BareJid> {
+        let components = self
+            .components
+            .iter()
+            .map(|component| component.domain.to_string().into());
+        let all = self
+            .domains
+            .iter()
+            .cloned()
+            .chain(services::domains(self))
+            .chain(components);
+        all.filter_map(|domain| BareJid::new(None, &domain).ok()).collect()
     }
 
     /// The shard that delivers to an address: that of its domain if it is foreign, else that of its bare JID.
@@ -67,11 +81,5 @@ impl Shard {
     /// As [`Config::reaches`], once the cluster's feature level allows it.
     pub(crate) fn reaches(&self, jid: &Jid) -> bool {
         self.feature_level >= FEATURE_LEVEL && self.config.reaches(jid)
-    }
-
-    /// Takes a stanza for another server, in a transaction of that server's domain.
-    fn send_remote(&mut self, transaction: &mut Transaction, outgoing: Outgoing, io: &mut Io<'_>) {
-        let error = StanzaError::remote_server_not_found();
-        self.return_to_sender(transaction, &outgoing.stanza, outgoing.owed, &error, io);
     }
 }

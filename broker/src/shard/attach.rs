@@ -110,6 +110,7 @@ impl Shard {
             self.kept.forget_sessions();
         }
         self.restoring = self.is_restoring(io)?;
+        self.read_federation_queues(io)?;
         let mut rows = BTreeMap::new();
         let mut queued = BTreeSet::new();
         let mut farewells = Vec::new();
@@ -299,6 +300,9 @@ impl Shard {
         }
         if self.sessions.len() > 0 {
             self.heard.begin(io.elapsed + self.config.limits.forward_timeout);
+        }
+        if !self.alone {
+            self.federation.await_reports(io.elapsed);
         }
         self.read_blocks(io);
         self.read_notices(io);

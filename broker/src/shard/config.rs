@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::archive;
 use crate::component::{self, Component};
 use crate::feature::Feature;
+use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};
 use crate::{extensions, pubsub};
 use heronry_rows::Timestamp;
@@ -76,6 +77,8 @@ pub struct Config {
     pub token_lifetime: Duration,
     /// Whether accounts are made, changed and removed by XEP-0077.
     pub registration: bool,
+    /// Whether stanzas for other servers are sent.
+    pub federation: bool,
     /// Whom to turn to (XEP-0157).
     pub contact_addresses: ContactAddresses,
     /// When the cluster node was started (XEP-0012).
@@ -105,6 +108,7 @@ impl Config {
             archive: archive::Policies::default(),
             token_lifetime: Duration::from_secs(21 * 24 * 3600),
             registration: false,
+            federation: false,
             contact_addresses: ContactAddresses::default(),
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),
@@ -224,6 +228,8 @@ pub struct Limits {
     pub resume_timeout_max: u32,
     /// Stanzas that wait for other shards. Beyond: the sender gets `resource-constraint`.
     pub forwards_max: usize,
+    /// Of stanzas that wait for other servers.
+    pub federation: QueueLimits,
     /// Durable effects under way to one other shard. Beyond: they wait as rows until that shard has done some.
     pub durables_under_way_max: u64,
     /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` (type wait).
@@ -264,6 +270,7 @@ impl Default for Limits {
             interests_bytes_max: 4 << 10,
             resume_timeout_max: 600,
             forwards_max: 65_536,
+            federation: QueueLimits::default(),
             durables_under_way_max: 256,
             forward_timeout: Duration::from_secs(10),
             attach_timeout: Duration::from_secs(2),

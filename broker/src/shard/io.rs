@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Administered, Audit, BatchNo, Scan};
+use crate::federation::Pair;
 use crate::link::{EdgeId, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica};
 use heronry_rows::{Batch, Key, Rows, Timestamp};
 use heronry_xmpp::random::Random;
@@ -47,6 +48,13 @@ pub enum Output {
         term: Term,
         /// [`ToEdge::Lead`] or [`ToEdge::Leading`].
         message: ToEdge,
+    },
+    /// Send [`ToEdge::Dial`] to one edge.
+    Dial {
+        /// The shard's term.
+        term: Term,
+        /// The pair that needs a stream.
+        pair: Box<Pair>,
     },
     /// These edges are waited for: call [`Shard::edge_died`] for those that no longer live.
     Await(Vec<EdgeId>),
@@ -122,6 +130,8 @@ pub struct Read {
 pub enum Event {
     /// A stanza was refused.
     Refused(&'static str),
+    /// A stanza for another server was given up with this error condition.
+    FederationBounce(&'static str),
     /// A session ended.
     SessionEnded(&'static str),
     /// The owner of an account did this to it (XEP-0077).

@@ -72,6 +72,7 @@ use crate::account::notices::Notices;
 use crate::archive;
 use crate::component::Components;
 use crate::extensions;
+use crate::federation::queue::Queues;
 use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 use crate::pubsub::shard::Pubsub;
 use crate::rows::WorkingRows;
@@ -122,6 +123,8 @@ pub struct Shard {
     pub(crate) telling: HashMap<PendingBroadcast, usize>,
     /// Farewells that some shard had no leader for.
     pub(crate) late_farewells: BTreeSet<(BareJid, SessionId)>,
+    /// Stanzas for other servers.
+    pub(crate) federation: Queues,
     /// How far sessions had come that are over.
     gone: Gone,
     /// Answers that wait until pubsub nodes have heard of a roster.
@@ -162,6 +165,7 @@ impl Shard {
             restoring: false,
             telling: HashMap::new(),
             late_farewells: BTreeSet::new(),
+            federation: Queues::default(),
             gone: Gone::default(),
             heard: Heard::default(),
             archive_expiry: archive::Expiry::default(),
@@ -386,6 +390,7 @@ impl Shard {
             } => {
                 self.socket_gone(edge, conn, session, released, &voided, clean, io);
             }
+            ToShard::Federation { conn, report } => self.stream_reported(edge, conn, *report, io),
             ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
         }
     }
@@ -481,6 +486,7 @@ impl Shard {
                 self.try_to_lead(io);
             }
             Role::Leading => {
+                self.federation.edge_died(edge);
                 for place in self.sessions.of_edge(edge) {
                     self.socket_lost(place, io);
                 }
@@ -501,6 +507,7 @@ impl Shard {
             Role::Leading => {
                 self.end_overdue(io);
                 self.expire_forwards(io);
+                self.tick_federation(io);
                 self.forget_done_effects(io);
                 self.forget_executed(io);
                 self.expire_archives(io);
@@ -564,6 +571,7 @@ impl Shard {
         self.peers.forget();
         self.telling.clear();
         self.late_farewells.clear();
+        self.federation = Queues::default();
         self.gone = Gone::default();
         self.heard = Heard::default();
         self.components = Components::default();

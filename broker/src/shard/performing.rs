@@ -116,6 +116,7 @@ impl Shard {
             }
             Effect::WhenHeard(after, answers) => self.wait_until_heard(after, *answers, io),
             Effect::BringStored(session) => self.bring_stored(session, io),
+            Effect::RemoteReady(pair, at) => self.remote_ready(&pair, at, io),
             Effect::RowWaits(session) => self.row_waits(session, io),
             Effect::Read(session) => self.read(session, io),
             Effect::Administered(ticket, result) => io.out.push(Output::Administered { ticket, result }),

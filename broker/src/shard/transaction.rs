@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use crate::federation::Pair;
 use crate::foreign::Outgoing;
 use crate::link::{
     Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, ToEdge, ToPeer,
@@ -11,7 +12,7 @@ use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::shard::Evicting;
 use crate::pubsub::{NodeAddress, RosterRelation};
 use crate::session::{Queued, Receipt};
-use heronry_rows::{Key, Value, Write};
+use heronry_rows::{Key, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -102,6 +103,8 @@ pub(crate) enum Effect {
     WhenHeard(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
     /// What the account had stored is committed, and shall be brought to this session.
     BringStored(SessionId),
+    /// The stanza with this stamp in the queue of a pair may leave for the other server.
+    RemoteReady(Pair, Timestamp),
     /// A row of a session's queue is committed.
     RowWaits(SessionId),
     /// Rows of a session shall be read.

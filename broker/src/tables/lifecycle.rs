@@ -46,6 +46,8 @@ pub enum LeftOut {
     Tokens,
     /// Notifications on their way to devices; the items are there.
     Notifications,
+    /// Stanzas for other servers: they were delivered or returned seconds after the backup.
+    Federation,
 }
 
 /// What happens to the rows of a table when the account is removed that they are about.
@@ -66,6 +68,7 @@ impl LeftOut {
             Self::Sessions => "sessions of devices",
             Self::Tokens => "tokens for logging in without a password",
             Self::Notifications => "notifications that were being delivered",
+            Self::Federation => "stanzas on their way to other servers",
         }
     }
 }
@@ -133,6 +136,7 @@ impl Table {
             | Self::Command
             | Self::PubsubDirectedPresence => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Tokens => OnRestore::LeftOut(LeftOut::Tokens),
+            Self::FederationQueue => OnRestore::LeftOut(LeftOut::Federation),
             Self::PubsubNotifying | Self::PubsubEvent => OnRestore::LeftOut(LeftOut::Notifications),
         }
     }
@@ -186,6 +190,7 @@ impl Table {
             Self::Outbox
             | Self::OutboxLast
             | Self::InboxLast
+            | Self::FederationQueue
             | Self::Deadline
             | Self::Restored
             | Self::PubsubLeftover

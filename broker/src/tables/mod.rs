@@ -117,6 +117,8 @@ pub enum Table {
     Deadline = 131,
     /// (class, domain, stamp, account or room): the oldest message of that class in an archive. Written with the archive.
     ArchiveExpiry = 160,
+    /// (stamp): a stanza that waits for another server. Written by the remote domain.
+    FederationQueue = 190,
     /// Which backup the shard restores or has restored, and how far that is. Written by the shard.
     Restored = 132,
     /// (service, node): the shard's nodes, as a list shows them. Written by the pubsub node.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Seed;
 use super::disk::{Counted, Disk};
 use crate::edge::{self, Attach, Connection, Shards};
+use crate::federation::{Pair, Report};
 use crate::link::{Conn, EdgeId, ShardId, Term, ToEdge, ToShard};
 use crate::shard::{self, Account, Administer, BatchNo, Config, Event, Output, Read, Scan, Shard};
 use heronry_rows::{Batch, Key, Rows as _, Timestamp};
@@ -46,6 +47,10 @@ pub struct Lone {
     pub passwords_full: bool,
     /// What an operator would have counted of the shard.
     pub counted: Vec<Event>,
+    /// The pairs for which the shard has asked for a stream.
+    pub dials: Vec<Pair>,
+    /// What it has said to streams with other servers.
+    pub to_servers: Vec<ToEdge>,
     /// The most rows that the shard has read in one step.
     pub rows_read_max: usize,
     /// Of authentications: how, and after how many failures for the same account; or why not.
@@ -131,6 +136,8 @@ impl Lone {
             channel: None,
             passwords_full: false,
             counted: Vec::new(),
+            dials: Vec::new(),
+            to_servers: Vec::new(),
             rows_read_max: 0,
             authentications: Vec::new(),
             timed_out: Vec::new(),
@@ -153,6 +160,14 @@ impl Lone {
     /// An operator wants this done.
     pub fn administer(&mut self, request: Administer) {
         self.with_shard(|shard, io| shard.administer(0, request, io));
+        self.run();
+    }
+
+    /// A stream with another server reports.
+    pub fn report(&mut self, conn: Conn, report: Report) {
+        let report = Box::new(report);
+        self.to_shard
+            .push_back((self.standing.term, ToShard::Federation { conn, report }));
         self.run();
     }
 
@@ -405,6 +420,7 @@ impl Lone {
                 Output::Edge { term, message, .. } | Output::AllEdges { term, message } => {
                     self.to_edge.push_back((term, message));
                 }
+                Output::Dial { pair, .. } => self.dials.push(*pair),
                 Output::Read(read) => self.reads.push_back(read),
                 Output::Scan(scan) => self.scan = Some(scan),
                 Output::Count(event) => self.counted.push(event),
@@ -469,9 +485,13 @@ impl Lone {
             | ToEdge::Managed { conn, .. }
             | ToEdge::Deliver { conn, .. }
             | ToEdge::Detached { conn }
+            | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,
-            ToEdge::Lead | ToEdge::Leading => return,
+            ToEdge::Lead | ToEdge::Leading | ToEdge::Dial(_) => return,
         };
+        if !self.strangers.contains_key(&conn) {
+            return self.to_servers.push(message);
+        }
         self.with_connection(conn, |connection, io| connection.from_shard(message, io));
         self.feed(conn);
     }

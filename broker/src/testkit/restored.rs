@@ -229,7 +229,13 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
             .entry(Table::Tokens as u8)
             .or_default()
             .insert(token, Value::new());
+        // Nor do they have other servers.
+        let queue = Table::FederationQueue as u8;
+        let queued = crate::tables::shard_key(Table::FederationQueue, 0, &[7; 8]);
+        before.entry(queue).or_default().insert(queued, Value::new());
+        seen.insert(queue);
         let after = rows(&restore(&before));
+        assert!(!after.contains_key(&queue), "{name}");
         seen.extend(before.keys().chain(after.keys()));
         assert!(!after.contains_key(&(Table::Tokens as u8)), "{name}");
         let (before, after) = (lasting(&before), lasting(&after));

@@ -374,6 +374,17 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
+  - name: HeronryFederationFails
+    interval: 1m
+    input_series:
+      - {series: 'heronry_federation_bounces_total{job="bad", condition="remote-server-timeout"}', values: '0+10x40'}
+      # A partner that was away for five minutes.
+      - {series: 'heronry_federation_bounces_total{job="good", condition="remote-server-timeout"}', values: '0x20 0+100x5 500x15'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryFederationFails", alertstate="firing"})
+        eval_time: 28m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronryQueuesOverflow
     interval: 1m
     input_series:

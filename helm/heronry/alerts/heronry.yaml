@@ -324,6 +324,17 @@ groups:
           description: Connections of {{ $labels.instance }} wait {{ $value | humanizeDuration }} for their turn.
           runbook_url: docs/runbook.md#heronryedgebehind
 
+      # A mistyped address fails once. Stanzas that come back in every five minutes of twenty are for a partner that cannot be reached.
+      - alert: HeronryFederationFails
+        expr: sum by (namespace, job, condition) (increase(heronry_federation_bounces_total[5m])) > 5
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: Stanzas do not reach other servers
+          description: '{{ $labels.job }} has given up {{ $value | printf "%.0f" }} stanzas in five minutes: {{ $labels.condition }}.'
+          runbook_url: docs/runbook.md#heronryfederationfails
+
       # A device that is away for long fills its store, and each further message is refused; that is for its owner. One a second is
       # sixty that are sent something every minute.
       - alert: HeronryQueuesOverflow

@@ -60,6 +60,10 @@ spec:
         {{- end }}
       ports:
         - {name: admin, containerPort: 5280}
+        {{- if and .root.Values.federation.enabled (ne .role "core") }}
+        - {name: s2s, containerPort: 5369}
+        - {name: s2s-tls, containerPort: 5370}
+        {{- end }}
         {{- if ne .role "core" }}
         - {name: c2s, containerPort: 5222}
         - {name: c2s-tls, containerPort: 5223}

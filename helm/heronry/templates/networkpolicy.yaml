@@ -22,6 +22,12 @@ spec:
       ports:
         - {port: 5280}
     {{- end }}
+    {{- if .Values.federation.enabled }}
+    # Other servers.
+    - ports:
+        - {port: 5369}
+        - {port: 5370}
+    {{- end }}
     # Devices. Cores have no such listener.
     - ports:
         - {port: 5222}

@@ -3,6 +3,7 @@
 use std::{future::Future, sync::Arc};
 
 use futures::stream::BoxStream;
+use heronry_broker::federation::Pair;
 use heronry_broker::{
     link::ShardId,
     shard::{Account, Administer, Administered, Existing, HeldToken, Imported, Listed, SessionInfo, ShardMap},
@@ -13,6 +14,7 @@ use heronry_proto::admin::{
     ClusterUpgradeReply, Fanout, Resources, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase,
     RestoreRowsRequest, ShardStatus, Totals,
 };
+use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
     jid::{BareJid, FullJid},
     sasl::ScramKeys,
@@ -136,6 +138,16 @@ pub trait Broker: Send + Sync + 'static {
         &self,
         after: Option<Network>,
     ) -> impl Future<Output = Result<(Vec<BanChange>, bool), BrokerError>> + Send;
+
+    /// The cluster's streams and queues for other servers.
+    fn federation_status(&self) -> impl Future<Output = Result<StatusReply, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
+
+    /// Authenticates to a remote domain and sends nothing.
+    fn federation_test(&self, _pair: Pair) -> impl Future<Output = Result<TestReply, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
 
     /// What a backup of the cluster is of.
     fn backup(&self) -> impl Future<Output = Result<BackupReply, BrokerError>> + Send;

@@ -24,6 +24,7 @@ use heronry_proto::admin::{
     UserMessagesReply, UserMessagesRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest, UserTokensReply,
     UserTokensRequest, admin_server, user_add_request, user_passwd_request,
 };
+use heronry_proto::federation;
 use heronry_xmpp::{
     jid::{BareJid, FullJid, Jid},
     sasl::{Password, ScramHash, ScramKeys},
@@ -614,6 +615,34 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         let import = Import::new(self.clone(), self.0.import_limits, replies);
         tokio::spawn(import.run(request.into_inner()));
         Ok(Response::new(ReceiverStream::new(answers)))
+    }
+
+    async fn federation_status(
+        &self,
+        _: Request<federation::StatusRequest>,
+    ) -> Result<Response<federation::StatusReply>, Status> {
+        self.broker()
+            .federation_status()
+            .await
+            .map(Response::new)
+            .map_err(status)
+    }
+
+    async fn federation_test(
+        &self,
+        request: Request<federation::Pair>,
+    ) -> Result<Response<federation::TestReply>, Status> {
+        let mut pair = request.into_inner();
+        if pair.local.is_empty() {
+            pair.local = self.0.config.domains.first().cloned().unwrap_or_default();
+        }
+        let pair =
+            crate::wire::federation::pair(&pair).map_err(|_| Status::invalid_argument("that is not a domain"))?;
+        self.broker()
+            .federation_test(pair)
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
     async fn backup(&self, _: Request<BackupRequest>) -> Result<Response<BackupReply>, Status> {

@@ -56,6 +56,9 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
 fn certificates(config: &Config) -> Result<Vec<String>, StartError> {
     let warnings = tls::check(config)?;
     check_certificates(&config.peer)?;
+    if let Some(authorities) = &config.federation.ca {
+        tls::roots(authorities, "other servers")?;
+    }
     if let Some(authorities) = &config.telemetry.ca {
         tls::roots(authorities, "telemetry.otlp_endpoint")?;
     }

@@ -10,6 +10,7 @@ mod config;
 mod context;
 mod export;
 mod failure;
+mod federation;
 mod hook;
 mod import;
 mod networks;
@@ -113,6 +114,9 @@ enum Command {
     /// The cluster of a running broker
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Streams with other servers
+    #[command(subcommand)]
+    Federation(federation::FederationCommand),
     /// Write everything that a running cluster keeps to a directory
     Backup(backup::BackupArgs),
     /// Bring a backup into a new cluster
@@ -160,6 +164,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         }
         Command::Manual => manual()?,
         Command::Cluster(command) => cluster::run(command, &config()?)?,
+        Command::Federation(command) => federation::run(command, &config()?)?,
         Command::Backup(args) => backup::run(&args, &config()?)?,
         Command::Restore(args) => restore::run(&args, &config()?)?,
         Command::Status(args) => return Ok(status::run(&args, flags.load_with_context())),

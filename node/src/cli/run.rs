@@ -48,7 +48,7 @@ pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Fa
         .enable_all()
         .build()
         .map_err(|error| StartError::Failed(format!("threads cannot be started: {error}")))?;
-    let ended = runtime.block_on(serve(config, metrics, flags));
+    let ended = runtime.block_on(serve(loaded, metrics, flags));
     // Nothing is left that anybody waits for.
     runtime.shutdown_background();
     // A task that ends now may be the last to hold the store, and RocksDB must not be cut off in the middle of its end.
@@ -74,7 +74,8 @@ fn small_pages() {
     }
 }
 
-async fn serve(config: &Config, metrics: Recorded, flags: &str) -> Result<(), StartError> {
+async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<(), StartError> {
+    let config = &loaded.config;
     // From the first moment: a signal while we start ends us as well.
     let mut signals = Signals::new()?;
     let mut hangup = listen(SignalKind::hangup())?;
@@ -85,6 +86,7 @@ async fn serve(config: &Config, metrics: Recorded, flags: &str) -> Result<(), St
             return Ok(());
         }
     };
+    node.follow_federation_policy(loaded.read_from.clone());
     let opened = tokio::select! {
         opened = node.open() => opened.map(|()| true),
         failure = node.failed() => Err(failure),

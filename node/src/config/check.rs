@@ -86,6 +86,7 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
     if config.roles.is_empty() {
         return refuse("roles", "is empty: a cluster node is `edge`, `core` or both".to_owned());
     }
+    super::federation::check(config).or_else(|(key, problem)| refuse(key, problem))?;
     if config.auth.mechanisms.is_empty() {
         return refuse("auth.mechanisms", "is empty: nobody could log in".to_owned());
     }

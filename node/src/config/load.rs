@@ -34,6 +34,15 @@ pub struct Sources {
     pub data: Option<PathBuf>,
 }
 
+impl Sources {
+    /// The file, with `~` expanded; `None` when there is none, or when it is a pipe and cannot be read twice.
+    pub(crate) fn path(&self) -> Option<PathBuf> {
+        let file = self.file.as_ref()?;
+        let expanded = from_home(&file.to_string_lossy(), &self.environment).ok()?;
+        Some(expanded.map_or_else(|| file.clone(), PathBuf::from)).filter(|path| path.is_file())
+    }
+}
+
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -126,6 +135,8 @@ pub struct Loaded {
     sources: BTreeMap<String, Source>,
     /// A sentence for each former name of a key that was used.
     notices: BTreeSet<String>,
+    /// What was read, to read it again.
+    pub(crate) read_from: Sources,
 }
 
 impl Loaded {
@@ -154,7 +165,7 @@ impl Loaded {
             given.text("storage.data", &data.to_string_lossy(), Source::Flag("--data"))?;
         }
         given.expand_paths(&sources.environment)?;
-        let mut loaded = given.merge()?;
+        let mut loaded = given.merge(sources.clone())?;
         check::prepare(&mut loaded)?;
         check::values(&loaded)?;
         Ok(loaded)
@@ -310,7 +321,7 @@ impl Given {
         Ok(())
     }
 
-    fn merge(self) -> Result<Loaded, ConfigError> {
+    fn merge(self, read_from: Sources) -> Result<Loaded, ConfigError> {
         let mut table = toml::Table::new();
         let mut sources = BTreeMap::new();
         for (name, (value, origin)) in &self.values {
@@ -331,6 +342,7 @@ impl Given {
             }
         })?;
         Ok(Loaded {
+            read_from,
             config,
             sources,
             notices: self.notices,

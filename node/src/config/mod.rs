@@ -8,6 +8,7 @@
 mod archive;
 mod check;
 mod contact;
+mod federation;
 mod former_keys;
 pub mod keys;
 mod limits;
@@ -41,8 +42,10 @@ pub(crate) use self::show::without_secrets;
 pub use self::{
     archive::Archive,
     contact::Contact,
+    federation::Federation,
     limits::{
-        BeforeAuth, Edge as EdgeLimits, Group as GroupLimits, Limits, Rate, Shard as ShardLimits, Store as StoreLimits,
+        BeforeAuth, Edge as EdgeLimits, Federation as FederationLimits, Group as GroupLimits, Limits, Rate,
+        Shard as ShardLimits, Store as StoreLimits,
     },
     load::{ConfigError, Loaded, Source, Sources},
     show::{markdown, toml},
@@ -69,6 +72,8 @@ pub struct Config {
     pub delivery: Delivery,
     /// `[archive]`
     pub archive: Archive,
+    /// `[federation]`
+    pub federation: Federation,
     /// `[contact]`
     pub contact: Contact,
     /// `[pubsub]`
@@ -419,6 +424,7 @@ impl Default for Config {
             auth: Auth::default(),
             delivery: Delivery::default(),
             archive: Archive::default(),
+            federation: Federation::default(),
             contact: Contact::default(),
             pubsub: Pubsub::default(),
             admin: Admin::default(),

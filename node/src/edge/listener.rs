@@ -32,6 +32,8 @@ const BACK_OFF: Duration = Duration::from_millis(100);
 /// How connections of a listener begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Begins {
+    /// With a stream of another server, or with TLS for one.
+    Server { tls: bool },
     /// In the clear, with STARTTLS on offer (RFC 6120 §5).
     Clear,
     /// With TLS (XEP-0368).
@@ -148,6 +150,9 @@ async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, proxy: SocketAddr, b
 }
 
 fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
+    if let Begins::Server { tls } = begins {
+        return super::federation::accept(edge, stream, peer, tls);
+    }
     let (place, stranger) = match edge.admission.admit(peer.ip(), edge.clock.elapsed()) {
         Ok(admitted) => admitted,
         Err(refusal) => {
@@ -165,18 +170,15 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
         return tracing::debug!(%error, "a connection was gone at once");
     }
     let edge = Arc::clone(edge);
-    match begins {
-        Begins::Clear => {
-            tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None));
-        }
-        Begins::Tls => {
-            tokio::spawn(begin_tls(edge, place, stranger, stream));
-        }
+    if begins == Begins::Tls {
+        tokio::spawn(begin_tls(edge, place, stranger, stream));
+    } else {
+        tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None));
     }
 }
 
 /// Tells the operating system what matters to a connection.
-fn prepare(stream: &TcpStream, limits: &EdgeLimits) -> io::Result<()> {
+pub(super) fn prepare(stream: &TcpStream, limits: &EdgeLimits) -> io::Result<()> {
     // Stanzas are small and must not wait for each other's acknowledgement.
     stream.set_nodelay(true)?;
     if limits.unsent_bytes_max > 0 {

@@ -8,6 +8,7 @@ mod bans;
 mod connection;
 mod connections;
 mod deferral;
+pub(crate) mod federation;
 mod leaving;
 mod listener;
 mod mailbox;

@@ -1,7 +1,7 @@
 //! The middle of an edge: its connections, and what is known of the shards.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use heronry_broker::{
@@ -15,6 +15,7 @@ use super::{
     attaching::Attaching,
     bans::Beginning,
     connections::Connections,
+    federation::{self, Federation},
     mailbox::{ConnectionMailbox, ToConnection},
     metrics,
 };
@@ -35,6 +36,8 @@ pub(crate) struct ConnectionRegistry {
     traces: Traces,
     shards: Box<[Known]>,
     pub(super) connections: Connections,
+    /// Set when this edge federates.
+    pub(super) federation: OnceLock<Weak<Federation>>,
     /// Stanzas that devices have sent.
     read: AtomicU64,
     /// Connections that shards have mail for.
@@ -92,6 +95,7 @@ impl ConnectionRegistry {
             traces,
             shards,
             connections: Connections::new(),
+            federation: OnceLock::new(),
             read: AtomicU64::new(0),
             woken: Mutex::default(),
             wake: Notify::new(),
@@ -106,6 +110,11 @@ impl ConnectionRegistry {
     /// What traces stanzas, at this edge and in the shards around it.
     pub(crate) fn traces(&self) -> &Traces {
         &self.traces
+    }
+
+    /// This edge's federation; `None` when it is off, or the node has no edge.
+    pub(crate) fn federation(&self) -> Option<Arc<Federation>> {
+        self.federation.get()?.upgrade()
     }
 
     pub(super) fn shard_of(&self, bare: &str) -> ShardId {
@@ -271,7 +280,9 @@ impl ConnectionRegistry {
             | ToEdge::Remember { conn, .. }
             | ToEdge::Deliver { conn, .. }
             | ToEdge::Detached { conn }
+            | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,
+            ToEdge::Dial(pair) => return federation::dial(self, shard, term, (**pair).clone()),
             // These are announced.
             ToEdge::Lead | ToEdge::Leading => return,
         };

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use bytes::Bytes;
@@ -37,6 +37,8 @@ pub(crate) fn flush_now() {
 pub(crate) struct Outboxes {
     links: OnceLock<Arc<dyn Links>>,
     peers: RwLock<BTreeMap<NodeId, Arc<Outbox>>>,
+    /// How often an edge has been chosen.
+    turns: AtomicUsize,
 }
 
 /// What waits to go to one process.
@@ -108,6 +110,17 @@ impl Outboxes {
     /// The process that there is a link to on that node.
     pub(super) fn connected(&self, node: NodeId) -> Option<EdgeId> {
         self.read().get(&node).map(|outbox| outbox.peer)
+    }
+
+    /// One of the edges that there is a link to, each in its turn.
+    pub(super) fn any_edge(&self) -> Option<EdgeId> {
+        let peers = self.read();
+        let mut edges = peers.values().filter(|outbox| outbox.links.has_edge(outbox.peer.node));
+        let turn = self
+            .turns
+            .fetch_add(1, Ordering::Relaxed)
+            .checked_rem(edges.clone().count())?;
+        edges.nth(turn).map(|outbox| outbox.peer)
     }
 
     /// Says something to the node, if there is a link.

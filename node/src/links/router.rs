@@ -7,6 +7,7 @@ use std::sync::{
 };
 
 use bytes::Bytes;
+use heronry_broker::federation::Pair;
 use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
 use heronry_broker::shard::SUCCESSION_LEVEL;
 
@@ -205,6 +206,15 @@ impl Router {
         } else {
             self.outboxes.send_to(to, &Item::ToEdge { from, term, message });
         }
+    }
+
+    /// A shard of this node needs a stream to another server: from this node's edge, which saves a hop, or else from any.
+    pub(crate) fn dial(&self, from: ShardId, term: Term, pair: Box<Pair>) {
+        let edge = match self.hub.federation() {
+            Some(federation) if !federation.is_leaving() => self.own(),
+            _ => self.outboxes.any_edge().unwrap_or_else(|| self.own()),
+        };
+        self.to_edge(edge, from, term, ToEdge::Dial(pair), &mut Vec::new());
     }
 
     /// A shard of this node says something to another shard, if it is known who leads that.

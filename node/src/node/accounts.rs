@@ -267,6 +267,7 @@ const fn timeout_of(request: &Administer) -> Duration {
         | Administer::Disable(_)
         | Administer::Enable(_)
         | Administer::Tokens(_)
+        | Administer::Federation
         | Administer::Sessions { .. }
         | Administer::EndSession { .. }
         | Administer::Messages { .. }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use heronry_broker::{
+    federation::Pair,
     link::{NodeId, ShardId},
     shard::{Account, Administer, Administered, Existing, HeldToken, Imported, SessionInfo, ShardMap},
 };
@@ -23,6 +24,7 @@ use heronry_proto::admin::{
     ClusterUpgradeReply, Fanout, Health, Resources, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase,
     RestoreRowsRequest, ShardRole, ShardStatus, SlowSubscriber, Totals,
 };
+use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
     jid::{self, BareJid, FullJid},
     sasl::ScramKeys,
@@ -53,7 +55,7 @@ pub struct LocalBroker {
     pub(super) hub: Arc<ConnectionRegistry>,
     pub(super) router: Arc<Router>,
     pub(super) has_edge: bool,
-    accounts: Arc<Accounts>,
+    pub(super) accounts: Arc<Accounts>,
     pub(super) statuses: Arc<Statuses>,
     pub(super) groups: GroupsHandle,
     map: ShardMap,
@@ -155,6 +157,7 @@ impl LocalBroker {
             | Administered::Traced { .. }
             | Administered::Restoring(_)
             | Administered::HasAccounts
+            | Administered::Federation(_)
             | Administered::OtherRestore
             | Administered::NotRows => Err(cannot(shard)),
         }
@@ -455,6 +458,14 @@ impl Broker for LocalBroker {
 
     async fn banned(&self, after: Option<Network>) -> Result<(Vec<BanChange>, bool), BrokerError> {
         cluster::banned(&self.member()?, after).await
+    }
+
+    async fn federation_status(&self) -> Result<StatusReply, BrokerError> {
+        self.federated_pairs().await
+    }
+
+    async fn federation_test(&self, pair: Pair) -> Result<TestReply, BrokerError> {
+        self.test_pair(pair).await
     }
 
     async fn backup(&self) -> Result<BackupReply, BrokerError> {

@@ -14,6 +14,7 @@ use crate::{StartError, config::Config, shard::Shards};
 pub(super) struct CorePart {
     pub(super) shards: Arc<Shards>,
     pub(super) threads: Threads,
+    pub(super) config: Arc<shard::Config>,
 }
 
 /// Starts the groups that the store has, or founds them, for a node that knows no other.
@@ -47,6 +48,7 @@ impl CorePart {
             archive: config.archive.policies(&config.domains).map_err(StartError::Failed)?,
             token_lifetime: config.auth.token_lifetime,
             registration: config.auth.registration,
+            federation: config.federation.enabled,
             contact_addresses: config.contact.addresses(),
             started: middle.clock.wall(),
             version: env!("CARGO_PKG_VERSION"),
@@ -54,7 +56,7 @@ impl CorePart {
         });
         let starting = Shards::start(
             groups,
-            shard_config,
+            Arc::clone(&shard_config),
             Arc::clone(&middle.router),
             Arc::clone(&middle.statuses),
             middle.clock,
@@ -66,6 +68,7 @@ impl CorePart {
             .map_err(|error| StartError::Failed(format!("the shards cannot be started: {error}")))?;
         Ok(Self {
             shards: Arc::new(shards),
+            config: shard_config,
             threads,
         })
     }

@@ -10,7 +10,7 @@ use crate::{
     clock::SystemRandom,
     config::{Config, Role},
     data,
-    edge::{Begins, Doors, Edge, Listeners, Reserved},
+    edge::{Begins, Doors, Edge, Listeners, Reserved, federation::Federation},
     tls::Tls,
 };
 
@@ -24,6 +24,8 @@ const OTHER_FILES: usize = 256;
 pub(super) struct EdgePart {
     pub(super) edge: Arc<Edge>,
     pub(super) tls: Arc<Tls>,
+    /// `None` when the node does not federate.
+    pub(super) federation: Option<Arc<Federation>>,
     pub(super) threads: Threads,
     pub(super) responder: Arc<ResponderConfig>,
     /// This node's own secret for accounts that do not exist.
@@ -72,8 +74,13 @@ impl EdgePart {
         threads.handle()?.spawn(Arc::clone(&edge).carry());
         threads.handle()?.spawn(Arc::clone(&edge).hand_over());
         threads.handle()?.spawn(Arc::clone(&tls).watch());
+        let federation = match config.federation.enabled && config.roles.contains(&Role::Edge) {
+            true => Some(Federation::start(Arc::clone(&edge), threads.handle()?, config)?),
+            false => None,
+        };
         Ok(Self {
             edge,
+            federation,
             tls,
             threads,
             responder,
@@ -127,15 +134,18 @@ impl Addresses {
             .map(|address| ("edge.c2s", Begins::Clear, *address));
         let tls = config.edge.c2s_tls.iter();
         let tls = tls.map(|address| ("edge.c2s_tls", Begins::Tls, *address));
-        let taken = clear.chain(tls).map(|(key, begins, address)| {
-            let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });
-            reserved.map(|reserved| Taken {
-                key,
-                address,
-                begins,
-                reserved,
-            })
-        });
+        let taken = clear
+            .chain(tls)
+            .chain(config.federation.listeners())
+            .map(|(key, begins, address)| {
+                let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });
+                reserved.map(|reserved| Taken {
+                    key,
+                    address,
+                    begins,
+                    reserved,
+                })
+            });
         taken.collect::<Result<_, _>>().map(Self)
     }
 }

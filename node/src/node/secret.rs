@@ -56,7 +56,7 @@ async fn wait(member: &WeakMember, own: &[u8]) -> Option<Option<Vec<u8>>> {
     Some(None)
 }
 
-fn secret_of(map: &ClusterMap) -> Option<Vec<u8>> {
+pub(super) fn secret_of(map: &ClusterMap) -> Option<Vec<u8>> {
     let digits = map.settings.get(SECRET).filter(|digits| is_secret(digits))?;
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
     digits.as_bytes().chunks(2).map(byte).collect()

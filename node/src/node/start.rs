@@ -61,6 +61,9 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     let peering = Peering::new(&middle, Arc::clone(&core_part.shards));
     let accounts = Arc::new(Accounts::new(&config, &middle));
     let member = membership::start(&config, machine, own, &peering, &edge_part, &middle.hub, &accounts).await?;
+    if let Some(federation) = &edge_part.federation {
+        super::federation::open(federation, &member, core_part.config.local_domains(), &config);
+    }
     let agreed = secret::agree(
         member.downgrade(),
         Arc::clone(&edge_part.responder),

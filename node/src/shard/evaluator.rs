@@ -503,6 +503,7 @@ impl Evaluator {
                 let leads = matches!(message, ToEdge::Leading);
                 self.around.router.announce(self.id, term, leads);
             }
+            Output::Dial { term, pair } => self.around.router.dial(self.id, term, pair),
             Output::Await(edges) => self.await_edges(&edges),
             Output::Peer {
                 to,

@@ -237,6 +237,7 @@ pub(super) fn event(event: Event) {
         Event::Refused(reason) => {
             metrics::counter!("heronry_shard_stanzas_refused_total", "reason" => reason).increment(1);
         }
+        Event::FederationBounce(condition) => crate::edge::federation::metrics::bounced(condition),
         Event::SessionEnded(reason) => {
             metrics::counter!("heronry_shard_sessions_ended_total", "reason" => reason).increment(1);
         }

@@ -27,7 +27,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 14] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 15] {
     [
         (
             "health",
@@ -49,6 +49,11 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 14] {
             "route",
             "What edges and shards say to those of other nodes.",
             crate::links::METRICS,
+        ),
+        (
+            "federation",
+            "Streams with other servers.",
+            crate::edge::federation::metrics::METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (

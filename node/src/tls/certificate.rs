@@ -154,7 +154,7 @@ fn date_warning(leaf: &X509Certificate<'_>, file: &Path) -> Option<String> {
 }
 
 /// Whether a client that connects for `domain` accepts the certificate's names (RFC 6120 §13.7.1.2, RFC 9525 §6.3).
-pub(super) fn covers(leaf: &X509Certificate<'_>, domain: &str) -> bool {
+pub(crate) fn covers(leaf: &X509Certificate<'_>, domain: &str) -> bool {
     let domain = ascii(domain);
     let Ok(Some(names)) = leaf.subject_alternative_name() else {
         return false;
@@ -179,7 +179,7 @@ fn matches_name(pattern: &str, domain: &str) -> bool {
 }
 
 /// The domain as certificates have it: A-labels, no brackets around IPv6 addresses.
-pub(super) fn ascii(domain: &str) -> String {
+pub(crate) fn ascii(domain: &str) -> String {
     let bare = domain
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'))

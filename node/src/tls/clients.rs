@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// `id-on-xmppAddr` (RFC 6120 §13.7.1.4).
-const XMPP_ADDR: Oid<'static> = oid!(1.3.6.1.5.5.7.8.5);
+pub(crate) const XMPP_ADDR: Oid<'static> = oid!(1.3.6.1.5.5.7.8.5);
 
 /// How certificates of clients are verified.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ use heronry_xmpp::{
 };
 use prost::Message;
 
-use super::{WireError, decode, encode};
+use super::{WireError, decode, encode, federation};
 use crate::admin::UserFilter;
 
 type Read<T> = Result<T, WireError>;
@@ -156,6 +156,9 @@ impl Answer {
             Self::Administered(Administered::OtherRestore) => outcome(proto::Outcome::OtherRestore),
             Self::Administered(Administered::NotRows) => outcome(proto::Outcome::NotRows),
             Self::Administered(Administered::Restoring(phase)) => answer::What::Restoring(*phase as u32),
+            Self::Administered(Administered::Federation(pairs)) => {
+                answer::What::Federation(federation::status_of(pairs))
+            }
             Self::Administered(Administered::Tokens(tokens)) => answer::What::Tokens(proto::Tokens {
                 tokens: tokens.iter().map(token_of).collect(),
             }),
@@ -202,6 +205,9 @@ impl Answer {
             Some(answer::What::Imported(imported)) => {
                 let results: Read<_> = imported.fates.into_iter().map(fate).collect();
                 Self::Administered(Administered::Imported(results?))
+            }
+            Some(answer::What::Federation(pairs)) => {
+                Self::Administered(Administered::Federation(federation::status(pairs)?))
             }
             Some(answer::What::Tokens(tokens)) => {
                 let tokens: Read<_> = tokens.tokens.into_iter().map(token).collect();
@@ -317,6 +323,7 @@ fn administer_of(request: &Administer) -> administer::What {
         Administer::Delete(jid) => administer::What::Delete(jid.as_str().to_owned()),
         Administer::Disable(jid) => administer::What::Disable(jid.as_str().to_owned()),
         Administer::Enable(jid) => administer::What::Enable(jid.as_str().to_owned()),
+        Administer::Federation => administer::What::Federation(Default::default()),
         Administer::Tokens(jid) => administer::What::Tokens(jid.as_str().to_owned()),
         Administer::Revoke { account, client } => administer::What::Revoke(proto::Revoke {
             jid: account.as_str().to_owned(),
@@ -359,6 +366,7 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
         Some(administer::What::Delete(jid)) => Administer::Delete(address(&jid)?),
         Some(administer::What::Disable(jid)) => Administer::Disable(address(&jid)?),
         Some(administer::What::Enable(jid)) => Administer::Enable(address(&jid)?),
+        Some(administer::What::Federation(_)) => Administer::Federation,
         Some(administer::What::Tokens(jid)) => Administer::Tokens(address(&jid)?),
         Some(administer::What::Revoke(revoke)) => Administer::Revoke {
             account: address(&revoke.jid)?,

@@ -26,7 +26,7 @@ use heronry_xmpp::{
     xml::{Element, Limits},
 };
 
-use super::{Item, WireError};
+use super::{Item, WireError, federation};
 
 type Read<T> = Result<T, WireError>;
 
@@ -192,6 +192,10 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             voided: detach.voided,
             clean: detach.clean,
         },
+        Some(to_shard::Message::Federation(report)) => ToShard::Federation {
+            conn,
+            report: Box::new(federation::report(report)?),
+        },
         Some(to_shard::Message::Attach(attach)) => ToShard::Attach {
             sessions: attach.sessions.into_iter().map(attachment).collect::<Read<_>>()?,
             asking: attach.asking.into_iter().map(Conn).collect(),
@@ -334,6 +338,8 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
             conn,
             memory: remember.memory.as_ref().map(memory).transpose()?,
         },
+        Some(to_edge::Message::Dial(pair)) => ToEdge::Dial(Box::new(federation::pair(&pair)?)),
+        Some(to_edge::Message::Declined(_)) => ToEdge::Declined { conn },
         Some(to_edge::Message::Detached(_)) => ToEdge::Detached { conn },
         Some(to_edge::Message::Close(error)) => ToEdge::Close {
             conn,

@@ -15,7 +15,7 @@ use heronry_xmpp::{
     xml::{Element, STREAM, STREAMS},
 };
 
-use super::Item;
+use super::{Item, federation};
 
 pub(super) fn item(item: &Item) -> proto::Item {
     let (shard, term, message) = match item {
@@ -207,6 +207,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             };
             (conn.0, to_shard::Message::Detach(detach))
         }
+        ToShard::Federation { conn, report } => (conn.0, to_shard::Message::Federation(federation::report_of(report))),
         ToShard::Attach { sessions, asking, last } => {
             let attach = to_shard::Attach {
                 sessions: sessions.iter().map(attachment).collect(),
@@ -329,6 +330,8 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
             let memory = memory.as_deref().map(memory_of);
             (conn.0, to_edge::Message::Remember(to_edge::Remember { memory }))
         }
+        ToEdge::Dial(pair) => (0, to_edge::Message::Dial(federation::pair_of(pair))),
+        ToEdge::Declined { conn } => (conn.0, to_edge::Message::Declined(proto::Empty {})),
         ToEdge::Detached { conn } => (conn.0, to_edge::Message::Detached(proto::Empty {})),
         ToEdge::Close { conn, error } => (conn.0, to_edge::Message::Close(stream_error(error))),
     };

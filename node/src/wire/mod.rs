@@ -7,6 +7,7 @@
 pub(crate) mod administer;
 mod decode;
 mod encode;
+pub(crate) mod federation;
 #[cfg(test)]
 mod tests;
 

@@ -36,7 +36,7 @@ pub(crate) fn is_inside(module: &str, name: &str) -> bool {
 }
 
 /// What starts a program in namespaces of its own, if that is allowed.
-fn namespaces() -> Option<Command> {
+pub(crate) fn namespaces() -> Option<Command> {
     let command = |user: &[&str]| {
         let mut command = Command::new("unshare");
         command

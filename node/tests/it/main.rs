@@ -19,6 +19,7 @@ mod exit_codes;
 mod failover;
 mod fake;
 mod faults;
+mod federation;
 mod fleet;
 mod forward;
 mod full_disk;

@@ -63,9 +63,9 @@ pub static SPECS: &[Spec] = &[
 ];
 
 /// The namespace of STARTTLS (RFC 6120 §5).
-const TLS: &str = "urn:ietf:params:xml:ns:xmpp-tls";
+pub const TLS: &str = "urn:ietf:params:xml:ns:xmpp-tls";
 /// The namespace of SASL (RFC 6120 §6).
-const SASL: &str = "urn:ietf:params:xml:ns:xmpp-sasl";
+pub const SASL: &str = "urn:ietf:params:xml:ns:xmpp-sasl";
 /// The namespace of the channel binding types that a server offers (XEP-0440).
 const SASL_CB: &str = "urn:xmpp:sasl-cb:0";
 /// The namespace of resource binding (RFC 6120 §7).

@@ -1,5 +1,6 @@
 //! Elements of extensions, read and written. What a server does with them is not here.
 
+pub mod bidi;
 pub mod bind2;
 pub mod blocking;
 pub mod caps;
@@ -11,6 +12,7 @@ pub mod csi;
 pub mod data_forms;
 pub mod date_time;
 pub mod delay;
+pub mod dialback;
 pub mod disco;
 pub mod fast;
 pub mod hints;

@@ -55,6 +55,8 @@ pub enum Administer {
         /// Of this client; `None`: of all.
         client: Option<UserAgent>,
     },
+    /// Tells of streams and queues for other servers.
+    Federation,
     /// Tells of sessions.
     Sessions {
         /// Of this account; `None`: of all accounts of the shard, a page of them.
@@ -107,6 +109,8 @@ pub enum Administered {
     Imported(Vec<Imported>),
     /// The tokens there are, or those that have been made void.
     Tokens(Vec<HeldToken>),
+    /// The domain pairs of the shard.
+    Federation(Vec<crate::federation::PairStatus>),
     /// Sessions.
     Sessions {
         /// In no particular order.
@@ -161,6 +165,7 @@ impl Administer {
             | Self::Revoke { account: jid, .. }
             | Self::EndSession { account: jid, .. }
             | Self::Messages { account: jid, .. } => Some(jid),
+            Self::Federation => None,
             Self::Sessions { account, .. } => account.as_ref(),
             Self::Import { .. } | Self::Restore(_) | Self::Send(_) | Self::Pubsub(_) | Self::Trace { .. } => None,
         }
@@ -184,6 +189,10 @@ impl Shard {
             }
             Administer::Sessions { account, from } => {
                 let result = self.list_sessions(account.as_ref(), from);
+                io.out.push(Output::Administered { ticket, result });
+            }
+            Administer::Federation => {
+                let result = Administered::Federation(self.federation.status());
                 io.out.push(Output::Administered { ticket, result });
             }
             // Accounts without a row (XEP-0175) have sessions, too.
@@ -268,6 +277,7 @@ impl Shard {
                 Ok(_),
                 Administer::Import { .. }
                 | Administer::Restore(_)
+                | Administer::Federation
                 | Administer::Send(_)
                 | Administer::Pubsub(_)
                 | Administer::Trace { .. }

@@ -257,6 +257,8 @@ impl World {
                     self.feed(place, conn);
                 }
             }
+            // The world has no other servers.
+            ToEdge::Dial(_) | ToEdge::Declined { .. } => {}
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
             | ToEdge::Token { conn, .. }

@@ -162,6 +162,8 @@ impl World {
                         .send(from, Party::Edge(edge), Parcel::ToEdge(term, message.clone()));
                 }
             }
+            // The world has no other servers.
+            Output::Dial { .. } => {}
             Output::Await(edges) => {
                 for edge in edges.into_iter().filter(|edge| self.dead.contains(edge)) {
                     self.network.send(Party::Edge(edge), from, Parcel::Died(edge));

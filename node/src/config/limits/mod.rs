@@ -3,6 +3,7 @@
 mod archive;
 mod before_auth;
 mod edge;
+mod federation;
 mod group;
 mod link;
 mod pubsub;
@@ -16,7 +17,9 @@ use heronry_xmpp::xml;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::{before_auth::BeforeAuth, edge::Edge, group::Group, rate::Rate, shard::Shard, store::Store};
+pub use self::{
+    before_auth::BeforeAuth, edge::Edge, federation::Federation, group::Group, rate::Rate, shard::Shard, store::Store,
+};
 use self::{link::Link, pubsub::Pubsub};
 use super::units;
 
@@ -75,6 +78,8 @@ pub struct Limits {
     pub before_auth: BeforeAuth,
     /// `[limits.edge]`
     pub edge: Edge,
+    /// `[limits.federation]`
+    pub federation: Federation,
     /// `[limits.shard]`
     pub shard: Shard,
     /// `[limits.archive]`
@@ -144,6 +149,7 @@ impl Default for Limits {
             shutdown_timeout: Duration::from_secs(8),
             before_auth: BeforeAuth::default(),
             edge: Edge::default(),
+            federation: Federation::default(),
             shard: Shard::default(),
             archive: archive::Archive::default(),
             pubsub: Pubsub::default(),

@@ -136,6 +136,7 @@ impl Limits {
             capabilities_max: count(shard.capabilities_max),
             interests_bytes_max: shard.interests_bytes_max,
             resume_timeout_max: u32::try_from(shard.resume_timeout_max.as_secs()).unwrap_or(u32::MAX),
+            federation: self.federation.queue_limits(),
             forwards_max: count(shard.forwards_max),
             durables_under_way_max: shard.durables_under_way_max.into(),
             forward_timeout: shard.forward_timeout,

@@ -1,0 +1,139 @@
+//! `[federation]`: other servers.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use heronry_broker::federation::{DomainPattern, Policy};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Config, Role, units};
+use crate::edge::{Begins, Network};
+
+/// `[federation]`: stanzas to and from other servers. A domain in a list stands for its subdomains too; `*.example.org` is the subdomains alone, `*` every
+/// domain. Changes of the four lists of domains in the configuration file take effect without a restart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Federation {
+    /// Whether the broker federates. The same on all nodes of a cluster.
+    pub enabled: bool,
+    /// Where other servers connect, upgrading with STARTTLS. An address or a list.
+    #[schemars(with = "Vec<units::Address>")]
+    pub listen: Vec<SocketAddr>,
+    /// Where other servers connect with TLS from the first byte (XEP-0368), usually at port 5270. An address or a list.
+    #[schemars(with = "Vec<units::Address>")]
+    pub listen_tls: Vec<SocketAddr>,
+    /// Domains to federate with. An empty list allows none.
+    pub allow: Vec<String>,
+    /// Domains that are refused although `allow` has them.
+    pub deny: Vec<String>,
+    /// Domains for which dialback is not enough: they need a certificate that an authority, POSH or DANE vouches for.
+    pub require_certificate: Vec<String>,
+    /// Domains that need a certificate that matches a signed TLSA record (RFC 7673).
+    pub require_dane: Vec<String>,
+    /// File with the authorities (PEM) that vouch for other servers, in place of those that browsers trust.
+    #[schemars(with = "Option<units::Path>")]
+    pub ca: Option<PathBuf>,
+    /// Whether streams without TLS are refused. When not set: as `tls.required`.
+    pub tls_required: Option<bool>,
+    /// Whether the system's name servers are believed when they mark an answer as validated, which DANE needs. When not set: if they are on loopback.
+    pub dnssec: Option<bool>,
+    /// Whether one connection may carry both directions (XEP-0288).
+    pub bidirectional: bool,
+    /// Networks that are never connected to, whatever DNS says. With `allow = ["*"]` on the Internet, add loopback and your private networks.
+    pub blocked_networks: Vec<String>,
+}
+
+impl Default for Federation {
+    fn default() -> Self {
+        Self {
+            enabled: false,
+            listen: vec![(Ipv4Addr::UNSPECIFIED, 5269).into()],
+            listen_tls: Vec::new(),
+            allow: vec!["*".to_owned()],
+            deny: Vec::new(),
+            require_certificate: Vec::new(),
+            require_dane: Vec::new(),
+            ca: None,
+            tls_required: None,
+            dnssec: None,
+            bidirectional: true,
+            blocked_networks: ["0.0.0.0/8", "169.254.0.0/16", "::/128", "fe80::/10"]
+                .map(Into::into)
+                .into(),
+        }
+    }
+}
+
+impl Federation {
+    /// The rules for remote domains; when federation is off they allow none.
+    pub(crate) fn policy(&self) -> Policy {
+        Policy {
+            allow: if self.enabled { parsed(&self.allow) } else { Vec::new() },
+            deny: parsed(&self.deny),
+            require_certificate: parsed(&self.require_certificate),
+            require_dane: parsed(&self.require_dane),
+        }
+    }
+
+    /// The listeners to open, each with its key.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = (&'static str, Begins, SocketAddr)> {
+        let listener = |key, tls| move |address: &SocketAddr| (key, Begins::Server { tls }, *address);
+        let clear = self.listen.iter().map(listener("federation.listen", false));
+        let direct = self.listen_tls.iter().map(listener("federation.listen_tls", true));
+        clear.chain(direct).filter(|_| self.enabled)
+    }
+
+    pub(crate) fn blocked_networks(&self) -> Vec<Network> {
+        parsed(&self.blocked_networks)
+    }
+}
+
+/// The entries of a list that [`check`] has passed.
+fn parsed<T: std::str::FromStr>(list: &[String]) -> Vec<T> {
+    list.iter().filter_map(|entry| entry.parse().ok()).collect()
+}
+
+/// Refuses values that make no sense, with the key and the problem.
+pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
+    let federation = &config.federation;
+    for (key, list) in [
+        ("federation.allow", &federation.allow),
+        ("federation.deny", &federation.deny),
+        ("federation.require_certificate", &federation.require_certificate),
+        ("federation.require_dane", &federation.require_dane),
+    ] {
+        if let Some(entry) = list.iter().find(|entry| entry.parse::<DomainPattern>().is_err()) {
+            return Err((
+                key,
+                format!("names `{entry}`, which is not a domain, `*.domain` or `*`"),
+            ));
+        }
+    }
+    if let Some(entry) = federation
+        .blocked_networks
+        .iter()
+        .find(|entry| entry.parse::<Network>().is_err())
+    {
+        return Err((
+            "federation.blocked_networks",
+            format!("names `{entry}`, which is not a network"),
+        ));
+    }
+    let overlap = |a: SocketAddr, b: SocketAddr| {
+        a.port() == b.port()
+            && a.port() != 0
+            && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
+    };
+    if federation.enabled
+        && config.roles.contains(&Role::Edge)
+        && let Some(peer) = config.peer.listen
+        && federation.listen.iter().any(|address| overlap(*address, peer))
+    {
+        return Err((
+            "peer.listen",
+            format!("is {peer}, where `federation.listen` is too: give one of them another port"),
+        ));
+    }
+    config.limits.federation.check()
+}

@@ -1,0 +1,119 @@
+//! Federation of a node: its start, its policy from the configuration file, and what operators ask about it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use heronry_broker::federation::{FEATURE_LEVEL, Pair, stream::Settings};
+use heronry_broker::link::ShardId;
+use heronry_broker::shard::{Administer, Administered};
+use heronry_cluster::member::Member;
+use heronry_proto::federation::{StatusReply, TestReply, test_reply::Line};
+use heronry_xmpp::{jid::BareJid, xep::dialback::Secret};
+
+use super::{LocalBroker, Node, secret::secret_of};
+use crate::admin::BrokerError;
+use crate::config::{Config, Loaded, Sources};
+use crate::edge::federation::Federation;
+use crate::wire::federation::{failure_of, status_of};
+
+/// How often the configuration file is read. A change counts when it was seen twice, so that a file is not taken while it is written.
+const READ_EVERY: Duration = Duration::from_millis(200);
+
+/// Lets an edge open streams for these domains as soon as the cluster has its secret.
+pub(super) fn open(federation: &Arc<Federation>, member: &Member, domains: Vec<BareJid>, config: &Config) {
+    let (federation, mut maps, config) = (Arc::downgrade(federation), member.map(), config.clone());
+    tokio::spawn(async move {
+        let map = maps
+            .wait_for(|map| map.as_deref().and_then(secret_of).is_some())
+            .await
+            .ok()?;
+        let secret = map.as_deref().and_then(secret_of)?;
+        let limits = &config.limits;
+        federation.upgrade()?.open(Settings {
+            domains,
+            secret: Secret::new(&[b"dialback ", &secret[..]].concat()),
+            tls_required: config.federation.tls_required.unwrap_or(config.tls.required),
+            bidirectional: config.federation.bidirectional,
+            xml_before_auth: limits.before_auth.xml(),
+            xml: limits.xml(),
+            edge: limits.edge_limits(),
+            pairs_max: limits.federation.stream_pairs_max.into(),
+            negotiation_timeout: limits.federation.negotiation_timeout,
+            acknowledge_timeout: limits.federation.queue_timeout,
+            idle_timeout: limits.federation.idle_timeout,
+        });
+        Some(())
+    });
+}
+
+impl Node {
+    /// Applies changes of the federation policy in the configuration file until the node ends. To be called on a runtime.
+    pub fn follow_federation_policy(&self, sources: Sources) {
+        let Some((federation, file)) = self.broker.hub.federation().zip(sources.path()) else {
+            return;
+        };
+        let federation = Arc::downgrade(&federation);
+        tokio::spawn(async move {
+            let (mut seen, mut applied) = (None, None);
+            while let Some(federation) = federation.upgrade() {
+                let content = tokio::fs::read(&file).await.ok();
+                if content == seen && content != applied {
+                    applied.clone_from(&content);
+                    let sources = sources.clone();
+                    let _ = tokio::task::spawn_blocking(move || reload(&federation, &sources)).await;
+                } else {
+                    drop(federation);
+                }
+                seen = content;
+                tokio::time::sleep(READ_EVERY).await;
+            }
+        });
+    }
+}
+
+fn reload(federation: &Federation, sources: &Sources) {
+    match Loaded::load(sources).map(|loaded| federation.set_policy(loaded.config.federation.policy())) {
+        Ok(true) => tracing::info!("the federation policy has changed"),
+        Ok(false) => {}
+        Err(error) => tracing::error!(%error, "the changed configuration is not used; the federation policy stays"),
+    }
+}
+
+impl LocalBroker {
+    /// The pairs of all shards.
+    pub(super) async fn federated_pairs(&self) -> Result<StatusReply, BrokerError> {
+        if self.router.feature_level() < FEATURE_LEVEL {
+            return Err(BrokerError::Refused(
+                "federation needs a higher feature level: run `heronry cluster upgrade`".to_owned(),
+            ));
+        }
+        let mut pairs = Vec::new();
+        for shard in (0..self.router.shards()).map(ShardId) {
+            if let Administered::Federation(of_shard) = self.accounts.administer(shard, Administer::Federation).await? {
+                pairs.extend(of_shard);
+            }
+        }
+        pairs.sort_by(|a, b| a.pair.cmp(&b.pair));
+        Ok(status_of(&pairs))
+    }
+
+    /// A dry run from this node's edge.
+    pub(super) async fn test_pair(&self, pair: Pair) -> Result<TestReply, BrokerError> {
+        let Some(federation) = self.hub.federation() else {
+            let sentence = match self.has_edge {
+                true => "federation is off: set federation.enabled = true",
+                false => "this node has no edge: ask one that has",
+            };
+            return Err(BrokerError::Refused(sentence.to_owned()));
+        };
+        let (transcript, result) = federation.test(pair).await;
+        let lines = transcript.into_iter().map(|(step, text)| Line {
+            step: step.name().to_owned(),
+            text,
+        });
+        Ok(TestReply {
+            transcript: lines.collect(),
+            failure: result.err().as_ref().map(failure_of),
+        })
+    }
+}

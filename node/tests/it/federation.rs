@@ -1,0 +1,72 @@
+//! Federation with Prosody, ejabberd and other brokers, each test in a network of its own: `tests/interop/federation/checks.py`.
+
+use std::process::Command;
+
+use crate::confined::namespaces;
+
+fn check(arguments: &str) {
+    if namespaces().is_none() {
+        return eprintln!("SKIPPED: namespaces for networks and mounts are not allowed here");
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/federation/checks.py");
+    let mut python = Command::new("python3");
+    python
+        .args(["-B", script, env!("CARGO_BIN_EXE_heronry")])
+        .args(arguments.split(' '));
+    assert!(python.status().unwrap().success(), "see above");
+}
+
+#[test]
+fn prosody_federates_by_dialback() {
+    check("interoperates prosody dialback");
+}
+
+#[test]
+fn prosody_federates_by_certificate_on_one_acknowledged_stream() {
+    check("interoperates prosody certificate");
+}
+
+#[test]
+fn ejabberd_federates_by_dialback() {
+    check("interoperates ejabberd dialback");
+}
+
+#[test]
+fn ejabberd_federates_by_certificate() {
+    check("interoperates ejabberd certificate");
+}
+
+#[test]
+fn servers_are_found_by_dns_and_blocked_networks_are_not_dialed() {
+    check("dialing");
+}
+
+#[test]
+fn no_server_passes_for_another_by_certificate_or_dialback() {
+    check("certificates");
+}
+
+#[test]
+fn signed_tlsa_records_prove_a_domain() {
+    check("dane");
+}
+
+#[test]
+fn a_web_site_proves_its_domain() {
+    check("posh");
+}
+
+#[test]
+fn a_domain_taken_off_allow_is_silent_and_an_idle_one_is_forgotten() {
+    check("policy");
+}
+
+#[test]
+fn the_streams_of_a_domain_share_its_limits() {
+    check("limits");
+}
+
+#[test]
+fn messages_between_clusters_arrive_once_and_in_order_while_cores_are_killed() {
+    check("failover 12000");
+}
