@@ -84,6 +84,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         .chain(crate::federation::specs())
         .chain(shared)
         .chain(pubsub)
+        .chain(crate::muc::SPECS)
         .chain(MESSAGES.iter().copied())
         .chain(FEATURES.iter().map(|feature| feature.spec()))
 }

@@ -24,6 +24,7 @@ pub mod feature;
 pub mod federation;
 mod foreign;
 pub mod link;
+pub mod muc;
 pub mod pubsub;
 pub mod rows;
 mod services;

@@ -18,11 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message;
 
 pub(crate) use delivery::shared;
 pub use delivery::{Addressee, Delivery, Fanout, Recipient};
 
 use crate::federation::{Pair, Report};
+use crate::muc::dispatch::{Dispatch, Inbound};
 use crate::pubsub::RosterRelation;
 use crate::pubsub::effect::PubsubEffect;
 use heronry_rows::Timestamp;
@@ -576,6 +578,10 @@ pub enum Durable {
     Stanza(Arc<Stanza>),
     /// Pubsub nodes and the shards of their subscribers. Not below feature level 2.
     Pubsub(Arc<PubsubEffect>),
+    /// What a room has for the clients of a shard. Not below feature level 8.
+    RoomDispatch(Arc<Dispatch>),
+    /// A stanza for a room. Not below feature level 8.
+    RoomInbound(Arc<Inbound>),
     /// An account is gone: whoever gets its address next is nothing to anybody. Not below feature level 3.
     Gone(BareJid),
 }
@@ -583,6 +589,10 @@ pub enum Durable {
 /// What [`Durable::encode`] begins with that is no stanza: those begin with their version, 1.
 const PUBSUB: u8 = 2;
 const GONE: u8 = 3;
+const ROOM_DISPATCH: u8 = 10;
+pub(crate) const ROOM_INBOUND: u8 = 11;
+/// In outboxes only: a reference to the row of a dispatch.
+pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
 
 impl Durable {
     /// As bytes for rows and links.
@@ -590,6 +600,8 @@ impl Durable {
         match self {
             Self::Stanza(stanza) => stanza.encode(),
             Self::Pubsub(effect) => Self::pubsub_bytes(&effect.encode()),
+            Self::RoomDispatch(dispatch) => [vec![ROOM_DISPATCH], dispatch.encode_to_vec()].concat().into(),
+            Self::RoomInbound(inbound) => [vec![ROOM_INBOUND], inbound.encode_to_vec()].concat().into(),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
     }
@@ -608,6 +620,13 @@ impl Durable {
     pub fn decode(bytes: Bytes) -> Option<Self> {
         if let Some((&GONE, account)) = bytes.split_first() {
             return BareJid::parse(std::str::from_utf8(account).ok()?).ok().map(Self::Gone);
+        }
+        match bytes.first() {
+            Some(&ROOM_DISPATCH) => {
+                return Some(Self::RoomDispatch(Arc::new(Dispatch::decode(bytes.slice(1..)).ok()?)));
+            }
+            Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
+            _ => {}
         }
         match Self::pubsub_in(&bytes) {
             Some(effect) => PubsubEffect::decode(effect).map(Arc::new).map(Self::Pubsub),

@@ -355,6 +355,7 @@ impl Shard {
             self.say_farewell_again(&account, session, io);
         }
         self.capabilities.begin(io.elapsed);
+        self.resume_rooms(io);
         self.go_on_forgetting(io);
         self.go_on_notifying(io);
         self.send_outboxes(io);

@@ -8,6 +8,7 @@ use crate::component::{self, Component};
 use crate::feature::Feature;
 use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};
+use crate::muc;
 use crate::{extensions, pubsub};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid;
@@ -49,6 +50,8 @@ pub enum IqFromStrangers {
 pub struct Config {
     /// The domains served, prepared (RFC 7622 §3.2).
     pub domains: Vec<Box<str>>,
+    /// The room services.
+    pub muc: muc::Settings,
     /// The pubsub services: domains, prepared, that are none of `domains`.
     pub pubsub_services: Vec<Box<str>>,
     /// Who may make pubsub nodes.
@@ -94,6 +97,7 @@ impl Config {
     pub fn alone(domain: &str, shards: u16) -> Self {
         Self {
             domains: vec![domain.into()],
+            muc: muc::Settings::of_domain(domain),
             pubsub_services: vec![format!("pubsub.{domain}").into()],
             pubsub_creators: pubsub::Creators::default(),
             admins: Vec::new(),
@@ -240,6 +244,8 @@ pub struct Limits {
     pub asking_timeout: Duration,
     /// How long the answer to a frame that wrote something is kept for a repeat.
     pub executed_keep: Duration,
+    /// Of rooms.
+    pub muc: muc::Limits,
     /// Rows read at once when a queue or store is drained.
     pub drain_rows: usize,
     /// Of pubsub nodes.
@@ -276,6 +282,7 @@ impl Default for Limits {
             attach_timeout: Duration::from_secs(2),
             asking_timeout: Duration::from_secs(30),
             executed_keep: Duration::from_secs(600),
+            muc: muc::Limits::default(),
             drain_rows: 32,
             pubsub: pubsub::Limits::default(),
         }

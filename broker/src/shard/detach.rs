@@ -233,6 +233,7 @@ impl Shard {
         let heir = if took { heir } else { Heir::Account };
         let is_succeeded = heir == Heir::Account && self.is_succeeded(place);
         self.bid_farewell(transaction, place, io);
+        self.exit_rooms(transaction, place, None, io);
         let Some(mut session) = self.sessions.remove(place) else {
             return;
         };

@@ -285,7 +285,7 @@ impl Shard {
     }
 
     /// Gives the stanza to the account it is for.
-    fn send(
+    pub(crate) fn send(
         &mut self,
         place: SessionIndex,
         frame: u64,
@@ -366,6 +366,9 @@ impl Shard {
         if self.command_answered(session, frame, &replies, io) {
             return;
         }
+        let Some(replies) = self.rooms_gathered(session, frame, replies) else {
+            return;
+        };
         let Some(replies) = self.gathered(session, frame, replies, io) else {
             return;
         };

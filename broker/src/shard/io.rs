@@ -106,6 +106,8 @@ pub enum Output {
 pub enum Reader {
     /// A session that is drained.
     Session(SessionId),
+    /// Dispatches of rooms that wait for delivery.
+    Rooms,
     /// A notification, for its followers.
     Notifying,
 }
@@ -146,6 +148,10 @@ pub enum Event {
     Fenced,
     /// A notification has been given to all of its subscribers in this shard, so long after it was published.
     Notified(Duration),
+    /// This happened in a room.
+    Room(&'static str),
+    /// A room's dispatch has been delivered, so long after it arrived in this shard.
+    RoomDelivered(Duration),
     /// A device did not take a notification when it came; this was done, as the node's configuration says.
     SlowSubscriber(&'static str),
 }

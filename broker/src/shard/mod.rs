@@ -74,6 +74,7 @@ use crate::component::Components;
 use crate::extensions;
 use crate::federation::queue::Queues;
 use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use crate::muc::shard::Rooms;
 use crate::pubsub::shard::Pubsub;
 use crate::rows::WorkingRows;
 use attach::CatchingUp;
@@ -141,6 +142,8 @@ pub struct Shard {
     pub(crate) capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
     pub(crate) components: Components,
+    /// What rooms have under way.
+    pub(crate) rooms: Rooms,
     /// What pubsub has under way.
     pub(crate) pubsub: Pubsub,
     /// What administrators have under way.
@@ -183,6 +186,7 @@ impl Shard {
             accepted: BTreeSet::new(),
             capabilities: Capabilities::default(),
             components: Components::default(),
+            rooms: Rooms::default(),
             pubsub: Pubsub::default(),
             commands: Commands::default(),
             scans: Scans::default(),
@@ -473,6 +477,7 @@ impl Shard {
         }
         match reader {
             Reader::Session(session) => self.drained(session, ticket, rows, io),
+            Reader::Rooms => self.dispatches_read(ticket, rows, io),
             Reader::Notifying => self.followers_read(ticket, rows, io),
         }
     }
@@ -513,6 +518,7 @@ impl Shard {
                 self.expire_archives(io);
                 self.sessions.forget_given(io.elapsed);
                 self.tick_capabilities(io);
+                self.tick_rooms(io);
                 self.tick_pubsub(io);
                 self.tick_commands(io);
                 self.answer_late(io);
@@ -576,6 +582,7 @@ impl Shard {
         self.heard = Heard::default();
         self.components = Components::default();
         self.accepted.clear();
+        self.rooms = Rooms::default();
         self.pubsub = Pubsub::default();
         self.commands = Commands::default();
         self.scans = Scans::default();

@@ -17,6 +17,7 @@ use super::{Administered, Effect, Io, Shard, ShardMap, Transaction};
 use crate::account::management::AccountRow;
 use crate::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
 use crate::link::{Durable, ShardId};
+use crate::muc::shard::{is_of_room, is_room_effect};
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::shard::{RestoredNodes, is_pubsub, node_of_leftover, subscriber_of_digest};
 use crate::session::QueueRow;
@@ -166,6 +167,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                 Afterwards::Everywhere => None,
                 Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
+                Afterwards::Effects if is_room_effect(value) => return Ok(None),
                 Afterwards::Effects => match Durable::pubsub_in(value) {
                     Some(effect) => match PubsubEffect::decode(effect).filter(PubsubEffect::is_lasting) {
                         Some(PubsubEffect::Rooted { .. }) => None,
@@ -174,6 +176,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         None => return Ok(None),
                     },
                     None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
+                        Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
                         // Those of one sender stay in order.
                         Durable::Stanza(stanza) => match &stanza.from {
                             Some(from) => of(from.bare_str()),
@@ -287,6 +290,7 @@ impl Shard {
                 return Ok(Administered::NotRows);
             }
             let came = match phase {
+                Phase::Belongings if is_of_room(key) => self.restore_room_row(transaction, key, value, io),
                 Phase::Belongings if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
                 Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
                 Phase::Accounts => self.restore_account(transaction, key, value, io)?,
@@ -401,6 +405,7 @@ impl Shard {
         match Table::of_key(key)? {
             Table::Outbox => match Durable::decode(value.clone())? {
                 Durable::Stanza(stanza) => self.durably(transaction, stanza, io),
+                Durable::RoomDispatch(_) | Durable::RoomInbound(_) => {}
                 Durable::Pubsub(effect) => self.restore_pubsub_effect(transaction, &effect, io),
                 Durable::Gone(account) => self.departs(transaction, account),
             },

@@ -9,6 +9,7 @@ use crate::account::management::AccountListing;
 use crate::account::roster::long::RosterListing;
 use crate::account::roster::reading::RosterReading;
 use crate::link::Forward;
+use crate::muc::directory;
 use crate::pubsub::order_by::OrderReading;
 use crate::pubsub::{Listing, NodeAddress};
 use crate::session::Receipt;
@@ -33,7 +34,9 @@ pub(crate) enum Subject {
     Nodes(Box<Listing>),
     /// Accounts, for an administrator.
     Accounts(AccountListing),
-    /// Rosters, likewise.
+    /// Public rooms.
+    Rooms(Box<directory::Listing>),
+    /// Rosters, for an administrator.
     Rosters(RosterListing),
     /// The roster of who asks.
     Roster(RosterReading),
@@ -63,6 +66,7 @@ impl Scan {
         let read = match &mut self.subject {
             Subject::Nodes(listing) => listing.read(rows),
             Subject::Accounts(listing) => listing.read(rows),
+            Subject::Rooms(listing) => listing.read(rows),
             Subject::Rosters(listing) => Ok(listing.read(rows)),
             Subject::Roster(reading) => reading.read(rows),
             Subject::Order(_, order) => order.read(rows),
@@ -117,6 +121,7 @@ impl Shard {
             Err(error) => self.refused(stanza, &error, io),
             Ok(Subject::Nodes(listing)) => self.nodes_listed(*listing, stanza, io),
             Ok(Subject::Accounts(listing)) => Some(stanza.result(Some(&listing.outcome().to_element()))),
+            Ok(Subject::Rooms(listing)) => Some(stanza.result(Some(&listing.part()))),
             Ok(Subject::Rosters(listing)) => Some(stanza.result(Some(&listing.outcome().to_element()))),
             Ok(Subject::Roster(reading)) => {
                 self.roster_read(receipt, request, reading, io);

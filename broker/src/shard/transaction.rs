@@ -8,6 +8,7 @@ use crate::foreign::Outgoing;
 use crate::link::{
     Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, ToEdge, ToPeer,
 };
+use crate::muc::shard::RoomTask;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::shard::Evicting;
 use crate::pubsub::{NodeAddress, RosterRelation};
@@ -91,6 +92,8 @@ pub(crate) enum Effect {
     Scan(Box<super::scans::Asked>),
     /// Subscribers of a pubsub node are notified: the row of this stamp is committed.
     Notify(u64, Arc<PubsubEffect>),
+    /// Rooms continue.
+    Room(RoomTask),
     /// A node is closed on: its last slice is committed.
     GoOnClosing(NodeAddress),
     /// Pubsub nodes forget accounts that are gone: that they are to is committed.

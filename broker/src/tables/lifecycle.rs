@@ -115,6 +115,13 @@ impl Table {
             | Self::PubsubItem
             | Self::PubsubItemOrder
             | Self::PubsubGrant => OnRestore::Belonging,
+            Self::Room => OnRestore::BelongingFirst,
+            Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
+            Self::RoomDirectory | Self::RoomOfUser => OnRestore::MadeAnew,
+            Self::RoomState | Self::RoomOccupant | Self::RoomClient | Self::RoomListener => {
+                OnRestore::LeftOut(LeftOut::Sessions)
+            }
+            Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRestore::LeftOut(LeftOut::Notifications),
             Self::Outbox => OnRestore::Afterwards(Afterwards::Effects),
             Self::PubsubDeparting | Self::PubsubRooted | Self::Notice => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubLeftover => OnRestore::Afterwards(Afterwards::WithNode),
@@ -164,6 +171,10 @@ impl Table {
             | Self::Disabled => OnRemoval::Deleted,
             // By range deletions.
             Self::Archive | Self::ArchiveMessage | Self::ArchiveWith | Self::ArchiveExpiry => OnRemoval::Forgotten,
+            Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomOfUser => OnRemoval::Forgotten,
+            Self::RoomOccupant | Self::RoomClient | Self::RoomListener => OnRemoval::Forgotten,
+            Self::Room | Self::RoomVcard | Self::RoomState | Self::RoomDirectory => OnRemoval::Stay,
+            Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRemoval::Stay,
             // Its nodes, and what it is to those of others.
             Self::PubsubNode
             | Self::PubsubState

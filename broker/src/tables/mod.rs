@@ -107,6 +107,22 @@ pub enum Table {
     LastLogin = 28,
     /// (account): which notices to everybody it has been told. Written by the account.
     Heard = 29,
+    /// (room): its configuration and subject. Written by the room.
+    Room = 30,
+    /// (room, affiliation, user). Written by the room.
+    RoomAffiliation = 31,
+    /// (room, nickname): the user that has reserved it. Written by the room.
+    RoomNick = 32,
+    /// (room, user): the hats it wears. Written by the room.
+    RoomHats = 33,
+    /// (room): XEP-0486. Written by the room.
+    RoomVcard = 34,
+    /// (room): counts of its occupants and messages. Written by the room.
+    RoomState = 35,
+    /// (room, group, nickname): an occupant. Written by the room.
+    RoomOccupant = 36,
+    /// (room, real JID): the nickname of its occupant. Written by the room.
+    RoomClient = 37,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.
@@ -151,6 +167,18 @@ pub enum Table {
     Notice = 146,
     /// (account, device): a device of somebody that shows itself to an account of this shard without having a subscription. Written by the shard.
     PubsubDirectedPresence = 150,
+    /// (service, room): the shard's public rooms. Written by the room.
+    RoomDirectory = 151,
+    /// (user, tie, room): the shard's rooms that remember a user. Written by the room.
+    RoomOfUser = 152,
+    /// (stamp): a dispatch that durable effects refer to. Written by the shard.
+    RoomOutgoing = 153,
+    /// (stamp): a dispatch that is being delivered. Written by the shard.
+    RoomIncoming = 154,
+    /// (room of any shard, real JID): a client of this shard that is in the room. Written by the shard.
+    RoomListener = 155,
+    /// (what): unfinished sweeps, and how far dispatches have been routed. Written by the shard.
+    RoomProgress = 156,
 }
 }
 

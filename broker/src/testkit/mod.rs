@@ -33,6 +33,8 @@ mod restored;
 #[cfg(test)]
 mod rights_tests;
 #[cfg(test)]
+mod room_tests;
+#[cfg(test)]
 mod tests;
 
 pub use counter::Counter;

@@ -35,6 +35,18 @@ pub(super) fn prepare(loaded: &mut Loaded) -> Result<(), ConfigError> {
         };
         served.domain().clone_into(domain);
     }
+    for service in loaded.config.muc_settings().services {
+        // An IP address has no subdomains, whatever the label.
+        if loaded.config.muc.service != super::muc::Muc::default().service
+            && BareJid::new(None, &service).map_or(true, |prepared| prepared.domain() != &*service)
+        {
+            let problem = format!(
+                "is `{}`, which is no label of a domain in lower case",
+                loaded.config.muc.service
+            );
+            return Err(refuse("muc.service", problem, loaded.source("muc.service")));
+        }
+    }
     let label = &loaded.config.pubsub.service;
     for service in loaded.config.pubsub_services() {
         let key = "pubsub.service";

@@ -13,6 +13,7 @@ mod former_keys;
 pub mod keys;
 mod limits;
 mod load;
+mod muc;
 mod show;
 mod units;
 
@@ -76,6 +77,8 @@ pub struct Config {
     pub federation: Federation,
     /// `[contact]`
     pub contact: Contact,
+    /// `[muc]`
+    pub muc: muc::Muc,
     /// `[pubsub]`
     pub pubsub: Pubsub,
     /// `[admin]`
@@ -299,7 +302,7 @@ pub struct Pubsub {
     pub create: Creators,
 }
 
-/// Who may make pubsub nodes.
+/// Who may make pubsub nodes, or rooms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 #[serde(rename_all = "kebab-case")]
@@ -426,6 +429,7 @@ impl Default for Config {
             archive: Archive::default(),
             federation: Federation::default(),
             contact: Contact::default(),
+            muc: muc::Muc::default(),
             pubsub: Pubsub::default(),
             admin: Admin::default(),
             peer: Peer::default(),
@@ -449,10 +453,16 @@ impl Default for Pubsub {
 impl Pubsub {
     /// Who may make nodes, as shards know it.
     pub(crate) fn creators(&self) -> pubsub::Creators {
-        match self.create {
-            Creators::Everybody => pubsub::Creators::Everybody,
-            Creators::Domain => pubsub::Creators::Domain,
-            Creators::Admins => pubsub::Creators::Admins,
+        self.create.into()
+    }
+}
+
+impl From<Creators> for pubsub::Creators {
+    fn from(creators: Creators) -> Self {
+        match creators {
+            Creators::Everybody => Self::Everybody,
+            Creators::Domain => Self::Domain,
+            Creators::Admins => Self::Admins,
         }
     }
 }

@@ -34,6 +34,7 @@ impl CorePart {
         let threads = Threads::of_shards(middle.threads, config.core.threads.map_or(cores, usize::from))?;
         let shard_config = Arc::new(shard::Config {
             domains: config.domains.iter().map(|domain| domain.as_str().into()).collect(),
+            muc: config.muc_settings(),
             pubsub_services: config.pubsub_services(),
             pubsub_creators: config.pubsub.creators(),
             admins: config.auth.admins.iter().map(|admin| admin.as_str().into()).collect(),

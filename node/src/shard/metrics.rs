@@ -105,6 +105,18 @@ pub(crate) const METRICS: &[Metric] = &[
         "heronry_fanout_lag_seconds",
         "Time from the publish of a notification until all its subscribers in one shard have been given it",
     ),
+    Metric::counter("heronry_muc_events_total", "What has happened in rooms")
+        .with(&[(
+            "event",
+            "`created`, `destroyed`, `entered`, `exited`, `expelled`, `message`, `private-message`, `invited`, `moderated`, `refused`",
+        )])
+        .each(&[&[
+            "created", "destroyed", "entered", "exited", "expelled", "message", "private-message", "invited", "moderated", "refused",
+        ]]),
+    Metric::histogram(
+        "heronry_muc_delivery_seconds",
+        "Time from the arrival of a room's message or presence in a shard until all occupants there have been given it",
+    ),
     Metric::gauge("heronry_fanout_notifications", "Notifications that not all their subscribers have been given"),
     Metric::gauge("heronry_fanout_behind_seconds", "How long the oldest of them has waited"),
     Metric::counter(
@@ -248,6 +260,8 @@ pub(super) fn event(event: Event) {
         }
         Event::Fenced => metrics::counter!("heronry_shard_messages_fenced_total").increment(1),
         Event::Notified(lag) => metrics::histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
+        Event::Room(event) => metrics::counter!("heronry_muc_events_total", "event" => event).increment(1),
+        Event::RoomDelivered(lag) => metrics::histogram!("heronry_muc_delivery_seconds").record(lag.as_secs_f64()),
         Event::SlowSubscriber(policy) => {
             metrics::counter!("heronry_fanout_slow_subscribers_total", "policy" => policy).increment(1);
         }

@@ -46,6 +46,7 @@ impl Shard {
                         session.presence.get_or_insert_with(|| Arc::clone(stanza));
                     }
                 }
+                self.exit_rooms(&mut transaction, place, Some(frame), io);
                 if !self.becomes_unavailable(&mut transaction, place, Some(stanza), Some(&teller), io) {
                     transaction.effects.push(Effect::Done(id, frame));
                 }

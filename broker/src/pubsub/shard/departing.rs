@@ -54,7 +54,7 @@ impl Shard {
     }
 
     /// Whether nodes here may take somebody for who had its address before.
-    pub(super) fn is_departing(&self, account: &BareJid) -> bool {
+    pub(crate) fn is_departing(&self, account: &BareJid) -> bool {
         !self.pubsub.departing.is_empty() && self.pubsub.departing.contains(account)
     }
 
@@ -81,6 +81,10 @@ impl Shard {
             for (key, node) in found {
                 self.forget_at_node(&account, key, node, io);
             }
+            let Ok(rooms) = self.forget_in_rooms(&account, left, io) else {
+                return;
+            };
+            left -= rooms;
             if left > 0 {
                 let mut transaction = Transaction::of_shard();
                 transaction.delete(self.departing_key(&account));

@@ -298,7 +298,7 @@ impl Shard {
 
     /// As whom a session can share in a message to its edge, if nothing is in the way: nothing of its account waits to be committed,
     /// nothing waits in rows, and its device reads fast enough.
-    pub(super) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
+    pub(crate) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
         let session = self.sessions.get(place)?;
         let to = addressee(jid, &session.full)?;
         let understands = session.edge.node == self.config.node || self.feature_level >= FANOUT_LEVEL;

@@ -75,12 +75,15 @@ impl Shard {
                 .as_ref()
                 .map_or_else(Transaction::of_shard, |to| Transaction::of(&self.config.entity_of(to))),
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
+            Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Gone(_) => Transaction::of_shard(),
         };
         transaction.put(self.inbox_last_key(from), &LastRow { number });
         match effect {
             Durable::Stanza(stanza) => self.route_durable(&mut transaction, stanza, io),
             Durable::Pubsub(effect) => self.pubsub_arrives(&mut transaction, &effect, io),
+            Durable::RoomDispatch(dispatch) => self.dispatch_arrives(&mut transaction, dispatch, io),
+            Durable::RoomInbound(inbound) => self.room_inbound(&mut transaction, &inbound, io),
             Durable::Gone(account) => self.departs(&mut transaction, account),
         }
         self.finish(transaction, io);
@@ -94,7 +97,7 @@ impl Shard {
     }
 
     /// Subscription stanzas, errors for the resource that sent a message or request that came back, and messages of pubsub nodes.
-    fn route_durable(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+    pub(crate) fn route_durable(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
         let Some(to) = &stanza.to.clone() else { return };
         if self.config.is_foreign(to) {
             return self.send_foreign(transaction, Outgoing::durable(stanza), io);
@@ -142,7 +145,7 @@ impl Shard {
 
     /// Other shards hear of what was done meanwhile, if there is room for more.
     pub(in super::super) fn say_all_done(&mut self, io: &mut Io<'_>) {
-        if self.peers.unsaid.is_empty() || self.has_many_notifications() {
+        if self.peers.unsaid.is_empty() || self.has_many_notifications() || self.has_many_dispatches() {
             return;
         }
         let behind = self.behind(io.now);

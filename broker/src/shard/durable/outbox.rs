@@ -58,6 +58,9 @@ impl Outbox {
 impl Shard {
     /// Has a stanza routed to its `to` exactly once, whatever dies.
     pub(crate) fn durably(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        if self.is_bounce_for_room(&stanza) {
+            return self.respond_to_room(transaction, &stanza, io);
+        }
         let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
         let Some(to) = stanza.to.as_ref().filter(is_routable) else {
             return;
@@ -88,9 +91,14 @@ impl Shard {
     }
 
     /// The number of the last effect for that shard, in flight or not.
-    pub(in super::super) fn owed(&self, to: ShardId, io: &Io<'_>) -> u64 {
+    pub(crate) fn owed(&self, to: ShardId, io: &Io<'_>) -> u64 {
         let known = self.peers.known.get(&to).and_then(|peer| peer.outbox.last);
         known.unwrap_or_else(|| self.last_owed(to, io))
+    }
+
+    /// Whether the row of that effect has not been removed.
+    pub(crate) fn is_in_outbox(&self, to: ShardId, number: u64) -> bool {
+        self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed) < number
     }
 
     /// Whether that shard has done what it is owed up to `number`.
@@ -218,7 +226,10 @@ impl Shard {
 
     fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) {
         let number = number_of(key);
-        match self.effect_in_row(value, io) {
+        match self
+            .dispatch_in_row(value, io)
+            .or_else(|| self.effect_in_row(value, io))
+        {
             Some(effect) => self.hand_over(to, number, effect, io),
             None => tracing::error!(number, "a durable effect cannot be read"),
         }

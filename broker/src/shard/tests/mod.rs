@@ -13,6 +13,7 @@ mod patience;
 mod pubsub;
 mod registration;
 mod restore;
+mod rooms;
 mod scans;
 mod silence;
 mod strangers;

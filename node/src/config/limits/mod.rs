@@ -6,6 +6,7 @@ mod edge;
 mod federation;
 mod group;
 mod link;
+mod muc;
 mod pubsub;
 mod rate;
 mod shard;
@@ -84,6 +85,8 @@ pub struct Limits {
     pub shard: Shard,
     /// `[limits.archive]`
     pub archive: archive::Archive,
+    /// `[limits.muc]`
+    pub muc: muc::Muc,
     /// `[limits.pubsub]`
     pub pubsub: Pubsub,
     /// `[limits.group]`
@@ -152,6 +155,7 @@ impl Default for Limits {
             federation: Federation::default(),
             shard: Shard::default(),
             archive: archive::Archive::default(),
+            muc: muc::Muc::default(),
             pubsub: Pubsub::default(),
             group: Group::default(),
             link: Link::default(),

@@ -144,6 +144,7 @@ impl Limits {
             asking_timeout: shard.asking_timeout,
             executed_keep: shard.executed_keep,
             drain_rows: count(shard.drain_rows),
+            muc: self.muc.limits(),
             pubsub: self.pubsub.limits(),
         }
     }

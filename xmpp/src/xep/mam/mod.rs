@@ -75,20 +75,27 @@ impl Query {
 
     /// The message that carries an archived one, byte for byte (§4.2). It has the archived message's `id` as its own.
     pub fn result(&self, id: &str, at: u64, message: &Stanza) -> Stanza {
-        let mut xml = Vec::with_capacity(message.size());
-        message.write(&mut xml);
-        let xml = String::from_utf8_lossy(&xml);
-        // The forwarded stanza keeps its own namespace (XEP-0297 §3.2).
-        let (name, rest) = xml.split_at(1 + message.kind.name().len());
-        let delay = Element::new("delay", delay::NS).with_attr("stamp", date_time_micros(at));
-        let mut forwarded = Element::new("forwarded", NS_FORWARD).with_child(delay);
-        forwarded.push_verbatim(Verbatim::known(&format!("{name} xmlns='{CLIENT}'{rest}")));
-        let mut result = Element::new("result", NS).with_attr("id", id).with_child(forwarded);
+        let mut result = Element::new("result", NS)
+            .with_attr("id", id)
+            .with_child(forwarded(message, at));
         if let Some(query_id) = &self.id {
             result.set_attr("queryid", &**query_id);
         }
         Stanza::message(MessageType::Normal, [&result]).with_id(id)
     }
+}
+
+/// The `<forwarded/>` (XEP-0297) with a message byte for byte, and its time in microseconds since the Unix epoch.
+pub fn forwarded(message: &Stanza, at: u64) -> Element {
+    let mut xml = Vec::with_capacity(message.size());
+    message.write(&mut xml);
+    let xml = String::from_utf8_lossy(&xml);
+    // The forwarded stanza keeps its own namespace (XEP-0297 §3.2).
+    let (name, rest) = xml.split_at(1 + message.kind.name().len());
+    let delay = Element::new("delay", delay::NS).with_attr("stamp", date_time_micros(at));
+    let mut forwarded = Element::new("forwarded", NS_FORWARD).with_child(delay);
+    forwarded.push_verbatim(Verbatim::known(&format!("{name} xmlns='{CLIENT}'{rest}")));
+    forwarded
 }
 
 /// Whether a stanza carries a result of a query.
