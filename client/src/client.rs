@@ -27,6 +27,7 @@ use crate::{
     options::Options,
     presence::SharedPresence,
     pubsub::Readers,
+    rooms::Visits,
     roster::SharedRoster,
 };
 
@@ -59,6 +60,8 @@ pub(crate) struct Shared {
     pub(crate) roster: OnceLock<Arc<SharedRoster>>,
     /// There when somebody watches presence.
     pub(crate) presence: OnceLock<Arc<SharedPresence>>,
+    /// There when a room has been used.
+    pub(crate) visits: OnceLock<Arc<Visits>>,
     /// There when somebody follows pubsub nodes.
     pub(crate) readers: OnceLock<Readers>,
     /// Where requests of others go.
@@ -139,6 +142,7 @@ impl Client {
             courier: OnceLock::new(),
             roster: OnceLock::new(),
             presence: OnceLock::new(),
+            visits: OnceLock::new(),
             readers: OnceLock::new(),
             application: Application::default(),
             options,

@@ -49,7 +49,7 @@ pub enum Resumption {
         resent: usize,
     },
     /// The old session is over; this is a new one. Said again in it by itself: what
-    /// [`Client::set_presence`](crate::Client::set_presence) said last, the request for the roster if there was one, and what
+    /// [`Client::set_presence`](crate::Client::set_presence) said last, the request for the roster if there was one, entering [rooms](crate::rooms), and what
     /// [`Client::deliver`](crate::Client::deliver) has under way. Everything else begins anew.
     NewSession {
         /// Our address now.

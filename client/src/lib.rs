@@ -31,6 +31,7 @@
 //! - [`Client::deliver`] sends a message until its receipt comes and tells what became of it; [`Options::receipts`] says who gets
 //!   receipts from us. [`Client::roster`], [`Client::presence`], [`Client::blocked`]: contacts.
 //! - [`Client::pubsub`]: nodes to publish to and to follow; see [`pubsub`].
+//! - [`Client::room`]: group chat; see [`rooms`].
 //! - Servers are found by service records, or are a list; [`Options::servers`].
 //! - Pings, disco and version requests are answered. Memory is bounded by [`Limits`]; a full queue makes its user wait.
 //!
@@ -58,6 +59,7 @@ mod presence;
 pub mod pubsub;
 mod receiving;
 mod requests;
+pub mod rooms;
 mod roster;
 #[cfg(test)]
 mod testing;

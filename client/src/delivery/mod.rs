@@ -32,8 +32,22 @@ impl Client {
     /// # Errors
     /// When the message cannot be delivered like this; see [`DeliveryError`].
     pub async fn deliver(&self, message: Stanza, within: Duration) -> Result<Delivery, DeliveryError> {
+        self.track(prepared(message)?, within, self.options().resend_after)
+            .await
+    }
+
+    /// The room's reflection stands for the receipt. Within a session nothing is sent again unless the room asks for that.
+    pub(crate) async fn deliver_to_room(&self, message: Stanza, within: Duration) -> Result<Delivery, DeliveryError> {
+        self.track(identified(message), within, None).await
+    }
+
+    async fn track(
+        &self,
+        message: Stanza,
+        within: Duration,
+        resend_after: Option<Duration>,
+    ) -> Result<Delivery, DeliveryError> {
         let deadline = tokio::time::Instant::now() + within;
-        let message = prepared(message)?;
         if message.size() > self.options().limits.stanza_bytes_max {
             return Err(DeliveryError::TooLong);
         }
@@ -43,7 +57,7 @@ impl Client {
             return Err(DeliveryError::Disconnected);
         }
         let room = courier.room(deadline).await?;
-        let delivery = courier.accept(message, deadline, self.options().resend_after, room)?;
+        let delivery = courier.accept(message, deadline, resend_after, room)?;
         self.look();
         Ok(delivery)
     }
@@ -69,21 +83,24 @@ fn prepared(message: Stanza) -> Result<Stanza, DeliveryError> {
         Kind::Message(_) => return Err(DeliveryError::Unsuitable("nobody answers messages of this type")),
         _ => return Err(DeliveryError::Unsuitable("it is no message")),
     }
-    let mut message = message;
+    Ok(identified(with_child(
+        message,
+        &Element::new("request", receipt::RECEIPTS),
+    )))
+}
+
+/// The message with an id, and the promise that it is used once.
+fn identified(mut message: Stanza) -> Stanza {
     let id = message.id.get_or_insert_with(random_id).clone();
-    let content = message.root_element().ok();
-    let has = |name, ns| {
-        content
-            .as_ref()
-            .is_some_and(|content| content.child(name, ns).is_some())
-    };
-    if !has("request", receipt::RECEIPTS) {
-        message = message.with_appended(&Element::new("request", receipt::RECEIPTS));
+    with_child(message, &Element::new("origin-id", STANZA_IDS).with_attr("id", id))
+}
+
+/// The message with this child, unless it has one of that name.
+fn with_child(message: Stanza, child: &Element) -> Stanza {
+    match message.root_element() {
+        Ok(content) if content.child(child.name(), child.ns()).is_some() => message,
+        _ => message.with_appended(child),
     }
-    if !has("origin-id", STANZA_IDS) {
-        message = message.with_appended(&Element::new("origin-id", STANZA_IDS).with_attr("id", id));
-    }
-    Ok(message)
 }
 
 /// 128 bits that nobody guesses, so that nobody else can say that the message was received.

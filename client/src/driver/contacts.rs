@@ -32,6 +32,8 @@ pub(super) type RosterLoaded = Result<Arc<SharedRoster>, RequestError>;
 pub(super) struct Contacts {
     /// Our presence, to be said again in new sessions.
     pub(super) announced: Option<Box<Stanza>>,
+    /// The presences with which the next session enters the rooms of the last one.
+    pub(super) rooms_to_enter: Vec<Stanza>,
     state: RosterState,
     waiting: Vec<oneshot::Sender<RosterLoaded>>,
     receipts: Vec<Stanza>,
@@ -72,9 +74,28 @@ impl Driver {
         if let Some(presence) = self.contacts.announced.clone() {
             self.send(*presence, Origin::Session, live);
         }
+        for presence in std::mem::take(&mut self.contacts.rooms_to_enter) {
+            self.send(presence, Origin::Session, live);
+        }
         if let Some(courier) = self.shared.courier.get() {
             courier.begin_session();
         }
+    }
+
+    /// Shows a presence to the rooms that we are in. Returns whether it is part of entering one, and so no event.
+    pub(super) fn enters_room(&mut self, presence: &Stanza, live: &mut Live) -> bool {
+        let Some(request) = self
+            .shared
+            .visits
+            .get()
+            .and_then(|visits| visits.take_presence(presence))
+        else {
+            return false;
+        };
+        if let Some(request) = request {
+            self.send(request, Origin::Session, live);
+        }
+        true
     }
 
     /// Somebody wants the roster.

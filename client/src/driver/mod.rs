@@ -169,6 +169,9 @@ impl Driver {
         if let Some(readers) = self.shared.readers.get() {
             readers.close();
         }
+        if let Some(visits) = self.shared.visits.get() {
+            visits.close();
+        }
         self.shared.application.close();
     }
 
@@ -338,6 +341,7 @@ impl Driver {
         match parsed {
             Parsed::Stanza(stanza) => match stanza.kind {
                 Kind::Message(_) => self.take_message(stanza, counted, live),
+                Kind::Presence(_) if self.enters_room(&stanza, live) => self.count(counted),
                 Kind::Presence(_) => {
                     if let Some(presence) = self.shared.presence.get() {
                         presence.take(&stanza);
@@ -348,6 +352,9 @@ impl Driver {
                     self.count(counted);
                     if stanza.kind.is_request() {
                         self.answer(&stanza, asked, live);
+                    } else if let Some(query) = self.shared.visits.get().and_then(|visits| visits.take_answer(&stanza))
+                    {
+                        self.send(query, Origin::Session, live);
                     } else if !self.take_roster(&stanza, live) {
                         self.requests.answer(stanza, &self.session.jid);
                     }
@@ -369,7 +376,15 @@ impl Driver {
             return;
         }
         let courier = self.shared.courier.get().map(Arc::as_ref);
-        match self.receiving.read(message, &self.session.jid, courier) {
+        let in_room = self
+            .shared
+            .visits
+            .get()
+            .and_then(|visits| visits.take_message(&message, courier));
+        match in_room.map_or_else(
+            || self.receiving.read(message, &self.session.jid, courier),
+            Incoming::from,
+        ) {
             Incoming::Event(event, taken) => live.set_message(event, taken, counted),
             Incoming::Done => self.count(counted),
             Incoming::Again(receipt) => {

@@ -147,6 +147,9 @@ impl Driver {
         self.flushes.clear();
         self.session = session;
         self.begins = true;
+        if let Some(visits) = self.shared.visits.get() {
+            self.contacts.rooms_to_enter = visits.enter_again();
+        }
         if let Some(presence) = self.shared.presence.get() {
             presence.reset();
         }

@@ -16,7 +16,7 @@ use crate::delivery::{STANZA_IDS, receipt::is_requested};
 
 /// A bounded memory of messages, by hashes that nobody outside can foresee. The oldest is forgotten for the newest.
 #[derive(Debug)]
-pub(super) struct Duplicates {
+pub(crate) struct Duplicates {
     hasher: RandomState,
     /// Oldest first.
     seen: VecDeque<(Instant, u64)>,
@@ -26,7 +26,7 @@ pub(super) struct Duplicates {
 }
 
 impl Duplicates {
-    pub(super) fn new(max: usize, window: Duration) -> Self {
+    pub(crate) fn new(max: usize, window: Duration) -> Self {
         Self {
             hasher: RandomState::new(),
             seen: VecDeque::new(),
@@ -60,12 +60,12 @@ impl Duplicates {
         }
     }
 
-    pub(super) fn contains(&mut self, key: u64) -> bool {
+    pub(crate) fn contains(&mut self, key: u64) -> bool {
         self.forget_old();
         self.keys.contains(&key)
     }
 
-    pub(super) fn remember(&mut self, key: u64) {
+    pub(crate) fn remember(&mut self, key: u64) {
         if self.max == 0 || !self.keys.insert(key) {
             return;
         }

@@ -14,11 +14,12 @@ use heronry_xmpp::{
 use tracing::debug;
 
 pub(crate) use self::carbon::CARBONS;
+pub(crate) use self::duplicates::Duplicates;
+use self::known::Correspondents;
 pub use self::{
     carbon::{Carbon, Direction},
     delay::Delay,
 };
-use self::{duplicates::Duplicates, known::Correspondents};
 use crate::{
     delivery::{
         Courier,
@@ -26,6 +27,7 @@ use crate::{
     },
     event::Event,
     options::Options,
+    rooms::{Heard, Seen},
 };
 
 /// Who is told that a message has arrived (XEP-0184). A receipt tells that we are there, so it is not for everybody (§8).
@@ -66,6 +68,23 @@ pub(crate) struct Taken {
     key: Option<u64>,
     /// The receipt, whoever asks for it.
     receipt: Option<Box<Stanza>>,
+    /// Instead of those, for a message of a room.
+    in_room: Option<Box<Seen>>,
+}
+
+impl From<Heard> for Incoming {
+    fn from(heard: Heard) -> Self {
+        let Heard::New(message, seen) = heard else {
+            return Self::Done;
+        };
+        Self::Event(
+            Event::Message(*message),
+            Taken {
+                in_room: Some(Box::new(seen)),
+                ..Taken::default()
+            },
+        )
+    }
 }
 
 impl Receiving {
@@ -116,11 +135,21 @@ impl Receiving {
         if key.is_some_and(|key| self.duplicates.contains(key)) {
             return Incoming::Again(receipt.map(|receipt| *receipt));
         }
-        Incoming::Event(Event::Message(message), Taken { key, receipt })
+        Incoming::Event(
+            Event::Message(message),
+            Taken {
+                key,
+                receipt,
+                in_room: None,
+            },
+        )
     }
 
     /// The application has a message: what it will be known by is remembered, and its receipt given out.
     pub(crate) fn taken(&mut self, taken: Taken) -> Option<Stanza> {
+        if let Some(seen) = taken.in_room {
+            seen.remember();
+        }
         if let Some(key) = taken.key {
             self.duplicates.remember(key);
         }
