@@ -97,6 +97,8 @@ class Run:
             return self.loadtest("fanout", *at(), "--subscribers", subscribers)
         counts = [count for count in self.subscribers if server.name == "heronry" or count <= self.options.peers_up_to]
         scenarios = {f"fanout_{count}": lambda count=count: fanout(count) for count in counts}
+        if server.name != "prosody":
+            scenarios["room"] = lambda: self.loadtest("room", *at(), "--occupants", min(1000, max(self.subscribers)))
         scenarios["telemetry"] = lambda: self.loadtest("telemetry", *at(), "--publishers", PUBLISHERS)
         return scenarios
 
@@ -234,6 +236,9 @@ def rows_of_pubsub(results):
                      lambda result: f"{result['last']['p50_us'] / 1000:.0f} / {result['last']['p99_us'] / 1000:.0f} ms"))
         rows.append(("… of that the generator's CPU time, each item", name,
                      lambda result: f"{result['generator_cpu_us_per_notification'] * result['subscribers'] / 1000:.0f} ms"))
+    rows.append((f"CPU per occupant of a room message, 1 → {min(1000, max(results['subscribers']))}", "room",
+                 lambda result: f"{result['room']['server_cpu_us_per_delivery']:.1f} µs"))
+    rows.append(("… to that of a notification in the same run", "room", lambda result: f"{result['cpu_ratio']:.2f}"))
     rows.append((f"CPU per publish to a node that keeps items, {PUBLISHERS} publishers", "telemetry",
                  lambda result: f"{result['server_cpu_us_per_publish']:.0f} µs"))
     rows.append(("… publishes per second", "telemetry", rate("publishes_per_second")))

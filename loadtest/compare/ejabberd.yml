@@ -38,7 +38,7 @@ modules:
   mod_disco: {}
   mod_http_api: {}
   mod_last: {}
-  mod_muc: { access_create: muc_create }
+  mod_muc: { access_create: muc_create, max_users: 5000, default_room_options: { max_users: 5000 } }
   mod_muc_admin: {}
   mod_offline: { access_max_user_messages: max_user_offline_messages }
   mod_ping: {}

@@ -8,7 +8,7 @@ use heronry_loadtest::{
     measure::machine,
     options::{Options, OutputOptions, Scenario},
     report::{Report, Tabular},
-    scenario::{check, fanout, floor, hostile, idle, login, messages, mixed, steady, storm, telemetry},
+    scenario::{check, fanout, floor, hostile, idle, login, messages, mixed, room, steady, storm, telemetry},
 };
 use serde::Serialize;
 
@@ -32,6 +32,7 @@ fn run(scenario: Scenario) -> anyhow::Result<()> {
             (Some(part), Some(node)) => on_one_event_loop(options.server.pin, fanout::part(&options, part, node)),
             _ => measured(options.server.pin, &options.output, fanout::run(&options)),
         },
+        Scenario::Room(options) => measured(options.server.pin, &options.output, room::run(&options)),
         Scenario::Telemetry(options) => measured(options.server.pin, &options.output, telemetry::run(&options)),
         Scenario::Mixed(options) => measured(options.server.pin, &options.output, mixed::run(&options)),
         Scenario::Steady(options) => measured(options.server.pin, &options.output, steady::run(&options)),

@@ -28,6 +28,7 @@ pub enum Scenario {
     Login(LoginOptions),
     Floor(FloorOptions),
     Fanout(FanoutOptions),
+    Room(crate::scenario::room::RoomOptions),
     Telemetry(TelemetryOptions),
     Mixed(MixedOptions),
     Steady(SteadyOptions),

@@ -6,6 +6,7 @@ mod audience;
 mod listeners;
 mod number;
 pub mod part;
+mod room;
 mod sensors;
 mod service;
 
@@ -13,6 +14,7 @@ pub use self::{
     audience::{Audience, Fanouts},
     listeners::{Complete, Completed, Heard, listen},
     number::Numbered,
+    room::Room,
     sensors::{Publishes, Sensors},
-    service::{NodeKind, Service, Session},
+    service::{NodeKind, Publication, Service, Session},
 };

@@ -50,9 +50,11 @@ pub struct Service {
 /// The request that publishes an item, all but its number.
 #[derive(Clone, Debug)]
 pub struct Publication {
-    /// What is between the number in the id of the request and that in the id of the item.
-    between_ids: String,
-    payload: Numbered,
+    /// What is before the number in the id of the request, between that and the one in the id of the item, and after the payload.
+    pub(super) start: &'static str,
+    pub(super) between_ids: String,
+    pub(super) end: &'static str,
+    pub(super) payload: Numbered,
 }
 
 /// What a node does with items.
@@ -152,13 +154,15 @@ impl Service {
         heronry_xmpp::xml::escape_attr(node, &mut named);
         named.push_str("'><item id='i");
         Publication {
+            start: "<iq type='set' id='p",
+            end: "</item></publish></pubsub></iq>",
             between_ids: address + &named,
             payload,
         }
     }
 
     /// Asks for a change and waits until it is done. What else comes meanwhile is dropped.
-    async fn ask<S>(&self, session: &mut Session<S>, pubsub: &Element) -> anyhow::Result<()>
+    pub(super) async fn ask<S>(&self, session: &mut Session<S>, pubsub: &Element) -> anyhow::Result<()>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -200,9 +204,9 @@ impl Publication {
     /// Writes the request that publishes item `number`; [`answered`] knows the answer.
     pub fn write(&self, number: u64, out: &mut String) {
         // Writing to a string does not fail.
-        let _ = write!(out, "<iq type='set' id='p{number}{}{number}'>", self.between_ids);
+        let _ = write!(out, "{}{number}{}{number}'>", self.start, self.between_ids);
         self.payload.write(number, out);
-        out.push_str("</item></publish></pubsub></iq>");
+        out.push_str(self.end);
     }
 }
 
@@ -215,7 +219,8 @@ pub(super) fn answered(element: &[u8]) -> Result<bool, Stopped> {
     if is_error(element) || element.starts_with(b"<stream:error") {
         return Err(Stopped::Refused(String::from_utf8_lossy(element).into_owned()));
     }
-    Ok(is_answer)
+    // A room answers by reflecting the message.
+    Ok(is_answer || (memmem::find(element, b"groupchat").is_some() && Numbered::read(element).is_some()))
 }
 
 /// Whether this is the answer to the request with this id.

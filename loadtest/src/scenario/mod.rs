@@ -9,6 +9,7 @@ pub mod login;
 mod measured;
 pub mod messages;
 pub mod mixed;
+pub mod room;
 pub mod steady;
 pub mod storm;
 pub mod telemetry;
