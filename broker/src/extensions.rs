@@ -3,10 +3,13 @@
 //! An extension has its elements in [`heronry_xmpp::xep`], its handler in the folder of the entity that answers, and its line here.
 
 pub(crate) use crate::account::commands::{self, administration};
+use crate::account::push::Push;
+use crate::account::stored_retrieval::StoredRetrieval;
 use crate::account::{
     amp, blocking, blocking_reports, carbons, disco, entity_time, last_activity, ping, private_xml, registration,
     roster, session_establishment, stored, vcard_temp, version,
 };
+use crate::archive::{AccountArchive, preferences};
 use crate::feature::Feature;
 use crate::pubsub::{
     self, archive, attachments, collection_nodes, compare_and_publish, form_discovery, node_search, order_by, pep,
@@ -16,8 +19,8 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stream;
 use heronry_xmpp::xep::carbons as forwarding;
 use heronry_xmpp::xep::{
-    bind2, caps, contact_addresses, csi, data_forms, date_time, delay, fast, hints, rsm, sasl_upgrade, sasl2, sm,
-    stanza_ids,
+    bind2, caps, contact_addresses, csi, data_forms, data_policy, date_time, delay, fast, hints, rsm, sasl_upgrade,
+    sasl2, sm, stanza_ids,
 };
 
 /// The features that answer requests. This order *is* the order of processing.
@@ -26,6 +29,9 @@ pub static FEATURES: &[&dyn Feature] = &[
     &roster::Roster,
     &blocking::Blocking,
     &carbons::Carbons,
+    &AccountArchive,
+    &Push,
+    &StoredRetrieval,
     &disco::Disco,
     &ping::Ping,
     &version::SoftwareVersion,
@@ -54,6 +60,8 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &caps::SPEC_2,
         &contact_addresses::SPEC_EXTENSIONS,
         &contact_addresses::SPEC,
+        &data_policy::SPEC,
+        &preferences::SPEC,
         &blocking_reports::SPEC,
         &administration::SPEC,
     ]

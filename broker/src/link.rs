@@ -251,6 +251,8 @@ pub enum ToShard {
         released: u64,
         /// Deliveries the edge dropped as repeats: they do not count for the device.
         voided: Vec<u64>,
+        /// Whether the device is inactive (XEP-0352).
+        inactive: bool,
     },
     /// The socket is gone; answered by [`ToEdge::Detached`].
     Detach {
@@ -327,6 +329,10 @@ pub struct SessionFlags {
     pub roster: bool,
     /// It asked for the block list: it gets pushes of blocks (XEP-0191 §3.3).
     pub blocklist: bool,
+    /// It retrieves stored messages itself (XEP-0013).
+    pub retrieves_stored: bool,
+    /// It is inactive (XEP-0352). Kept only for accounts with push notifications, and not beyond the socket.
+    pub inactive: bool,
     /// It wants copies of what the account's other resources send and receive (XEP-0280 §4).
     pub carbons: bool,
     /// To whom it has sent presence of its own accord (RFC 6121 §4.6).

@@ -13,6 +13,7 @@ use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 use heronry_xmpp::xep::delay::delayed;
 use heronry_xmpp::xep::hints::{self, Hints};
 use heronry_xmpp::xep::stanza_ids::identified;
+use heronry_xmpp::xep::{mam, offline};
 
 /// The document.
 pub static SPEC: Spec = Spec {
@@ -91,6 +92,9 @@ pub(crate) fn lateness(stanza: &Stanza) -> Lateness {
     let Kind::Message(type_) = stanza.kind else {
         return Lateness::Unwanted;
     };
+    if is_result(stanza) {
+        return Lateness::Pointless;
+    }
     let hints = if stanza.may_have(|ns| ns == hints::NS) {
         stanza.root_element().map(|message| Hints::of(&message))
     } else {
@@ -105,6 +109,11 @@ pub(crate) fn lateness(stanza: &Stanza) -> Lateness {
         _ if hints.no_store => Lateness::Unwanted,
         MessageType::Normal | MessageType::Chat => Lateness::Kept,
     }
+}
+
+/// Whether a stanza is the copy of an archived or stored message that a session has asked for.
+pub(crate) fn is_result(stanza: &Stanza) -> bool {
+    stanza.kind.is_message() && (mam::is_result(stanza) || offline::is_retrieved(stanza))
 }
 
 /// Whether a stanza that finds no resource is stored for the account.

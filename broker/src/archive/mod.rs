@@ -5,15 +5,21 @@
 //!
 //! - `policy`: what is kept, and how long; `rows`: keys and rows;
 //! - `writing`: appending, cutting, deleting; `expiry`: which series are cut when;
-//! - `query`: pages; `requests`: the answers to iqs.
+//! - `query`: pages; `requests`: the answers to iqs;
+//! - `accounts`, [`preferences`]: the archives of accounts.
 
+mod accounts;
 mod expiry;
 mod policy;
+pub mod preferences;
 mod query;
 mod requests;
 mod rows;
+#[cfg(test)]
+mod tests;
 mod writing;
 
+pub use accounts::AccountArchive;
 pub(crate) use expiry::Expiry;
 pub use policy::{Accounts, Class, Limits, Policies, Policy};
 pub use requests::{FEATURES, is_request};

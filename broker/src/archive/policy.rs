@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::account::chat_state;
 use crate::shard::Config;
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
-use heronry_xmpp::xep::hints::Hints;
+use heronry_xmpp::xep::{hints::Hints, mam};
 use heronry_xmpp::xml::{CLIENT, Element};
 
-/// Namespaces of what is part of a conversation without a body: XEP-0184, 0333, 0380, 0424, 0444, 0353, 0249, 0447.
-const CONVERSATION: [&str; 8] = [
+/// Namespaces of what is part of a conversation without a body: XEP-0184, 0333, 0380, 0424, 0444, 0353, 0249, 0447, 0452.
+const CONVERSATION: [&str; 9] = [
     "urn:xmpp:receipts",
     "urn:xmpp:chat-markers:0",
     "urn:xmpp:eme:0",
@@ -19,6 +19,7 @@ const CONVERSATION: [&str; 8] = [
     "urn:xmpp:jingle-message:0",
     "jabber:x:conference",
     "urn:xmpp:sfs:0",
+    "urn:xmpp:mmn:0",
 ];
 
 /// A kind of message that has a retention of its own. The numbers are on disk.
@@ -85,12 +86,12 @@ pub struct Limits {
 }
 
 impl Class {
-    /// The class of a message. Errors, chat states and what its sender wants in no archive (XEP-0334 §4.1, §4.2) have none.
+    /// The class of a message. Errors, chat states, results of other archives and what its sender wants in no archive (XEP-0334 §4.1, §4.2) have none.
     pub fn of(stanza: &Stanza) -> Option<Self> {
         let Kind::Message(type_) = stanza.kind else { return None };
         let message = stanza.root_element().ok()?;
         let hints = Hints::of(&message);
-        if type_ == MessageType::Error || hints.no_store || Hints::forbid_archive(&message) {
+        if type_ == MessageType::Error || mam::is_result(stanza) || hints.no_store || Hints::forbid_archive(&message) {
             return None;
         }
         if !hints.store && !message.children().any(is_conversation) {

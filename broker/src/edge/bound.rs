@@ -166,7 +166,7 @@ impl Bound {
                         return Err(End::Failed);
                     }
                     let state = ClientState::parse(&element).ok_or_else(StreamError::unsupported_stanza_type)?;
-                    self.indicated(state, io);
+                    self.indicated(conn, state, io);
                     Ok(())
                 }
             },
@@ -430,7 +430,8 @@ impl Bound {
     }
 
     /// XEP-0352 §4.2, §5.1: what this means is done before the device's next frame.
-    pub(super) fn indicated(&mut self, state: ClientState, io: &mut Io<'_>) {
+    pub(super) fn indicated(&mut self, conn: Conn, state: ClientState, io: &mut Io<'_>) {
+        let was_inactive = self.outgoing.is_inactive();
         match state {
             ClientState::Inactive => self.outgoing.become_inactive(),
             ClientState::Active => {
@@ -438,6 +439,9 @@ impl Bound {
                     self.write_delivery(delivery, io);
                 }
             }
+        }
+        if self.outgoing.is_inactive() != was_inactive {
+            self.tell(conn, io);
         }
     }
 
@@ -581,6 +585,7 @@ impl Bound {
                 received,
                 released,
                 voided,
+                inactive: self.outgoing.is_inactive(),
             },
             io,
         );
@@ -639,6 +644,9 @@ impl Bound {
 
     /// A new leader has caught up.
     pub(super) fn submit_again(&mut self, conn: Conn, io: &mut Io<'_>) {
+        if self.outgoing.is_inactive() != self.memory.as_ref().is_some_and(|flags| flags.inactive) {
+            self.tell(conn, io);
+        }
         let frames: Vec<UnacceptedFrame> = self.frames.iter().cloned().collect();
         for (frame, kept) in (self.accepted + 1..).zip(frames) {
             self.submit(conn, frame, kept, true, io);

@@ -7,7 +7,7 @@ use crate::pubsub::archive;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, Stanza};
 use heronry_xmpp::xep::carbons;
-use heronry_xmpp::xep::{delay, stanza_ids};
+use heronry_xmpp::xep::{delay, offline, stanza_ids};
 use heronry_xmpp::xml::Element;
 
 /// The stanza of a device without what claims to be from one of these domains, or from the recipient's own server.
@@ -36,7 +36,7 @@ pub(crate) fn without_forged_by(sender: &str, stanza: Stanza, domains: &[BareJid
 
 fn may_claim(stanza: &Stanza) -> bool {
     stanza.may_have(|ns| match ns {
-        delay::NS => true,
+        delay::NS | offline::NS => true,
         // Nearly every message has an <origin-id/> of this namespace, and some ask not to be copied.
         stanza_ids::NS => stanza.mentions("stanza-id"),
         carbons::NS => stanza.mentions("sent") || stanza.mentions("received"),
@@ -52,8 +52,8 @@ fn is_forged(child: &Element, domains: &[BareJid]) -> bool {
         ("stanza-id", stanza_ids::NS) => address("by").is_none_or(|by| is_ours(&by)),
         // XEP-0203 §5: a device may say itself that it was late (XEP-0198 §4), not that we were.
         ("delay", delay::NS) => address("from").is_some_and(|from| from.local().is_none() && is_ours(&from)),
-        // XEP-0280 §11, XEP-0313: nobody but the recipient's server sends them.
-        ("sent" | "received", carbons::NS) => true,
+        // XEP-0280 §11, XEP-0013, XEP-0313: nobody but the recipient's server sends them.
+        ("sent" | "received", carbons::NS) | ("offline", offline::NS) => true,
         ("result" | "archived", ns) => ns.starts_with(archive::NS_ANY),
         _ => false,
     }

@@ -402,7 +402,7 @@ impl Connection {
         io.bytes.extend_from_slice(&send);
         let mut bound = Bound::new(binding, shard, prefixes, lang, io);
         if inactive {
-            bound.indicated(ClientState::Inactive, io);
+            bound.indicated(self.conn, ClientState::Inactive, io);
         }
         self.state = State::Bound(Box::new(bound));
     }

@@ -1,6 +1,8 @@
 //! Consequences: what an evaluation causes besides its rows and its reply, in the words of accounts and their
 //! resources.
 
+use std::sync::Arc;
+
 use crate::account::commands::Gather;
 use crate::account::roster::reading::RosterReading;
 use crate::pubsub::RosterRelation;
@@ -33,6 +35,8 @@ pub enum Said {
     Blocklist,
     /// It enables or disables message carbons.
     Carbons(bool),
+    /// It retrieves stored messages itself (XEP-0013).
+    RetrievesStored,
 }
 
 /// What an evaluation causes, after its writes are committed and in the order in which it was said.
@@ -62,6 +66,12 @@ pub enum Consequence {
     Audit(Audit),
     /// Whether the account blocks anybody.
     Blocks(bool),
+    /// The account's archive begins, unless it has.
+    UsesArchive,
+    /// Whether the account has registrations for push notifications.
+    UsesPush(bool),
+    /// Copies of archived or stored messages that precede the answer to the request. Comes last, with no writes.
+    Results(Vec<Arc<Stanza>>),
     /// The roster says this about a contact from now on: pubsub nodes that let it in because of that hear of it.
     RelationChanged(BareJid, RosterRelation),
     /// The account blocks this address from now on, or (`false`) no more: its pubsub nodes hear of it.

@@ -1,5 +1,7 @@
 //! Feature context: all a feature may see and cause.
 
+use std::sync::Arc;
+
 use super::{Audience, Consequence, Said};
 use crate::account::commands::Gather;
 use crate::account::roster::reading::RosterReading;
@@ -120,6 +122,11 @@ impl Context<'_> {
     /// Has a long roster be read, and that be the answer to the request. Nothing else may come of it.
     pub(crate) fn read_roster(&mut self, reading: RosterReading) {
         self.consequences.push(Consequence::ReadRoster(Box::new(reading)));
+    }
+
+    /// Has copies of archived or stored messages precede the answer to the request. Nothing may follow, and nothing be written.
+    pub(crate) fn results(&mut self, messages: Vec<Arc<Stanza>>) {
+        self.consequences.push(Consequence::Results(messages));
     }
 
     /// Has the audit log say that who asks did this to somebody.

@@ -59,6 +59,11 @@ pub trait Feature: Sync + std::fmt::Debug {
         true
     }
 
+    /// Whether this account has it, if it is on. Otherwise the account does not advertise it.
+    fn is_offered(&self, _context: &Context<'_>) -> bool {
+        true
+    }
+
     /// The requests that come to [`Self::iq`].
     fn payloads(&self) -> &'static [Payload];
 

@@ -79,6 +79,9 @@ impl Shard {
         if self.config.is_account(&to) {
             self.forward_to_address(place, frame, repeat, stanza, io);
         } else if self.config.serves(to.domain()) {
+            let mut transaction = Transaction::of(&domain);
+            self.route_push_answer(&mut transaction, &stanza, io);
+            self.finish(transaction, io);
             let reply = self.host_reply(&domain, &from, &stanza, io);
             self.settle(place, frame, reply, io);
         } else if let Some(service) = services::at(&self.config, &to) {

@@ -67,3 +67,46 @@ impl DeletedRanges {
         ranges.find(|range| (&range.start[..]..&range.end[..]).contains(&key))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use crate::rows::WorkingRows;
+    use crate::testkit::disk::Disk;
+    use heronry_rows::{Batch, Key, Rows, Write};
+
+    fn key(number: u8) -> Key {
+        vec![0, 0, 1, number].into()
+    }
+
+    fn write() -> impl Strategy<Value = Write> {
+        (0..5, 0..12u8, 0..6u8).prop_map(|(kind, at, more)| match kind {
+            0 => Write::Delete(key(at)),
+            1 => Write::DeleteRange(key(at), key(at + more)),
+            _ => Write::Put(key(at), vec![more].into()),
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn rows_in_flight_read_as_if_applied(writes in prop::collection::vec(write(), 0..30), lag in 0..8usize) {
+            let batch = |write: &Write| Batch { writes: vec![write.clone()], ..Batch::default() };
+            let (mut working, mut applied, mut expected) = (WorkingRows::default(), Disk::default(), Disk::default());
+            for (number, write) in writes.iter().enumerate() {
+                working.write(number as u64, write);
+                expected.apply(&batch(write));
+                if let Some(settled) = number.checked_sub(lag) {
+                    applied.apply(&batch(&writes[settled]));
+                    working.settle(settled as u64);
+                }
+                let view = working.over(&applied);
+                for key in (0..12).map(key) {
+                    prop_assert_eq!(view.row(&key)?, expected.row(&key)?);
+                    prop_assert_eq!(view.scan(&key[..3], &key, 3)?, expected.scan(&key[..3], &key, 3)?);
+                    prop_assert_eq!(view.scan_back(&key[..3], &key, 3)?, expected.scan_back(&key[..3], &key, 3)?);
+                }
+            }
+        }
+    }
+}

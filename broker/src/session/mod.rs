@@ -20,6 +20,7 @@ pub(crate) use row::{
 };
 
 use crate::account::presence;
+use crate::account::uses::Uses;
 use crate::feature::Audience;
 use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionFlags, SessionId};
 use crate::pubsub::NodeAddress;
@@ -52,6 +53,8 @@ pub(crate) struct Session {
     pub(crate) blocks: bool,
     /// When the session was bound, in seconds since the Unix epoch; 0: below feature level 8.
     pub(crate) bound_at: u32,
+    /// Which other features the account uses.
+    pub(crate) uses: Uses,
     /// Another session of the account has been given all messages that were accepted up to then and that this one's device has not confirmed; in the
     /// shard's microseconds, 0: none.
     pub(crate) handed_over: u64,
@@ -147,6 +150,7 @@ impl Session {
             memory: attachment.memory,
             blocks: false,
             bound_at: 0,
+            uses: Uses::default(),
             handed_over: 0,
             given,
             drain: None,

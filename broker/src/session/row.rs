@@ -113,6 +113,8 @@ pub(crate) struct SessionFlagsRow {
     /// Since when those are known; 0: they are not.
     #[prost(uint64, tag = "6")]
     interested_since: u64,
+    #[prost(bool, tag = "45")]
+    retrieves_stored: bool,
 }
 
 impl From<&SessionFlags> for SessionFlagsRow {
@@ -120,6 +122,7 @@ impl From<&SessionFlags> for SessionFlagsRow {
         Self {
             roster: memory.roster,
             blocklist: memory.blocklist,
+            retrieves_stored: memory.retrieves_stored,
             carbons: memory.carbons,
             directed: memory.directed.iter().map(|jid| jid.as_str().to_owned()).collect(),
             interests: memory
@@ -138,6 +141,8 @@ impl From<SessionFlagsRow> for SessionFlags {
         Self {
             roster: row.roster,
             blocklist: row.blocklist,
+            retrieves_stored: row.retrieves_stored,
+            inactive: false,
             carbons: row.carbons,
             directed: row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect(),
             interests: (row.interested_since > 0).then(|| Interests {

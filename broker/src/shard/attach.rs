@@ -418,6 +418,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
         presence,
         memory: row.memory.map(|memory| Arc::new(memory.into())),
         blocks: false,
+        uses: Default::default(),
         handed_over: row.handed_over,
         bound_at: row.bound_at,
         given,

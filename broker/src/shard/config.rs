@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::account::push;
 use crate::archive;
 use crate::component::{self, Component};
 use crate::feature::Feature;
@@ -13,6 +14,7 @@ use crate::{extensions, pubsub};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
+use heronry_xmpp::xep::data_policy::DataPolicy;
 
 /// The highest feature level of the cluster that shards know.
 pub const FEATURE_LEVEL: u32 = 8;
@@ -76,6 +78,10 @@ pub struct Config {
     pub iq_from_strangers: IqFromStrangers,
     /// What is archived, and for how long.
     pub archive: archive::Policies,
+    /// Push notifications (XEP-0357).
+    pub push: push::Settings,
+    /// What is stated about users' data (XEP-0504).
+    pub data_policy: Option<DataPolicy>,
     /// How long a token is good that a client logs in with (XEP-0484). Zero: none is made or taken.
     pub token_lifetime: Duration,
     /// Whether accounts are made, changed and removed by XEP-0077.
@@ -110,6 +116,8 @@ impl Config {
             conflict: Conflict::default(),
             iq_from_strangers: IqFromStrangers::default(),
             archive: archive::Policies::default(),
+            push: push::Settings::default(),
+            data_policy: None,
             token_lifetime: Duration::from_secs(21 * 24 * 3600),
             registration: false,
             federation: false,
@@ -206,6 +214,8 @@ pub struct Limits {
     pub stored_bytes_max: usize,
     /// Of archives.
     pub archive: archive::Limits,
+    /// Of push notifications.
+    pub push: push::Limits,
     /// Elements an account may keep under XEP-0049. Beyond: `resource-constraint`.
     pub private_elements_max: usize,
     /// Bytes of a vCard (XEP-0054). Beyond: `not-acceptable`.
@@ -263,6 +273,7 @@ impl Default for Limits {
             stored_messages_max: 1000,
             stored_bytes_max: 4 << 20,
             archive: archive::Limits::default(),
+            push: push::Limits::default(),
             private_elements_max: 64,
             vcard_bytes_max: 64 << 10,
             roster_items_max: 1000,

@@ -33,6 +33,7 @@ impl Shard {
                             Said::Roster => memory.roster = true,
                             Said::Blocklist => memory.blocklist = true,
                             Said::Carbons(wanted) => memory.carbons = wanted,
+                            Said::RetrievesStored => memory.retrieves_stored = true,
                         });
                     }
                 }
@@ -62,8 +63,10 @@ impl Shard {
                 }
                 Consequence::Sees(contact) => self.sees_from_now_on(transaction, account, &contact, io),
                 // Taken out by whoever can answer later.
-                Consequence::Gather(_) | Consequence::ReadRoster(_) => {}
+                Consequence::Gather(_) | Consequence::ReadRoster(_) | Consequence::Results(_) => {}
                 Consequence::Audit(audit) => io.out.push(Output::Audit(Box::new(audit))),
+                Consequence::UsesArchive => self.note_uses(transaction, account, |uses| uses.archive = true, io),
+                Consequence::UsesPush(any) => self.note_uses(transaction, account, |uses| uses.push = any, io),
                 Consequence::Blocks(any) => {
                     self.note_blocks(transaction, account, any, io);
                     for place in self.sessions.of_account(account.as_str()).to_vec() {

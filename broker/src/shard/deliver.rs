@@ -28,6 +28,8 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let at = self.stamp(io);
+        // A stanza that causes a push notification is committed with it, so that a repeat causes no other.
+        let is_pushed = self.wake_session(transaction, place, &stanza, io);
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
@@ -40,10 +42,10 @@ impl Shard {
             return self.deliver(transaction, place, Item { origin, at, stanza }, None, None);
         };
         let edge_is_elsewhere = session.edge.node != self.config.node;
-        if self.alone {
+        if self.alone && !is_pushed {
             self.deliver(transaction, place, Item { origin, at, stanza }, None, None);
             transaction.answer(receipt, Vec::new());
-        } else if edge_is_elsewhere {
+        } else if edge_is_elsewhere && !is_pushed {
             // Safe once two machines have it: this one, and the edge's when it says so.
             self.deliver(transaction, place, Item { origin, at, stanza }, None, Some(receipt));
         } else {
@@ -77,6 +79,7 @@ impl Shard {
             drain.queued_bytes = drain.queued_bytes.saturating_sub(bytes);
             transaction.delete(former);
         }
+        self.wake_session(transaction, place, &stanza, io);
         self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
     }
 
@@ -134,6 +137,7 @@ impl Shard {
             self.enqueue(transaction, place, Origin::None, stanza, None, io);
         } else {
             let at = self.stamp(io);
+            self.wake_session(transaction, place, &stanza, io);
             self.deliver_from_row(
                 transaction,
                 place,
@@ -345,6 +349,9 @@ impl Shard {
 
     /// From now on the session's stanzas come after what is stored.
     pub(super) fn expect_stored(&mut self, transaction: &mut Transaction, place: SessionIndex) {
+        if self.retrieves_stored(place) {
+            return;
+        }
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };

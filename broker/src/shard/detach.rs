@@ -54,7 +54,9 @@ impl Shard {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
-        if session.is_resumable() && !clean {
+        let goes_on = session.is_resumable() && !clean;
+        self.wake_for_unconfirmed(&mut transaction, place, io);
+        if goes_on {
             self.detach(&mut transaction, place, io);
         } else {
             self.end(&mut transaction, place, if clean { "closed" } else { "lost" }, io);
@@ -69,7 +71,9 @@ impl Shard {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
-        if session.is_resumable() {
+        let goes_on = session.is_resumable();
+        self.wake_for_unconfirmed(&mut transaction, place, io);
+        if goes_on {
             self.detach(&mut transaction, place, io);
         } else {
             self.end(&mut transaction, place, "edge-lost", io);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::{Io, Shard, Transaction};
-use crate::link::{Origin, SessionId};
+use crate::link::{Forward, Origin, SessionId};
 use crate::session::FRAMES_MAX;
 use crate::tables::{Table, account_key, shard_key};
 use heronry_rows::{Key, Rows, Timestamp, Write};
@@ -33,7 +33,7 @@ struct ExecutedRow {
 struct ExecutedFrame {
     #[prost(uint64, tag = "1")]
     frame: u64,
-    /// [`Stanza::encode`].
+    /// [`Stanza::encode`]; in a note of archived frames, the id of the message.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     replies: Vec<Bytes>,
 }
@@ -41,6 +41,11 @@ struct ExecutedFrame {
 /// The key of the note.
 pub(super) fn executed_key(entity: impl AsRef<str>, session: SessionId) -> Key {
     account_key(Table::Executed, entity.as_ref(), &session.to_bytes())
+}
+
+/// The key of the note of frames that are archived. They are not executed by that: a repeat is still delivered.
+fn archived_key(account: &BareJid, session: SessionId) -> Key {
+    [&executed_key(account, session)[..], b"a"].concat().into()
 }
 
 impl Shard {
@@ -73,7 +78,46 @@ impl Shard {
         replies: &[Arc<Stanza>],
         io: &mut Io<'_>,
     ) {
-        let key = executed_key(entity, session);
+        let replies = replies.iter().map(|reply| reply.encode()).collect();
+        self.note(
+            transaction,
+            executed_key(entity, session),
+            ExecutedFrame { frame, replies },
+            settled,
+            io,
+        );
+    }
+
+    /// The id under which an account has archived the message of that frame. It may not have been delivered.
+    pub(crate) fn archived_as(&self, account: &BareJid, forward: &Forward, io: &Io<'_>) -> Option<String> {
+        let row = self.executed_row(&archived_key(account, forward.session), io)?;
+        let archived = row.frames.iter().find(|archived| archived.frame == forward.frame)?;
+        String::from_utf8(archived.replies.first()?.to_vec()).ok()
+    }
+
+    /// Notes that the transaction archives the message of that frame.
+    pub(crate) fn note_archived(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        forward: &Forward,
+        id: &str,
+        io: &mut Io<'_>,
+    ) {
+        let archived = ExecutedFrame {
+            frame: forward.frame,
+            replies: vec![Bytes::copy_from_slice(id.as_bytes())],
+        };
+        self.note(
+            transaction,
+            archived_key(account, forward.session),
+            archived,
+            forward.settled,
+            io,
+        );
+    }
+
+    fn note(&mut self, transaction: &mut Transaction, key: Key, frame: ExecutedFrame, settled: u64, io: &mut Io<'_>) {
         let at = self.stamp(io);
         let row = self.executed_row(&key, io);
         if row.is_none() {
@@ -81,8 +125,7 @@ impl Shard {
         }
         let mut row = row.unwrap_or_default();
         row.frames.retain(|executed| executed.frame > settled);
-        let replies = replies.iter().map(|reply| reply.encode()).collect();
-        row.frames.push(ExecutedFrame { frame, replies });
+        row.frames.push(frame);
         row.at = at.0;
         transaction.put(key, &row);
     }

@@ -179,6 +179,7 @@ impl Shard {
             if target == Target::Own {
                 self.capabilities_answered(&mut transaction, place, stanza, io);
             }
+            self.route_push_answer(&mut transaction, stanza, io);
             transaction.effects.push(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
@@ -210,9 +211,11 @@ impl Shard {
             return self.remove_own(place, frame, stanza, io);
         }
         let (reply, writes, mut consequences) = self.evaluate(&full.into(), &account, target, stanza, io);
+        let mut replies = Vec::new();
         match consequences.pop() {
             Some(Consequence::Gather(asked)) => return self.order(place, frame, repeat, *asked, stanza, io),
             Some(Consequence::ReadRoster(reading)) => return self.read_roster(place, frame, *reading, stanza, io),
+            Some(Consequence::Results(results)) => replies = results,
             last => consequences.extend(last),
         }
         let reply = Arc::new(reply);
@@ -234,7 +237,8 @@ impl Shard {
             self.answer_when_heard(&mut transaction, answer, late);
             return self.finish(transaction, io);
         }
-        self.answer_to(&mut transaction, place, frame, reply, io);
+        replies.push(reply);
+        self.answers_to(&mut transaction, place, frame, replies, io);
         self.carry_out(&mut transaction, &account, Some(place), consequences, io);
         transaction.effects.push(Effect::Done(id, frame));
         self.finish(transaction, io);
@@ -312,7 +316,8 @@ impl Shard {
             Ok(is_first) => is_first,
             Err(error) => return self.bounce(place, frame, &stanza, error, io),
         };
-        self.carbons_of_sent(&mut transaction, place, frame, &stanza, io);
+        let archived = self.archive_sent(&mut transaction, place, (frame, repeat), &stanza, io);
+        self.carbons_of_sent(&mut transaction, place, frame, archived.as_ref().unwrap_or(&stanza), io);
         transaction.effects.push(Effect::Forward(
             to,
             Forward {
@@ -422,6 +427,7 @@ impl Shard {
         replies: Vec<Arc<Stanza>>,
         io: &mut Io<'_>,
     ) {
+        let replies = self.give_results(transaction, place, frame, replies, io);
         for (left, reply) in (0..replies.len() as u64).rev().zip(replies) {
             self.answer_to(transaction, place, left << 48 | frame, reply, io);
         }

@@ -78,6 +78,14 @@ impl Shard {
         if let Some(replies) = self.ruled(transaction, to, stanza, &disposition, io) {
             return transaction.answer(receipt, replies);
         }
+        let unarchived = transaction.writes.len();
+        let archived = self.archive_and_wake(transaction, &account, &disposition, stanza, Some(forward), io);
+        let archived = archived.map(|stanza| Forward {
+            stanza,
+            ..forward.clone()
+        });
+        let forward = archived.as_ref().unwrap_or(forward);
+        let stanza = &forward.stanza;
         match disposition {
             Disposition::Deliver(places) => {
                 self.carbons_of_received(transaction, &account, &places, forward, io);
@@ -90,10 +98,13 @@ impl Shard {
             Disposition::Store => {
                 let at = self.stamp(io);
                 if !self.store(transaction, &account, stanza, at, io) {
+                    // XEP-0313 §6.1: what is refused is not archived.
+                    transaction.take_back_from(unarchived);
                     let full =
                         StanzaError::service_unavailable().with_text("no more messages are kept for this account");
                     return transaction.answer(receipt, error(stanza, &full));
                 }
+                self.wake_for_stored(transaction, &account, stanza, io);
                 let (session, frame) = (forward.session, forward.frame);
                 self.note_executed(transaction, &account, session, frame, forward.settled, &[], io);
                 transaction.answer(receipt, Vec::new());

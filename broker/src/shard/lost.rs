@@ -34,6 +34,7 @@ impl Shard {
             (managed.resumable, managed.lost) = (false, true);
         }
         let mut transaction = Transaction::of(&session.full.bare());
+        self.wake_for_unconfirmed(&mut transaction, place, io);
         self.detach(&mut transaction, place, io);
         self.finish(transaction, io);
     }
@@ -53,6 +54,7 @@ impl Shard {
         let managed = lost.managed.map(|managed| Box::new(managed.known_again()));
         let mut session = Session::attached(lost.edge, attachment, managed, io.elapsed);
         session.blocks = lost.blocks;
+        session.uses = lost.uses;
         session.handed_over = lost.handed_over;
         session.bound_at = lost.bound_at;
         session.drain = lost.drain.map(|drain| {
@@ -67,6 +69,7 @@ impl Shard {
             .outbound
             .find_rows(|delivery| self.row_under_way(&mut transaction, &full, id, delivery, io));
         let place = self.sessions.insert(session, io.elapsed);
+        self.wake_for_unconfirmed(&mut transaction, place, io);
         self.detach(&mut transaction, place, io);
         self.finish(transaction, io);
     }

@@ -41,6 +41,7 @@ mod peers;
 mod performing;
 mod pipeline;
 mod restore;
+mod results;
 pub(crate) mod scans;
 mod sessions;
 #[cfg(test)]
@@ -132,6 +133,8 @@ pub struct Shard {
     heard: Heard,
     /// How far the search for expired archives is.
     pub(crate) archive_expiry: archive::Expiry,
+    /// No push notification has an earlier deadline, in the shard's microseconds.
+    pub(crate) push_deadline: u64,
     /// Whether this is the only cluster node.
     pub(crate) alone: bool,
     /// A backup is being restored: nobody logs in.
@@ -172,6 +175,7 @@ impl Shard {
             gone: Gone::default(),
             heard: Heard::default(),
             archive_expiry: archive::Expiry::default(),
+            push_deadline: 0,
             term: Term::default(),
             role: Role::Following,
             clock: 0,
@@ -380,9 +384,11 @@ impl Shard {
                 received,
                 released,
                 voided,
+                inactive,
             } => {
                 if let Some(place) = self.sessions.at(session, edge, conn) {
                     self.progress(place, received, released, &voided, io);
+                    self.client_state(place, inactive, io);
                 }
             }
             ToShard::Detach {
@@ -516,6 +522,7 @@ impl Shard {
                 self.forget_done_effects(io);
                 self.forget_executed(io);
                 self.expire_archives(io);
+                self.tick_push(io);
                 self.sessions.forget_given(io.elapsed);
                 self.tick_capabilities(io);
                 self.tick_rooms(io);
@@ -581,6 +588,7 @@ impl Shard {
         self.gone = Gone::default();
         self.heard = Heard::default();
         self.components = Components::default();
+        self.push_deadline = 0;
         self.accepted.clear();
         self.rooms = Rooms::default();
         self.pubsub = Pubsub::default();

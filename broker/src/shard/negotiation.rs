@@ -163,7 +163,10 @@ impl Shard {
         if is_domain {
             self.admit_domain(account, io)?;
         }
-        let blocks = !is_domain && self.check_version(account, version, io)?.blocks;
+        let AccountRow { blocks, uses, .. } = match is_domain {
+            true => AccountRow::default(),
+            false => self.check_version(account, version, io)?,
+        };
         let mut full = match wanted.resource {
             // RFC 6120 §7.7.2.1.
             Some(resource) => account
@@ -207,6 +210,7 @@ impl Shard {
             presence: None,
             memory: wanted.carbons.then(|| Arc::new(carbons())),
             blocks,
+            uses: uses.unwrap_or_default(),
             handed_over: 0,
             bound_at: self.bound_at(io),
             given: None,
@@ -221,7 +225,9 @@ impl Shard {
             let at = self.stamp(io).0;
             transaction.put(last_login::key(account), &LastLoginRow { at });
         }
-        Ok((self.sessions.insert(session, io.elapsed), managed))
+        let place = self.sessions.insert(session, io.elapsed);
+        self.note_awake(transaction, place, io);
+        Ok((place, managed))
     }
 
     fn generated(&self, account: &BareJid, io: &mut Io<'_>) -> Result<FullJid, StanzaError> {
@@ -399,7 +405,8 @@ impl Shard {
         }
         self.resend(&mut transaction, place, under_way, handled);
         self.take_back_stored(&mut transaction, place, io);
-        let takes = self.sessions.get(place).is_some_and(Session::takes_bare);
+        self.note_awake(&mut transaction, place, io);
+        let takes = self.sessions.get(place).is_some_and(Session::takes_bare) && !self.retrieves_stored(place);
         if takes && self.stored_count(&mut transaction, account, io).messages > 0 {
             // A former leader may have been bringing them. They were there before what has come for the session since.
             if let Some(drain) = self.sessions.get_mut(place).and_then(|session| session.drain.as_mut()) {

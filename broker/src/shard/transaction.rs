@@ -159,7 +159,7 @@ impl Transaction {
     }
 
     /// As [`Self::put`], for a row that a turn may write again and again: only the last value is kept.
-    pub(super) fn replace(&mut self, key: Key, row: &impl prost::Message) {
+    pub(crate) fn replace(&mut self, key: Key, row: &impl prost::Message) {
         match self.latest(&key) {
             Some(place) => self.writes[place] = Write::Put(key, Value::from(row.encode_to_vec())),
             None => self.put(key, row),
@@ -170,6 +170,13 @@ impl Transaction {
     pub(crate) fn take_back(&mut self, prefix: &[u8]) {
         self.writes
             .retain(|write| !matches!(write, Write::Put(key, _) if key.starts_with(prefix)));
+        self.index.clear();
+        self.indexed = 0;
+    }
+
+    /// Only its first writes, so many, were to be.
+    pub(super) fn take_back_from(&mut self, kept: usize) {
+        self.writes.truncate(kept);
         self.index.clear();
         self.indexed = 0;
     }

@@ -93,6 +93,8 @@ impl Table {
             Self::Account => OnRestore::Account,
             Self::Archive | Self::ArchiveMessage | Self::ArchiveWith => OnRestore::Belonging,
             Self::ArchiveExpiry => OnRestore::MadeAnew,
+            Self::ArchivePreferences | Self::PushRegistrations => OnRestore::Belonging,
+            Self::PushPending | Self::PushDeadline => OnRestore::LeftOut(LeftOut::Notifications),
             Self::PubsubNode | Self::PubsubState => OnRestore::BelongingFirst,
             // What waits for a session comes back as messages that are stored for its account.
             Self::Queue
@@ -175,6 +177,9 @@ impl Table {
             Self::RoomOccupant | Self::RoomClient | Self::RoomListener => OnRemoval::Forgotten,
             Self::Room | Self::RoomVcard | Self::RoomState | Self::RoomDirectory => OnRemoval::Stay,
             Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRemoval::Stay,
+            Self::ArchivePreferences | Self::PushRegistrations => OnRemoval::Deleted,
+            // At their deadline.
+            Self::PushPending | Self::PushDeadline => OnRemoval::Forgotten,
             // Its nodes, and what it is to those of others.
             Self::PubsubNode
             | Self::PubsubState

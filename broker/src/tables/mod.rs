@@ -56,6 +56,10 @@ pub enum Table {
     ArchiveMessage = 46,
     /// (account or room, class, week, address, stamp): the index of an archive by the other party. Written likewise.
     ArchiveWith = 47,
+    /// (account): which conversations it archives (XEP-0441). Written by the account.
+    ArchivePreferences = 48,
+    /// (account): where its push notifications go (XEP-0357). Written by the account, and by the shard when one is answered.
+    PushRegistrations = 49,
     /// (account, sender's session): frames whose evaluation wrote something, and what was answered. Written by the account.
     Executed = 6,
     /// (account, element): XEP-0049. Written by the account.
@@ -135,6 +139,10 @@ pub enum Table {
     ArchiveExpiry = 160,
     /// (stamp): a stanza that waits for another server. Written by the remote domain.
     FederationQueue = 190,
+    /// (id): a push notification that waits for its result. Written with its registration.
+    PushPending = 161,
+    /// (time, id): when it is repeated or given up. Written likewise.
+    PushDeadline = 162,
     /// Which backup the shard restores or has restored, and how far that is. Written by the shard.
     Restored = 132,
     /// (service, node): the shard's nodes, as a list shows them. Written by the pubsub node.

@@ -23,6 +23,8 @@ mod verdict;
 mod world;
 
 #[cfg(test)]
+mod archive_tests;
+#[cfg(test)]
 mod lost_sessions_tests;
 #[cfg(test)]
 mod presence_tests;

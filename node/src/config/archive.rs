@@ -142,12 +142,12 @@ impl Default for Archive {
 }
 
 /// Retentions: `"30d"`, `"forever"`.
-mod retention {
+pub(super) mod retention {
     use std::time::Duration;
 
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub(super) fn parse(text: &str) -> Result<Duration, humantime::DurationError> {
+    pub(crate) fn parse(text: &str) -> Result<Duration, humantime::DurationError> {
         match text {
             "forever" => Ok(Duration::MAX),
             text => humantime::parse_duration(text),

@@ -95,6 +95,12 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
     if let Err(problem) = config.archive.policies(&config.domains) {
         return refuse("archive.domains", problem);
     }
+    if let Err(problem) = config.push.settings() {
+        return refuse("push.services", problem);
+    }
+    if let Err((key, problem)) = config.stated_data_policy() {
+        return refuse(key, problem);
+    }
     if config.roles.is_empty() {
         return refuse("roles", "is empty: a cluster node is `edge`, `core` or both".to_owned());
     }

@@ -8,12 +8,14 @@
 mod archive;
 mod check;
 mod contact;
+mod data_policy;
 mod federation;
 mod former_keys;
 pub mod keys;
 mod limits;
 mod load;
 mod muc;
+mod push;
 mod show;
 mod units;
 
@@ -43,12 +45,14 @@ pub(crate) use self::show::without_secrets;
 pub use self::{
     archive::Archive,
     contact::Contact,
+    data_policy::DataPolicy,
     federation::Federation,
     limits::{
         BeforeAuth, Edge as EdgeLimits, Federation as FederationLimits, Group as GroupLimits, Limits, Rate,
         Shard as ShardLimits, Store as StoreLimits,
     },
     load::{ConfigError, Loaded, Source, Sources},
+    push::Push,
     show::{markdown, toml},
 };
 
@@ -75,6 +79,10 @@ pub struct Config {
     pub archive: Archive,
     /// `[federation]`
     pub federation: Federation,
+    /// `[push]`
+    pub push: Push,
+    /// `[data_policy]`
+    pub data_policy: DataPolicy,
     /// `[contact]`
     pub contact: Contact,
     /// `[muc]`
@@ -428,6 +436,8 @@ impl Default for Config {
             delivery: Delivery::default(),
             archive: Archive::default(),
             federation: Federation::default(),
+            push: Push::default(),
+            data_policy: DataPolicy::default(),
             contact: Contact::default(),
             muc: muc::Muc::default(),
             pubsub: Pubsub::default(),
@@ -676,7 +686,12 @@ impl Config {
             mechanisms: mechanisms.collect(),
             anonymous_domain: domain_of(self.auth.anonymous_domain.as_deref()),
             registration: self.auth.registration.then(|| self.auth.scram_hashes().into()),
-            capabilities: capabilities::stream_features(self.auth.registration, self.contact.addresses()).into(),
+            capabilities: capabilities::stream_features(
+                self.auth.registration,
+                self.contact.addresses(),
+                self.stated_data_policy().unwrap_or_default(),
+            )
+            .into(),
             limits_before_auth: before_auth.xml(),
             limits_after_auth: self.limits.xml(),
             sasl_retries_max: before_auth.sasl_retries_max,

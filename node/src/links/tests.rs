@@ -149,6 +149,7 @@ fn progress(of: Term) -> (Term, ToShard) {
         received: 1,
         released: 1,
         voided: Vec::new(),
+        inactive: false,
     };
     (of, message)
 }

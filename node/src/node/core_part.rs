@@ -47,6 +47,8 @@ impl CorePart {
             conflict: config.auth.resource_conflict.into(),
             iq_from_strangers: config.delivery.iq_from_strangers.into(),
             archive: config.archive.policies(&config.domains).map_err(StartError::Failed)?,
+            push: config.push.settings().map_err(StartError::Failed)?,
+            data_policy: config.stated_data_policy().unwrap_or_default(),
             token_lifetime: config.auth.token_lifetime,
             registration: config.auth.registration,
             federation: config.federation.enabled,

@@ -15,6 +15,7 @@ const REFUSALS: &[&str] = &[
     "session-queue-full",
     "sessions-per-account",
     "store-full",
+    "results-full",
     "forwards-full",
     "forward-timeout",
     "outbox-full",
@@ -75,6 +76,13 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_archive_messages_total", "Messages of archives")
         .with(&[("what", "`archived`, `retrieved` (given to a client as a result), `expired` (deleted for their age)")])
         .each(&[&["archived", "retrieved", "expired"]]),
+    Metric::counter("heronry_push_notifications_total", "Push notifications for app servers")
+        .with(&[(
+            "what",
+            "`sent`, `repeated`, `accepted` (by the app server), `failed` (after the last attempt), \
+             `disabled` (refused or failed too often: the registration is removed)",
+        )])
+        .each(&[&["sent", "repeated", "accepted", "failed", "disabled"]]),
     Metric::counter("heronry_shard_stanzas_refused_total", "Stanzas and requests refused at a limit")
         .with(&[("reason", "one for each limit, such as `session-queue-full`, `store-full`, `forwards-full`")])
     .each(&[REFUSALS]),
@@ -258,6 +266,7 @@ pub(super) fn event(event: Event) {
         Event::Archive(what, messages) => {
             metrics::counter!("heronry_archive_messages_total", "what" => what).increment(messages);
         }
+        Event::Push(what) => metrics::counter!("heronry_push_notifications_total", "what" => what).increment(1),
         Event::Fenced => metrics::counter!("heronry_shard_messages_fenced_total").increment(1),
         Event::Notified(lag) => metrics::histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
         Event::Room(event) => metrics::counter!("heronry_muc_events_total", "event" => event).increment(1),

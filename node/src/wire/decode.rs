@@ -184,6 +184,7 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             received: progress.received,
             released: progress.released,
             voided: progress.voided,
+            inactive: progress.inactive,
         },
         Some(to_shard::Message::Detach(detach)) => ToShard::Detach {
             conn,
@@ -517,6 +518,8 @@ fn memory(memory: &proto::Memory) -> Read<Arc<SessionFlags>> {
     Ok(Arc::new(SessionFlags {
         roster: memory.roster,
         blocklist: memory.blocklist,
+        retrieves_stored: memory.retrieves_stored,
+        inactive: memory.inactive,
         carbons: memory.carbons,
         directed: memory.directed.iter().map(|jid| address(jid)).collect::<Read<_>>()?,
         interests: (memory.interested_since > 0).then(|| Interests {

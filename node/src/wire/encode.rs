@@ -183,12 +183,14 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             received,
             released,
             voided,
+            inactive,
         } => {
             let progress = to_shard::Progress {
                 session: Some(session_of(*session)),
                 received: *received,
                 released: *released,
                 voided: voided.clone(),
+                inactive: *inactive,
             };
             (conn.0, to_shard::Message::Progress(progress))
         }
@@ -478,6 +480,8 @@ fn memory_of(memory: &SessionFlags) -> proto::Memory {
     proto::Memory {
         roster: memory.roster,
         blocklist: memory.blocklist,
+        retrieves_stored: memory.retrieves_stored,
+        inactive: memory.inactive,
         carbons: memory.carbons,
         directed: memory
             .directed

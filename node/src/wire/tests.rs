@@ -165,11 +165,13 @@ fn memory() -> impl Strategy<Value = Arc<SessionFlags>> {
         since: Timestamp(since),
     });
     let interests = option::of(interests);
-    (any::<bool>(), any::<bool>(), any::<bool>(), vec(jid(), 0..3), interests).prop_map(
-        |(roster, blocklist, carbons, directed, interests)| {
+    (any::<[bool; 5]>(), vec(jid(), 0..3), interests).prop_map(
+        |([roster, blocklist, retrieves_stored, inactive, carbons], directed, interests)| {
             Arc::new(SessionFlags {
                 roster,
                 blocklist,
+                retrieves_stored,
+                inactive,
                 carbons,
                 directed,
                 interests,
@@ -316,15 +318,23 @@ fn to_shard() -> BoxedStrategy<ToShard> {
                 finding,
             }
         ),
-        (conn(), session(), any::<[u64; 2]>(), vec(any::<u64>(), 0..3)).prop_map(
-            |(conn, session, [received, released], voided)| ToShard::Progress {
-                conn,
-                session,
-                received,
-                released,
-                voided
-            }
-        ),
+        (
+            conn(),
+            session(),
+            any::<[u64; 2]>(),
+            vec(any::<u64>(), 0..3),
+            any::<bool>()
+        )
+            .prop_map(
+                |(conn, session, [received, released], voided, inactive)| ToShard::Progress {
+                    inactive,
+                    conn,
+                    session,
+                    received,
+                    released,
+                    voided
+                }
+            ),
         (conn(), session(), any::<u64>(), vec(any::<u64>(), 0..3), any::<bool>()).prop_map(
             |(conn, session, released, voided, clean)| ToShard::Detach {
                 conn,

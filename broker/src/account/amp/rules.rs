@@ -117,6 +117,11 @@ impl Rules {
         self.0.iter().find(is_late)
     }
 
+    /// Whether a message has a rule by which it is not delivered any more.
+    pub(crate) fn has_expired(stanza: &Stanza, now: Timestamp) -> bool {
+        Self::of(stanza).is_some_and(|rules| rules.expired(now).is_some_and(|rule| rule.action != Action::Notify))
+    }
+
     /// Those that let the sender know something about the recipient (§9).
     pub(crate) fn telling(&self) -> impl Iterator<Item = &Element> {
         let tells = |rule: &&Rule| rule.action != Action::Drop;

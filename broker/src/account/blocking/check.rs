@@ -24,7 +24,7 @@ impl Shard {
         from.is_some_and(|from| self.blocks(account, from, io))
     }
 
-    /// A term begins: which of the sessions' accounts block anybody.
+    /// A term begins: which of the sessions' accounts block anybody, and what else they use.
     pub(crate) fn read_blocks(&mut self, io: &Io<'_>) {
         let accounts: Vec<(SessionIndex, BareJid)> = self
             .sessions
@@ -33,8 +33,10 @@ impl Shard {
             .collect();
         for (place, account) in accounts {
             let blocks = self.account_blocks(&account, io);
+            let uses = self.stored_uses(&account, io).unwrap_or_default();
             if let Some(session) = self.sessions.get_mut(place) {
                 session.blocks = blocks;
+                session.uses = uses;
             }
         }
     }

@@ -10,10 +10,15 @@ const SOFTWARE: &str = "urn:heronry";
 
 /// The stream features with the capabilities of a broker with these settings, as XML: clients that know them need not ask. `registration`
 /// says whether accounts can be made (XEP-0077), `contact_addresses` whom to turn to (XEP-0157).
-pub fn stream_features(registration: bool, contact_addresses: ContactAddresses) -> String {
+pub fn stream_features(
+    registration: bool,
+    contact_addresses: ContactAddresses,
+    data_policy: Option<heronry_xmpp::xep::data_policy::DataPolicy>,
+) -> String {
     let config = Config {
         registration,
         contact_addresses,
+        data_policy,
         ..Config::alone("localhost", 1)
     };
     let info = disco::host_info(&config);

@@ -5,6 +5,7 @@ pub mod capabilities;
 
 use std::collections::BTreeSet;
 
+use crate::account::stored_retrieval::StoredRetrieval;
 use crate::account::{amp, blocking_reports, commands};
 use crate::extensions::MESSAGES;
 use crate::feature::{Context, Feature, Payload, Target};
@@ -18,6 +19,7 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::caps;
 pub(crate) use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
+use heronry_xmpp::xep::{data_policy::DataPolicy, offline};
 use heronry_xmpp::xml::Element;
 
 /// Answers disco#info and disco#items.
@@ -54,6 +56,9 @@ impl Feature for Disco {
         }
         let query = request.payload_element().map_err(|_| StanzaError::bad_request())?;
         let node = query.attr("node");
+        if node == Some(offline::NS) {
+            return StoredRetrieval.iq(context, target, request);
+        }
         if target == Target::Other && !context.is_seen_by_origin() {
             return match no_items(request) {
                 Some(none) => Ok(Some(none)),
@@ -114,7 +119,9 @@ fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&
 
 /// What the broker's domain is: the same for every domain.
 pub(crate) fn host_info(config: &Config) -> Element {
-    info(specs(config).flat_map(|spec| spec.host_features)).with_children(config.contact_addresses.form())
+    info(specs(config, |_| true).flat_map(|spec| spec.host_features))
+        .with_children(config.contact_addresses.form())
+        .with_children(config.data_policy.as_ref().map(DataPolicy::form))
 }
 
 /// The broker with these features.
@@ -154,7 +161,7 @@ fn account_info(context: &Context<'_>) -> Element {
         social_feed::SERVICE_FEATURES,
     ];
     let of_nodes = of_nodes.into_iter().filter(|_| has_nodes).flatten();
-    let features = specs(context.config)
+    let features = specs(context.config, |feature| feature.is_offered(context))
         .flat_map(|spec| spec.account_features)
         .chain(of_nodes);
     Element::new("query", NS_INFO)
@@ -164,8 +171,11 @@ fn account_info(context: &Context<'_>) -> Element {
 }
 
 /// What is on, and is not a matter of streams alone.
-fn specs(config: &Config) -> impl Iterator<Item = &'static Spec> {
-    let features = config.features.iter().filter(|feature| feature.is_on(config));
+fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Iterator<Item = &'static Spec> {
+    let features = config
+        .features
+        .iter()
+        .filter(move |feature| feature.is_on(config) && is_offered(**feature));
     [&caps::SPEC, &caps::SPEC_2, &blocking_reports::SPEC]
         .into_iter()
         .chain(MESSAGES.iter().copied())

@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::account::uses::Uses;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;
@@ -24,6 +25,9 @@ pub(crate) struct AccountRow {
     /// Nobody can log in to it.
     #[prost(bool, tag = "5")]
     pub(super) disabled: bool,
+    /// Which other features it uses, once it has used any.
+    #[prost(message, optional, tag = "45")]
+    pub(crate) uses: Option<Uses>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -55,6 +59,7 @@ impl AccountRow {
             keys: keys.collect(),
             created,
             blocks: false,
+            uses: None,
             disabled: false,
         }
     }

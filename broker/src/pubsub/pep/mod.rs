@@ -13,6 +13,7 @@ use crate::pubsub::{AccessModel, Config, Limits, SendLast, Verdict, is_get_pendi
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza};
 use heronry_xmpp::xep::data_forms;
+use heronry_xmpp::xep::offline;
 use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
 
 /// The cluster's feature level from which on accounts have nodes.
@@ -56,7 +57,7 @@ pub(crate) fn is_for_nodes(stanza: &Stanza) -> bool {
             disco::NS_ITEMS | disco::NS_INFO => {
                 let query = stanza.payload_element().ok();
                 match query.as_ref().and_then(|query| query.attr("node")) {
-                    Some(node) if !node.is_empty() => !commands::is_node(node),
+                    Some(node) if !node.is_empty() => !commands::is_node(node) && node != offline::NS,
                     _ => payload.ns == disco::NS_ITEMS,
                 }
             }

@@ -246,6 +246,7 @@ impl Shard {
             Disposition::Store if is_storable(stanza) => {
                 let stanza = stanza.clone().with_to(jid.clone());
                 self.store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io);
+                self.wake_for_stored(transaction, &account, &stanza, io);
             }
             Disposition::Store | Disposition::Ignore => {}
             Disposition::Bounce(_) => self.undeliverable(transaction, jid, stanza, io),
@@ -306,7 +307,7 @@ impl Shard {
             .pipeline
             .is_committed(self.pipeline.waits_for(Some(jid.bare_str())));
         let is_slow = session.drain.is_some() || session.outbound.bytes() >= self.config.limits.session_credit_bytes;
-        (understands && !held && !is_slow).then_some(to)
+        (understands && !held && !is_slow && !session.needs_waking()).then_some(to)
     }
 
     /// Has a session share in the page's message to its edge, if it can.
@@ -338,8 +339,13 @@ impl Shard {
         let Kind::Message(kind) = stanza.kind else { return };
         let account = to.to_bare();
         let blocked = stanza.from.as_ref().is_some_and(|from| self.blocks(&account, from, io));
-        match self.dispose(kind, to, &account, io) {
-            _ if blocked => self.undeliverable(transaction, to, stanza, io),
+        if blocked {
+            return self.undeliverable(transaction, to, stanza, io);
+        }
+        let disposition = self.dispose(kind, to, &account, io);
+        let archived = self.archive_and_wake(transaction, &account, &disposition, stanza, None, io);
+        let stanza = archived.as_ref().unwrap_or(stanza);
+        match disposition {
             Disposition::Deliver(places) => {
                 for place in places {
                     self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
@@ -348,6 +354,7 @@ impl Shard {
             Disposition::Store if is_storable(stanza) => {
                 let at = self.stamp(io);
                 self.store(transaction, &account, stanza, at, io);
+                self.wake_for_stored(transaction, &account, stanza, io);
             }
             Disposition::Store | Disposition::Ignore => {}
             Disposition::Bounce(_) if kind == MessageType::Error => {}

@@ -61,6 +61,9 @@ impl Shard {
         if self.is_bounce_for_room(&stanza) {
             return self.respond_to_room(transaction, &stanza, io);
         }
+        if self.route_push_answer(transaction, &stanza, io) {
+            return;
+        }
         let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
         let Some(to) = stanza.to.as_ref().filter(is_routable) else {
             return;

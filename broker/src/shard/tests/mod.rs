@@ -2,6 +2,7 @@
 
 mod alike;
 mod anonymous;
+mod archive;
 mod at_once;
 mod clock;
 mod closing;
@@ -11,6 +12,7 @@ mod lost;
 mod management;
 mod patience;
 mod pubsub;
+mod push;
 mod registration;
 mod restore;
 mod rooms;

@@ -47,7 +47,7 @@ pub(super) fn filled(element: &Element, names: &Names) -> Element {
     for node in element.nodes() {
         match node {
             Node::Element(child) => filled.push_child(self::filled(child, names)),
-            Node::Text(text) => filled.push_text(&**text),
+            Node::Text(text) => filled.push_text(named(text, names)),
             Node::Verbatim(child) => filled.push_verbatim(child.clone()),
         }
     }
@@ -93,6 +93,13 @@ fn value_matches(expected: &Attribute, value: &str, names: &mut Names) -> bool {
     }
 }
 
+/// A text, or the value that it names.
+fn named<'a>(text: &'a str, names: &'a Names) -> &'a str {
+    name_in(text)
+        .and_then(|name| names.get(name))
+        .map_or(text, String::as_str)
+}
+
 fn name_in(value: &str) -> Option<&str> {
     value.strip_prefix('{')?.strip_suffix('}')
 }
@@ -112,7 +119,7 @@ fn content_matches(expected: &Element, heard: &Element, names: &mut Names) -> bo
     expected.nodes().len() == heard.len()
         && expected.nodes().iter().zip(heard).all(|pair| match pair {
             (Node::Element(expected), Node::Element(heard)) => matches(expected, heard, names),
-            (Node::Text(expected), Node::Text(heard)) => &**expected == "*" || expected == heard,
+            (Node::Text(expected), Node::Text(heard)) => &**expected == "*" || named(expected, names) == &**heard,
             _ => false,
         })
 }

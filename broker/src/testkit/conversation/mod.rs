@@ -35,7 +35,7 @@
 //! white space between elements do not matter, the stream's own `xml:lang='en'` need not be written, and an error may have a
 //! `<text/>`. In what is to be heard, `*` as an attribute's
 //! value or as text stands for anything, `{name}` as an attribute's value for anything that is the same wherever the name
-//! occurs, also in what is said later, and `...` among children for any others.
+//! occurs, also in what is said later and as text, and `...` among children for any others.
 
 mod element;
 mod play;

@@ -8,6 +8,7 @@ mod group;
 mod link;
 mod muc;
 mod pubsub;
+mod push;
 mod rate;
 mod shard;
 mod store;
@@ -87,6 +88,8 @@ pub struct Limits {
     pub archive: archive::Archive,
     /// `[limits.muc]`
     pub muc: muc::Muc,
+    /// `[limits.push]`
+    pub push: push::Push,
     /// `[limits.pubsub]`
     pub pubsub: Pubsub,
     /// `[limits.group]`
@@ -156,6 +159,7 @@ impl Default for Limits {
             shard: Shard::default(),
             archive: archive::Archive::default(),
             muc: muc::Muc::default(),
+            push: push::Push::default(),
             pubsub: Pubsub::default(),
             group: Group::default(),
             link: Link::default(),
