@@ -52,6 +52,7 @@ impl Evaluation<'_> {
 
     /// What follows from a change besides.
     pub(crate) fn after_change(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
+        self.aggregation_changed(node, before)?;
         if node.config.items_max(self.limits()) == 0 {
             self.drop_items(node)?;
         }

@@ -65,6 +65,7 @@ impl Evaluation<'_> {
         }
         let changed = config.with_submitted(form, self.limits()).map_err(improper)?;
         self.may_be(config.node_type(), changed.node_type())?;
+        self.may_aggregate(&changed)?;
         Ok(changed)
     }
 

@@ -29,6 +29,7 @@ impl Evaluation<'_> {
         self.tell_whether_rooted(&node);
         self.end_items(&mut node)?;
         self.end_leases(&mut node)?;
+        self.close_windows(&mut node)?;
         self.evict(&mut node, 0)?;
         self.expire_later(&mut node)?;
         self.keep_state(&node);
@@ -79,7 +80,11 @@ impl Evaluation<'_> {
         let prefix = leases_prefix(self.address, node.incarnation());
         let lease = self.scan(&prefix, &prefix, 1)?;
         let lease = lease.first().and_then(|(key, _)| lease_of(key, &prefix));
-        next = next.into_iter().chain(lease.map(|(end, ..)| end)).min();
+        next = next
+            .into_iter()
+            .chain(lease.map(|(end, ..)| end))
+            .chain(self.next_window_deadline(node)?)
+            .min();
         if node.state.items > node.config.items_max(self.limits()) {
             next = Some(self.now.0);
         }

@@ -63,6 +63,8 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) has_surplus: bool,
     /// The node lets in others than before, and not all who are subscribed have been looked at: nobody may be notified until then.
     pub(crate) is_closing: bool,
+    /// Through how many running totals of aggregators a publish has come here, this one included.
+    pub(crate) totals: u32,
 }
 
 /// What somebody is to an account, as the account's roster says (§4.5).
@@ -172,6 +174,7 @@ impl<'a> Evaluation<'a> {
             order: None,
             has_surplus: false,
             is_closing: false,
+            totals: 0,
         }
     }
 
@@ -353,6 +356,11 @@ impl<'a> Evaluation<'a> {
 
     pub(crate) fn delete(&mut self, key: Key) {
         self.write(Write::Delete(key));
+    }
+
+    /// See [`Write::DeleteRange`].
+    pub(crate) fn delete_range(&mut self, first: Key, end: Key) {
+        self.write(Write::DeleteRange(first, end));
     }
 
     fn write(&mut self, write: Write) {

@@ -37,7 +37,7 @@ impl NodeOfShardRow {
         Self {
             title: config.title.clone(),
             listed: config.is_listed(),
-            nested: !row.parents.is_empty(),
+            nested: row.parents.iter().any(|parent| !parent.is_aggregator),
             terms: node_search::terms(config).into_iter().collect(),
             location: config.location.clone(),
         }

@@ -30,6 +30,8 @@ pub struct Limits {
     pub owners_per_node_max: usize,
     /// Children of one collection. Beyond: `not-allowed` with `max-nodes-exceeded` (XEP-0248 §7.2.3.3).
     pub children_per_node_max: u64,
+    /// Groups that one aggregator has open. Beyond: samples of other groups count in the group `#other`.
+    pub aggregates_per_node_max: u64,
     /// Entries of one page: items, nodes, subscriptions, affiliations. What is left is on the next page (XEP-0059).
     pub page_entries_max: usize,
     /// Bytes of the items of one page, one item more or less. What is left is on the next page.
@@ -66,6 +68,7 @@ impl Default for Limits {
             affiliations_per_node_max: 10_000,
             owners_per_node_max: 16,
             children_per_node_max: 100_000,
+            aggregates_per_node_max: 10_000,
             page_entries_max: 100,
             page_bytes_max: 128 << 10,
             leftover_rows: 256,

@@ -7,12 +7,14 @@
 //! - [`address`], [`payload`], [`config`], [`options`]: what is asked, read;
 //! - `create`, `configure`, `reconfigured`, `publish`, `remove`, `items`, `subscribe`, `subscribers`, `affiliations`, `approval`, `info`: §5 to §8;
 //! - `due`, `offline`, `depart`, `bounces`: what happens to a node by itself;
+//! - [`aggregator`]: nodes whose items are reductions of other nodes' items;
 //! - `gather`, `listing`, `merging`: what is asked of all nodes of a service;
 //! - [`rows`], `index`: rows of nodes and of shards; [`effect`]: what shards owe each other.
 
 mod access;
 pub mod address;
 mod affiliations;
+pub mod aggregator;
 mod approval;
 pub mod archive;
 pub mod attachments;

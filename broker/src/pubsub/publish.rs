@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::config::{NodeType, OPTIONS_FORM_TYPE, WhenFull};
+use super::config::{OPTIONS_FORM_TYPE, WhenFull};
 use super::create::improper;
 use super::errors;
 use super::evaluation::{Answer, Evaluation, Node, Refusal};
@@ -141,8 +141,8 @@ impl Evaluation<'_> {
     /// Whether the request is one for such a node (§4.3, §7.1.3.6, §7.1.3.7).
     fn fits(&self, node: &Node, items: &[NewItem]) -> Result<(), StanzaError> {
         let config = &node.config;
-        if config.node_type() == NodeType::Collection {
-            // XEP-0248 §4.1.
+        if config.takes_children() {
+            // XEP-0248 §4.1. An aggregator makes its items itself.
             return Err(errors::unsupported("publish"));
         }
         let silent_and_transient = !config.persist_items && !config.deliver_payloads;

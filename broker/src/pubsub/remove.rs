@@ -69,6 +69,9 @@ impl Evaluation<'_> {
     pub(crate) fn purge_node(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         self.drop_items(node)?;
         self.attachments_gone(node);
+        if node.config.is_aggregator() {
+            self.drop_windows(node);
+        }
         if node.config.deliver_notifications {
             let purge = Element::new("purge", NS_EVENT).with_attr("node", self.address.node.as_str());
             let message = self.numbered(node, purge);

@@ -69,6 +69,9 @@ pub(crate) struct StateRow {
     /// No publish of this generation has made more than one item: the place of one is that of its number.
     #[prost(bool, tag = "13")]
     pub(crate) one_each: bool,
+    /// Of an aggregator: its running totals, or its groups of windows that are not published.
+    #[prost(uint64, tag = "45")]
+    pub(crate) open_windows: u64,
 }
 
 /// How many subscriptions of a node are of accounts in one shard.

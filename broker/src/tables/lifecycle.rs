@@ -113,6 +113,7 @@ impl Table {
             | Self::PubsubPending
             | Self::PubsubChild
             | Self::PubsubHeard
+            | Self::PubsubAggregate
             | Self::PubsubLease
             | Self::PubsubItem
             | Self::PubsubItemOrder
@@ -191,6 +192,7 @@ impl Table {
             | Self::PubsubPending
             | Self::PubsubChild
             | Self::PubsubHeard
+            | Self::PubsubAggregate
             | Self::PubsubNodeOfShard
             | Self::PubsubNodeCount
             | Self::PubsubNodeOfEntity

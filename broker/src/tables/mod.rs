@@ -97,6 +97,8 @@ pub enum Table {
     PubsubChild = 21,
     /// (collection, incarnation, node): the last that came from a node further below. Written by the collection.
     PubsubHeard = 22,
+    /// (aggregator, incarnation, phase, end, group): the reduction of a window. Written by the aggregator.
+    PubsubAggregate = 50,
     /// (account, client): the tokens it logs in with. Written by the account.
     Tokens = 23,
     /// (account): XEP-0054. Written by the account.

@@ -23,6 +23,8 @@ mod verdict;
 mod world;
 
 #[cfg(test)]
+mod aggregator_tests;
+#[cfg(test)]
 mod archive_tests;
 #[cfg(test)]
 mod lost_sessions_tests;

@@ -104,7 +104,7 @@ impl Evaluation<'_> {
         }
         if let Some(children) = &kinship.children {
             let former = self.children(node, usize::MAX)?;
-            if node.config.node_type() != NodeType::Collection && !children.is_empty() {
+            if !node.config.takes_children() && !children.is_empty() {
                 return Err(errors::invalid_relation().into());
             }
             for child in children.iter().filter(|child| !former.contains(child)) {
@@ -130,12 +130,13 @@ impl Evaluation<'_> {
             }
             let relative = self.relative(collection, Role::Collection)?;
             let incarnation = relative.incarnation;
-            if node.config.node_type() == NodeType::Collection {
+            if node.config.takes_children() {
                 self.is_not_above(&self.address.node, std::slice::from_ref(collection))?;
             }
             node.row.parents.push(ParentRow {
                 node: collection.to_string(),
                 incarnation,
+                is_aggregator: relative.is_aggregator,
             });
             self.tell_relative(node, collection, incarnation, News::Joined { created });
         }
@@ -159,7 +160,7 @@ impl Evaluation<'_> {
     /// §7.5, §7.6: what an owner of the collection wants of its children.
     pub(crate) fn associate(&mut self, children: &[(NodeId, bool)]) -> Answer {
         let mut node = self.owned_node()?;
-        if node.config.node_type() != NodeType::Collection {
+        if !node.config.takes_children() {
             return Err(errors::invalid_relation().into());
         }
         for (child, wanted) in children {
@@ -179,7 +180,7 @@ impl Evaluation<'_> {
     fn adopt(&mut self, node: &mut Node, child: &NodeId) -> Result<(), Refusal> {
         let relative = self.relative(child, Role::Child)?;
         let incarnation = relative.incarnation;
-        if relative.is_collection {
+        if relative.is_collection || relative.is_aggregator {
             let parents: Vec<NodeId> = node
                 .row
                 .parents
@@ -194,7 +195,8 @@ impl Evaluation<'_> {
         if node.state.children >= node.config.children_max(self.limits()) {
             return Err(errors::max_nodes_exceeded().into());
         }
-        self.tell_relative(node, child, incarnation, News::Adopted);
+        let by_aggregator = node.config.is_aggregator();
+        self.tell_relative(node, child, incarnation, News::Adopted { by_aggregator });
         self.keep_child(
             node,
             &Source {
@@ -319,7 +321,7 @@ impl Evaluation<'_> {
             self.offer_roster_groups(&mut form)?;
         }
         let form = form.with(collections_field(kind, collections));
-        if node.config.node_type() != NodeType::Collection || node.state.children > CHILDREN_SHOWN_MAX as u64 {
+        if !node.config.takes_children() || node.state.children > CHILDREN_SHOWN_MAX as u64 {
             return Ok(form);
         }
         let children = self.children(node, CHILDREN_SHOWN_MAX)?;

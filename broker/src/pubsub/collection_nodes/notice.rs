@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::pubsub::aggregator::Provenance;
 use crate::pubsub::{NodeAddress, NodeId};
 use heronry_xmpp::stanza::Stanza;
 
@@ -43,7 +44,10 @@ pub enum News {
         deleted: bool,
     },
     /// To a child: this is its collection from now on.
-    Adopted,
+    Adopted {
+        /// It is an aggregator.
+        by_aggregator: bool,
+    },
     /// To a child: this is its collection no more.
     Disowned,
     /// To a collection: something has happened at a node below it.
@@ -61,6 +65,8 @@ pub struct Event {
     pub way: Way,
     /// The message, as that node's own subscribers get it.
     pub stanza: Arc<Stanza>,
+    /// For aggregators.
+    pub provenance: Option<Box<Provenance>>,
 }
 
 /// How a notification comes to a collection, for its subscribers to choose (§6.1).
@@ -123,7 +129,7 @@ pub(crate) struct KinRow {
     kind: u32,
     #[prost(message, optional, tag = "2")]
     from: Option<SourceRow>,
-    /// `created` or `deleted`.
+    /// `created`, `deleted` or `by_aggregator`.
     #[prost(bool, tag = "3")]
     flag: bool,
     #[prost(message, optional, tag = "4")]
@@ -134,6 +140,8 @@ pub(crate) struct KinRow {
     way: Option<WayRow>,
     #[prost(bytes = "bytes", tag = "7")]
     stanza: Bytes,
+    #[prost(message, optional, boxed, tag = "45")]
+    provenance: Option<Box<Provenance>>,
 }
 
 const JOINED: u32 = 1;
@@ -203,7 +211,7 @@ impl CollectionNotice {
         let (kind, flag) = match &self.news {
             News::Joined { created } => (JOINED, *created),
             News::Left { deleted } => (LEFT, *deleted),
-            News::Adopted => (ADOPTED, false),
+            News::Adopted { by_aggregator } => (ADOPTED, *by_aggregator),
             News::Disowned => (DISOWNED, false),
             News::Event(event) => {
                 return KinRow {
@@ -212,6 +220,7 @@ impl CollectionNotice {
                     number: event.number,
                     way: Some(event.way.row()),
                     stanza: event.stanza.encode(),
+                    provenance: event.provenance.clone(),
                     ..row
                 };
             }
@@ -223,13 +232,16 @@ impl CollectionNotice {
         let news = match row.kind {
             JOINED => News::Joined { created: row.flag },
             LEFT => News::Left { deleted: row.flag },
-            ADOPTED => News::Adopted,
+            ADOPTED => News::Adopted {
+                by_aggregator: row.flag,
+            },
             DISOWNED => News::Disowned,
             EVENT => News::Event(Event {
                 origin: Source::of_row(row.origin.as_ref()?)?,
                 number: row.number,
                 way: Way::of_row(row.way.as_ref()?),
                 stanza: Arc::new(Stanza::decode(row.stanza).ok()?),
+                provenance: row.provenance,
             }),
             _ => return None,
         };
@@ -267,11 +279,12 @@ mod tests {
                 }],
             },
             stanza: Arc::new(Stanza::message(MessageType::Headline, []).with_id("9:musings")),
+            provenance: Some(Box::default()),
         };
         for news in [
             News::Joined { created: true },
             News::Left { deleted: true },
-            News::Adopted,
+            News::Adopted { by_aggregator: true },
             News::Disowned,
             News::Event(event),
         ] {

@@ -79,6 +79,8 @@ pub(crate) struct Relative {
     /// Of a target: who may see and publish.
     #[prost(message, optional, tag = "5")]
     pub(crate) models: Option<Models>,
+    #[prost(bool, tag = "45")]
+    pub(crate) is_aggregator: bool,
 }
 
 impl Relative {
@@ -122,7 +124,7 @@ impl Evaluation<'_> {
             Role::Child if !is_owner => Objection::Forbidden,
             Role::Child if node.row.parents.len() >= PARENTS_MAX => Objection::Full,
             Role::Child => Objection::None,
-            Role::Collection if !is_collection => Objection::Leaf,
+            Role::Collection if !node.config.takes_children() => Objection::Leaf,
             Role::Collection => {
                 let whitelist = &node.config.children_association_whitelist;
                 let is_let_in = match node.config.children_association_policy() {
@@ -142,6 +144,7 @@ impl Evaluation<'_> {
             objection: objection as i32,
             incarnation: node.incarnation(),
             is_collection,
+            is_aggregator: node.config.is_aggregator(),
             parents: node.row.parents.iter().map(|parent| parent.node.clone()).collect(),
             models: (role == Role::Target).then(|| Models::of(&node)),
         })

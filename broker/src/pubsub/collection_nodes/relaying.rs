@@ -40,12 +40,13 @@ impl Evaluation<'_> {
                     self.tell_of_child(&mut node, "dissociate", &from.node);
                 }
             }
-            News::Adopted | News::Disowned => {
+            News::Adopted { .. } | News::Disowned => {
                 node.row.parents.retain(|parent| parent.node != from.node.as_str());
-                if kin.news == News::Adopted {
+                if let News::Adopted { by_aggregator } = kin.news {
                     node.row.parents.push(ParentRow {
                         node: from.node.to_string(),
                         incarnation: from.incarnation,
+                        is_aggregator: by_aggregator,
                     });
                 }
                 self.keep_node(&node);
@@ -58,6 +59,9 @@ impl Evaluation<'_> {
 
     /// §5.3.1.2, §5.3.2: subscribers of a collection hear that there is a node in it, or no more.
     pub(super) fn tell_of_child(&mut self, node: &mut Node, what: &'static str, child: &NodeId) {
+        if node.config.is_aggregator() {
+            return;
+        }
         let named = Element::new(what, NS_EVENT).with_attr("node", child.as_str());
         let content = match what {
             "create" => named,
@@ -95,6 +99,7 @@ impl Evaluation<'_> {
                 ..way.clone()
             },
             stanza: Arc::new(message.clone()),
+            provenance: self.provenance(node),
         };
         self.pass_up(node, event);
     }
@@ -108,6 +113,14 @@ impl Evaluation<'_> {
         event.way.depth += 1;
         for (id, incarnation) in self.collections_of(node) {
             self.tell_relative(node, &id, incarnation, News::Event(event.clone()));
+            if node
+                .row
+                .parents
+                .iter()
+                .any(|parent| parent.is_aggregator && parent.node == id.as_str())
+            {
+                continue;
+            }
             // Who is subscribed there as well has it from there.
             event.way.told.push(Told {
                 node: Source { node: id, incarnation },
@@ -134,6 +147,9 @@ impl Evaluation<'_> {
                 number: event.number,
             };
             self.put(key, &row);
+        }
+        if node.config.is_aggregator() {
+            return self.aggregate(node, event);
         }
         node.state.sequence += 1;
         if node.config.deliver_notifications {

@@ -13,6 +13,9 @@ pub(crate) struct ParentRow {
     /// Which of the nodes that have had that id.
     #[prost(uint64, tag = "2")]
     pub(crate) incarnation: u64,
+    /// It is an aggregator: it neither lists its children nor passes their notifications on.
+    #[prost(bool, tag = "45")]
+    pub(crate) is_aggregator: bool,
 }
 
 /// A child of a collection.

@@ -2,9 +2,9 @@
 
 use super::super::limits::Limits;
 use super::values::{
-    AccessModel, Addresses, AssociationPolicy, Flag, Groups, ItemReply, Items, Language, Lines, Location, Milliseconds,
-    NodeType, Nodes, NotificationType, PayloadBytes, PublishModel, Seconds, SendLast, SlowSubscribers, Text, Value,
-    WhenFull,
+    AccessModel, Addresses, AssociationPolicy, Flag, Functions, Groups, ItemReply, Items, Language, Lines, Location,
+    Milliseconds, NodeType, Nodes, NotificationType, PayloadBytes, PublishModel, Seconds, SendLast, SlowSubscribers,
+    Text, Value, WhenFull, Window,
 };
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Kind};
 
@@ -225,5 +225,21 @@ fields! {
     #[prost(bool, tag = "42")]
     item_values: bool as Flag(
         "heronry#item_values", "Whether retrieved items come with what tells their versions apart (XEP-0395)"
+    );
+
+    #[prost(string, repeated, tag = "45")]
+    aggregate: Vec<String> as Functions(
+        "heronry#aggregate", "Functions that make the node an aggregator: min, max, mean, sum, count, last, p95 and the like", told
+    );
+
+    #[prost(string, tag = "46")]
+    aggregate_field: String as Text("heronry#aggregate_field", "The field of the sources' items that is aggregated", told);
+
+    #[prost(uint32, tag = "47")]
+    aggregate_window: u32 as Window("heronry#aggregate_window", "Seconds that one aggregate covers; 0 for a running total");
+
+    #[prost(string, tag = "48")]
+    aggregate_by: String as Text(
+        "heronry#aggregate_by", "The key of the sources' tags key=value by which they are grouped, or #node", told
     );
 }

@@ -115,7 +115,7 @@ impl Config {
 
     /// The form with all fields; `Form` has labels and choices (§8.2.2), `Result` has values alone (§8.2.5.3).
     pub(crate) fn form(&self, kind: Kind) -> Form {
-        let is_leaf = self.node_type() == NodeType::Leaf;
+        let is_leaf = !self.takes_children();
         let fields = FIELDS
             .iter()
             .filter(|field| !(is_leaf && field.var.starts_with(OF_COLLECTIONS)));

@@ -1,6 +1,7 @@
 //! Configuration values. What a field of a configuration may hold: how a form shows it, and how it is read from one.
 
 use super::super::limits::Limits;
+use crate::pubsub::aggregator::Function;
 use crate::pubsub::node_search::area::GeoPoint;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::xep::data_forms::{FieldType, boolean};
@@ -248,6 +249,18 @@ values! {
     Seconds TextSingle u64 {
         |seconds| vec![number_or_max(*seconds)];
         |values, _| parse_number_or_max(values).filter(|seconds| *seconds <= SECONDS_MAX)
+    }
+
+    /// Functions of an aggregator.
+    Functions TextMulti Vec<String> {
+        Clone::clone;
+        |values, _| entries(values).filter(|names| names.iter().all(|name| Function::named(name).is_some()))
+    }
+
+    /// The length of an aggregator's windows, in seconds.
+    Window TextSingle u32 {
+        |seconds| vec![seconds.to_string()];
+        |values, _| single(values)?.parse().ok()
     }
 
     /// A time in milliseconds.

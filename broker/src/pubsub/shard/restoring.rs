@@ -46,6 +46,7 @@ pub(crate) fn is_pubsub(key: &Key) -> bool {
         Table::PubsubPending,
         Table::PubsubChild,
         Table::PubsubHeard,
+        Table::PubsubAggregate,
         Table::PubsubLease,
         Table::PubsubItem,
         Table::PubsubItemOrder,

@@ -41,6 +41,8 @@ pub struct Pubsub {
     pub owners_per_node_max: u16,
     /// Children of one collection node; beyond it nobody adds one: `not-allowed` with `max-nodes-exceeded`.
     pub children_per_node_max: u32,
+    /// Groups that one aggregator has open; beyond it samples of other groups count in the group `#other`.
+    pub aggregates_per_node_max: u32,
     /// Entries of one page of items, nodes, subscriptions or affiliations; what is left is on the next page.
     pub page_entries_max: u16,
     /// Bytes of the items of one page, one item more or less; what is left is on the next page. With it and `payload_bytes_max`, a
@@ -78,6 +80,7 @@ impl Pubsub {
             affiliations_per_node_max: self.affiliations_per_node_max.into(),
             owners_per_node_max: count(self.owners_per_node_max.into()),
             children_per_node_max: self.children_per_node_max.into(),
+            aggregates_per_node_max: self.aggregates_per_node_max.into(),
             page_entries_max: count(self.page_entries_max.into()),
             page_bytes_max: self.page_bytes_max,
             leftover_rows: count(self.leftover_rows),
@@ -109,6 +112,7 @@ impl Default for Pubsub {
             affiliations_per_node_max: many(limits.affiliations_per_node_max),
             owners_per_node_max: few(limits.owners_per_node_max),
             children_per_node_max: many(limits.children_per_node_max),
+            aggregates_per_node_max: many(limits.aggregates_per_node_max),
             page_entries_max: few(limits.page_entries_max),
             page_bytes_max: limits.page_bytes_max,
             leftover_rows: number(limits.leftover_rows),

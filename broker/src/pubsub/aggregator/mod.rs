@@ -1,0 +1,101 @@
+//! Aggregators: leaf nodes whose items are reductions of the items of other nodes (`docs/guides/aggregators.md`).
+//!
+//! The sources of an aggregator are its children, as if it were a collection (XEP-0248), so each publish reaches it exactly once, as a durable effect.
+//! The batch that notes the effect also changes the reduction, and the batch that closes a window also publishes it: a failover changes no figure.
+//!
+//! `samples`: the numbers in an item; `reduction`: the functions; `windows`: rows, and when they are published.
+
+mod reduction;
+mod samples;
+mod windows;
+
+pub(crate) use reduction::Function;
+
+use super::config::{Config, NodeType};
+use super::{Evaluation, Node, errors};
+use heronry_xmpp::stanza::StanzaError;
+
+/// The namespace of the items of an aggregator.
+pub(crate) const NS: &str = "urn:heronry:aggregate:0";
+
+/// The feature level from which there are aggregators.
+const FEATURE_LEVEL: u32 = 8;
+
+/// Bytes of a tag by which sources are grouped. Longer tags are not sent with each publish.
+const TAG_BYTES_MAX: usize = 128;
+
+/// What an aggregator has to know of a notification besides its items.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Provenance {
+    /// When the source committed it, in microseconds of the source's shard.
+    #[prost(uint64, tag = "1")]
+    at: u64,
+    /// The source's tags of the form `key=value`.
+    #[prost(string, repeated, tag = "2")]
+    tags: Vec<String>,
+    /// Running totals that have led to it, each at once.
+    #[prost(uint32, tag = "3")]
+    totals: u32,
+}
+
+impl Config {
+    /// Whether the node is an aggregator.
+    pub(crate) fn is_aggregator(&self) -> bool {
+        !self.aggregate.is_empty()
+    }
+
+    /// Whether other nodes can be its children: it is a collection or an aggregator.
+    pub(crate) fn takes_children(&self) -> bool {
+        self.node_type() == NodeType::Collection || self.is_aggregator()
+    }
+
+    fn aggregation(&self) -> (&[String], &str, u32, &str) {
+        (
+            &self.aggregate,
+            &self.aggregate_field,
+            self.aggregate_window,
+            &self.aggregate_by,
+        )
+    }
+}
+
+impl Evaluation<'_> {
+    /// The provenance of what a node publishes in this evaluation.
+    pub(crate) fn provenance(&self, node: &Node) -> Option<Box<Provenance>> {
+        let tags = node
+            .config
+            .tags
+            .iter()
+            .filter(|tag| tag.contains('=') && tag.len() <= TAG_BYTES_MAX);
+        (self.feature_level >= FEATURE_LEVEL).then(|| {
+            Box::new(Provenance {
+                at: self.now.0,
+                tags: tags.cloned().collect(),
+                totals: self.totals,
+            })
+        })
+    }
+
+    /// Checks what a configuration says about aggregation.
+    pub(crate) fn may_aggregate(&self, config: &Config) -> Result<(), StanzaError> {
+        if config.is_aggregator() && self.feature_level < FEATURE_LEVEL {
+            return Err(StanzaError::feature_not_implemented().with_text("aggregators need feature level 8"));
+        }
+        if config.is_aggregator() && config.node_type() == NodeType::Collection {
+            return Err(StanzaError::not_acceptable().with_text("an aggregator has items: it is no collection"));
+        }
+        Ok(())
+    }
+
+    /// A node that aggregates differently than `before` starts from nothing.
+    pub(crate) fn aggregation_changed(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
+        if !before.is_aggregator() || node.config.aggregation() == before.aggregation() {
+            return Ok(());
+        }
+        if !node.config.is_aggregator() && node.state.children > 0 {
+            return Err(errors::invalid_relation().with_text("the aggregator still has sources"));
+        }
+        self.drop_windows(node);
+        Ok(())
+    }
+}
