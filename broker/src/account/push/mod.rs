@@ -129,6 +129,12 @@ fn registration(context: &Context<'_>, asked: Registration) -> Result<Registrati
     if !context.config.push.allows(asked.service.domain()) {
         return Err(StanzaError::not_allowed().with_text("this server does not publish to that push service"));
     }
+    let (config, service) = (context.config, &asked.service);
+    let is_client = config.is_account(service) && !service.is_bare();
+    if !is_client && !config.is_foreign(service) && config.own_node(service, asked.node.as_deref()).is_none() {
+        let text = "a push service is a component, another domain, a pubsub node, or the full address of a client";
+        return Err(StanzaError::not_acceptable().with_text(text));
+    }
     let row = RegistrationRow {
         service: asked.service.as_str().to_owned(),
         node: asked.node,

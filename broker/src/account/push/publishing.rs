@@ -105,8 +105,15 @@ impl Shard {
         true
     }
 
-    /// Takes an answer to a notification of this shard. Says whether the stanza is one.
-    pub(crate) fn take_push_answer(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+    /// Takes a notification for a pubsub node of this shard, or the answer to one of this shard. Says whether the stanza is either.
+    pub(crate) fn take_push(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+        if stanza.kind.is_request()
+            && stanza.id.as_ref().is_some_and(|id| id.starts_with(ID_PREFIX))
+            && let Some(mut answer) = self.pushed_to_node(transaction, stanza, io)
+        {
+            answer.to = answer.to.map(|account| account.to_bare().to_domain().into());
+            return self.route_push_answer(transaction, &answer, io);
+        }
         let Some((_, id)) = self.shard_of_push_answer(stanza).zip(stanza.id.as_deref()) else {
             return false;
         };
@@ -205,10 +212,11 @@ impl Shard {
             body: pending.body.as_deref(),
         };
         let publish = push::publish(registration.node.as_deref(), registration.options.as_deref(), &summary);
-        let iq = Stanza::iq(IqType::Set, id, Some(&publish))
-            .with_from(account.to_domain())
-            .with_to(service);
-        self.durably(transaction, Arc::new(iq), io);
+        let iq = Stanza::iq(IqType::Set, id, Some(&publish)).with_to(service.clone());
+        match self.config.own_node(&service, registration.node.as_deref()) {
+            Some(node) => self.push_to_node(transaction, &node, iq.with_from(account), io),
+            None => self.durably(transaction, Arc::new(iq.with_from(account.to_domain())), io),
+        }
     }
 
     fn end_push_attempt(&mut self, transaction: &mut Transaction, id: &str, outcome: Outcome, io: &mut Io<'_>) {

@@ -401,7 +401,7 @@ fn addresses(stanza: &Stanza) -> Option<(Jid, BareJid)> {
 }
 
 /// What a node makes of a stanza.
-fn evaluate(
+pub(super) fn evaluate(
     evaluation: &mut Evaluation<'_>,
     stanza: &Stanza,
     query: Option<&Element>,

@@ -24,6 +24,7 @@ mod gathering;
 mod grants;
 mod housekeeping;
 mod notifying;
+mod push_service;
 mod relations;
 mod restoring;
 mod rooted;

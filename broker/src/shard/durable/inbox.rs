@@ -98,7 +98,7 @@ impl Shard {
 
     /// Subscription stanzas, errors for the resource that sent a message or request that came back, and messages of pubsub nodes.
     pub(crate) fn route_durable(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
-        if self.take_push_answer(transaction, &stanza, io) {
+        if self.take_push(transaction, &stanza, io) {
             return;
         }
         let Some(to) = &stanza.to.clone() else { return };

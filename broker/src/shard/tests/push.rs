@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::archive::{CHAT, QUERY, READING, lovers};
 use super::*;
-use crate::shard::Config;
+use crate::shard::{Config, Event};
 use heronry_xmpp::xep::push::Detail;
 
 /// Juliet has enabled notifications, with bodies, at a device of Romeo.
@@ -167,5 +167,32 @@ fn the_operator_limits_services_and_summaries() {
     assert!(notification.contains("New message"), "{notification}");
     for private in ["Good night", "last-message-sender", "juliet"] {
         assert!(!notification.contains(private), "{notification}");
+    }
+}
+
+#[test]
+fn a_pubsub_node_takes_notifications_from_accounts_that_may_publish() {
+    for (model, outcome, items) in [("open", "accepted", 1), ("publishers", "disabled", 0)] {
+        let (mut broker, romeo, juliet) = lovers(|_| {});
+        let create = format!(
+            "<create node='n'/><configure><x xmlns='jabber:x:data' type='submit'>\
+             <field var='pubsub#publish_model'><value>{model}</value></field></x></configure>"
+        );
+        for request in [&create, "<subscribe node='n' jid='romeo@example.org'/>"] {
+            let pubsub = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");
+            broker.say(
+                romeo,
+                &format!("<presence/><iq type='set' id='p' to='pubsub.example.org'>{pubsub}</iq>"),
+            );
+        }
+        assert!(
+            broker
+                .say(juliet, &enable("romeo@example.org", "n"))
+                .contains("<not-acceptable ")
+        );
+        broker.say(juliet, &enable("pubsub.example.org", "n"));
+        broker.cut(juliet);
+        assert_eq!(broker.say(romeo, CHAT).matches("<notification ").count(), items);
+        assert!(broker.counted.contains(&Event::Push(outcome)));
     }
 }
