@@ -93,6 +93,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         .chain(shared)
         .chain(pubsub)
         .chain(crate::muc::SPECS)
+        .chain(&crate::things::SPECS)
         .chain(MESSAGES.iter().copied())
         .chain(FEATURES.iter().map(|feature| feature.spec()))
 }

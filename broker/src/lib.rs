@@ -10,6 +10,7 @@
 //! - [`pubsub`]: pubsub nodes, and who is notified of their items;
 //! - `foreign`: routing for addresses of other domains; [`component`]: those that components serve;
 //! - [`federation`]: streams with other servers, and the queues that wait for them;
+//! - [`things`]: registry, provisioning, and the bridge and twins of things;
 //! - `services`: which kind of entity answers for which address;
 //! - [`extensions`]: every document that is followed; [`tables`]: every kind of row, and what becomes of it;
 //! - [`link`]: messages between edges and shards; [`feature`]: what an extension may see and cause;
@@ -33,3 +34,4 @@ pub mod shard;
 pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
+pub mod things;

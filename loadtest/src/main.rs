@@ -8,7 +8,7 @@ use heronry_loadtest::{
     measure::machine,
     options::{Options, OutputOptions, Scenario},
     report::{Report, Tabular},
-    scenario::{check, fanout, floor, hostile, idle, login, messages, mixed, room, steady, storm, telemetry},
+    scenario::{check, fanout, floor, hostile, idle, login, messages, mixed, room, steady, storm, telemetry, things},
 };
 use serde::Serialize;
 
@@ -27,6 +27,7 @@ fn run(scenario: Scenario) -> anyhow::Result<()> {
         Scenario::Idle(options) => measured(options.server.pin, &options.output, idle::run(&options)),
         Scenario::Messages(options) => measured(options.server.pin, &options.output, messages::run(&options)),
         Scenario::Login(options) => measured(options.server.pin, &options.output, login::run(&options)),
+        Scenario::Things(options) => measured(options.server.pin, &options.output, things::run(&options)),
         Scenario::Floor(options) => measured(options.pin, &options.output, floor::run(&options)),
         Scenario::Fanout(options) => match (options.part, &options.node) {
             (Some(part), Some(node)) => on_one_event_loop(options.server.pin, fanout::part(&options, part, node)),

@@ -26,6 +26,7 @@ pub enum Scenario {
     Idle(IdleOptions),
     Messages(MessagesOptions),
     Login(LoginOptions),
+    Things(crate::scenario::things::ThingsOptions),
     Floor(FloorOptions),
     Fanout(FanoutOptions),
     Room(crate::scenario::room::RoomOptions),

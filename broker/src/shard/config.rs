@@ -90,6 +90,8 @@ pub struct Config {
     pub federation: bool,
     /// Whom to turn to (XEP-0157).
     pub contact_addresses: ContactAddresses,
+    /// The things service.
+    pub things: crate::things::Settings,
     /// When the cluster node was started (XEP-0012).
     pub started: Timestamp,
     /// The software's version (XEP-0092).
@@ -122,6 +124,7 @@ impl Config {
             registration: false,
             federation: false,
             contact_addresses: ContactAddresses::default(),
+            things: crate::things::Settings::default(),
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,
@@ -256,6 +259,8 @@ pub struct Limits {
     pub executed_keep: Duration,
     /// Of rooms.
     pub muc: muc::Limits,
+    /// Of the things service.
+    pub things: crate::things::Limits,
     /// Rows read at once when a queue or store is drained.
     pub drain_rows: usize,
     /// Of pubsub nodes.
@@ -294,6 +299,7 @@ impl Default for Limits {
             asking_timeout: Duration::from_secs(30),
             executed_keep: Duration::from_secs(600),
             muc: muc::Limits::default(),
+            things: crate::things::Limits::default(),
             drain_rows: 32,
             pubsub: pubsub::Limits::default(),
         }

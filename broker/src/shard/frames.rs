@@ -374,6 +374,9 @@ impl Shard {
         let Some(replies) = self.rooms_gathered(session, frame, replies) else {
             return;
         };
+        let Some(replies) = self.toured(session, frame, replies, io) else {
+            return;
+        };
         let Some(replies) = self.gathered(session, frame, replies, io) else {
             return;
         };

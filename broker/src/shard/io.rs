@@ -146,6 +146,8 @@ pub enum Event {
     Push(&'static str),
     /// The shard started over after a failed commit, or after messages may have been lost.
     StartedOver,
+    /// The things service has done this.
+    Things(crate::things::Activity),
     /// A message was of a former term.
     Fenced,
     /// A notification has been given to all of its subscribers in this shard, so long after it was published.

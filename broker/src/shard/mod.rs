@@ -78,6 +78,7 @@ use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPee
 use crate::muc::shard::Rooms;
 use crate::pubsub::shard::Pubsub;
 use crate::rows::WorkingRows;
+use crate::things::Things;
 use attach::CatchingUp;
 use carried_over::CarriedOver;
 use gone::Gone;
@@ -153,6 +154,8 @@ pub struct Shard {
     pub(crate) commands: Commands,
     /// Requests that look at many rows.
     scans: Scans,
+    /// What the things service has under way.
+    pub(crate) things: Things,
     pub(crate) notices: Notices,
     /// What was under way when the last round ended.
     kept: CarriedOver,
@@ -194,6 +197,7 @@ impl Shard {
             pubsub: Pubsub::default(),
             commands: Commands::default(),
             scans: Scans::default(),
+            things: Things::default(),
             notices: Notices::default(),
             kept: CarriedOver::default(),
             feature_level,
@@ -524,6 +528,7 @@ impl Shard {
                 self.expire_archives(io);
                 self.tick_push(io);
                 self.sessions.forget_given(io.elapsed);
+                self.tick_things(io);
                 self.tick_capabilities(io);
                 self.tick_rooms(io);
                 self.tick_pubsub(io);
@@ -594,5 +599,6 @@ impl Shard {
         self.pubsub = Pubsub::default();
         self.commands = Commands::default();
         self.scans = Scans::default();
+        self.things = Things::default();
     }
 }

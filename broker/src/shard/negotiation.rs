@@ -416,6 +416,7 @@ impl Shard {
         }
         transaction.effects.push(super::Effect::Read(id));
         self.finish(transaction, io);
+        self.thing_wakes(account, io);
         Ok(())
     }
 

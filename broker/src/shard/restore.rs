@@ -292,6 +292,7 @@ impl Shard {
             let came = match phase {
                 Phase::Belongings if is_of_room(key) => self.restore_room_row(transaction, key, value, io),
                 Phase::Belongings if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
+                Phase::Belongings if crate::things::is_row(key) => self.restore_thing(key, value, io),
                 Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
                 Phase::Accounts => self.restore_account(transaction, key, value, io)?,
                 Phase::Effects => self.restore_afterwards(transaction, key, value, io),

@@ -38,6 +38,8 @@ pub(crate) enum Subject {
     Rooms(Box<directory::Listing>),
     /// Rosters, for an administrator.
     Rosters(RosterListing),
+    /// Things, questions of owners, or positions.
+    Things(Box<crate::things::Listing>),
     /// The roster of who asks.
     Roster(RosterReading),
     /// The items of a node, which evaluates the request when their order is known.
@@ -68,6 +70,7 @@ impl Scan {
             Subject::Accounts(listing) => listing.read(rows),
             Subject::Rooms(listing) => listing.read(rows),
             Subject::Rosters(listing) => Ok(listing.read(rows)),
+            Subject::Things(listing) => listing.read(rows),
             Subject::Roster(reading) => reading.read(rows),
             Subject::Order(_, order) => order.read(rows),
         };
@@ -123,6 +126,7 @@ impl Shard {
             Ok(Subject::Accounts(listing)) => Some(stanza.result(Some(&listing.outcome().to_element()))),
             Ok(Subject::Rooms(listing)) => Some(stanza.result(Some(&listing.part()))),
             Ok(Subject::Rosters(listing)) => Some(stanza.result(Some(&listing.outcome().to_element()))),
+            Ok(Subject::Things(listing)) => Some(Self::things_listed(*listing, stanza, io)),
             Ok(Subject::Roster(reading)) => {
                 self.roster_read(receipt, request, reading, io);
                 return self.next_scan(io);

@@ -137,6 +137,23 @@ impl Table {
             | Self::PubsubFollower
             | Self::PubsubFollowed => OnRestore::MadeAnew,
             Self::OutboxLast | Self::InboxLast | Self::Restored | Self::PubsubDeadline => OnRestore::BeginsAnew,
+            Self::ThingDevice
+            | Self::ThingRecord
+            | Self::ThingRules
+            | Self::ThingQuestion
+            | Self::ThingNotice
+            | Self::ThingCall
+            | Self::ThingTwin
+            | Self::ThingTeds
+            | Self::ThingToken
+            | Self::ThingCount
+            | Self::ThingSearch
+            | Self::SoftwarePackage
+            | Self::SoftwareSubscriber
+            | Self::GeoItem
+            | Self::GeoSubscription
+            | Self::GeoChange => OnRestore::Belonging,
+            Self::ThingIndex => OnRestore::MadeAnew,
             // Deadlines are those of notes about frames.
             Self::Session
             | Self::Executed
@@ -181,6 +198,23 @@ impl Table {
             Self::ArchivePreferences | Self::PushRegistrations => OnRemoval::Deleted,
             // At their deadline.
             Self::PushPending | Self::PushDeadline => OnRemoval::Forgotten,
+            // What it has as a thing, and what it is to other things.
+            Self::ThingDevice
+            | Self::ThingRecord
+            | Self::ThingRules
+            | Self::ThingQuestion
+            | Self::ThingNotice
+            | Self::ThingCall
+            | Self::ThingTwin
+            | Self::ThingTeds
+            | Self::ThingToken
+            | Self::ThingCount
+            | Self::ThingSearch
+            | Self::SoftwareSubscriber
+            | Self::GeoItem
+            | Self::GeoSubscription
+            | Self::ThingIndex => OnRemoval::Forgotten,
+            Self::SoftwarePackage | Self::GeoChange => OnRemoval::Stay,
             // Its nodes, and what it is to those of others.
             Self::PubsubNode
             | Self::PubsubState

@@ -129,6 +129,38 @@ pub enum Table {
     RoomOccupant = 36,
     /// (room, real JID): the nickname of its occupant. Written by the room.
     RoomClient = 37,
+    /// (thing): how the service speaks to it. Written by the things service.
+    ThingDevice = 80,
+    /// (thing, node): its tags and its owner. Written by the things service.
+    ThingRecord = 81,
+    /// (thing, node): its owner's rules. Written by the things service.
+    ThingRules = 82,
+    /// (thing, node, key): a question that its owner has not answered. Written by the things service.
+    ThingQuestion = 83,
+    /// (thing, subject): what it has not confirmed to have heard. Written by the things service.
+    ThingNotice = 84,
+    /// (thing, number): a request that waits for it. Written by the things service.
+    ThingCall = 85,
+    /// (thing, node): its last values. Written by the things service.
+    ThingTwin = 86,
+    /// (thing, node): its data sheets. Written by the things service.
+    ThingTeds = 87,
+    /// (account, token): a certificate. Written by the things service.
+    ThingToken = 88,
+    /// (home, table, group): how many rows there are. Written by the things service.
+    ThingCount = 89,
+    /// (service, id): a distributed search, or a peer's subscription to them. Written by the things service.
+    ThingSearch = 90,
+    /// (service, file name): a software package. Written by the things service.
+    SoftwarePackage = 91,
+    /// (service, account): the packages that it wants to hear of. Written by the things service.
+    SoftwareSubscriber = 92,
+    /// (service, creator, id): an item at a position. Written by the things service.
+    GeoItem = 93,
+    /// (service, subscriber, id): a subscription to an area. Written by the things service.
+    GeoSubscription = 94,
+    /// (service, time): a change of an item that is being announced. Written by the things service.
+    GeoChange = 95,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.
@@ -189,6 +221,8 @@ pub enum Table {
     RoomListener = 155,
     /// (what): unfinished sweeps, and how far dispatches have been routed. Written by the shard.
     RoomProgress = 156,
+    /// (term, key): what finds a row of the things service. Written with that row.
+    ThingIndex = 195,
 }
 }
 

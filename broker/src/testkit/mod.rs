@@ -40,6 +40,8 @@ mod rights_tests;
 mod room_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod things;
 
 pub use counter::Counter;
 pub use device::Act;

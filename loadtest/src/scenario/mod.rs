@@ -13,3 +13,4 @@ pub mod room;
 pub mod steady;
 pub mod storm;
 pub mod telemetry;
+pub mod things;

@@ -23,6 +23,7 @@ mod restore;
 mod run;
 mod self_test;
 mod status;
+mod thing;
 mod user;
 mod watch;
 
@@ -82,6 +83,9 @@ enum Command {
     Pubsub(pubsub::PubsubCommand),
     /// Publish an item to a pubsub node, which is created if there is none
     Publish(pubsub::PublishArgs),
+    /// Labels of things
+    #[command(subcommand)]
+    Thing(thing::ThingCommand),
     /// Print each step of the stanzas from and to an address, as they happen
     Trace(watch::TraceArgs),
     /// Show a node's rates, its busiest shards and the cluster's members, again and again
@@ -150,6 +154,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Send(args) => operate::send(args, &config()?)?,
         Command::Pubsub(command) => pubsub::run(command, &config()?)?,
         Command::Publish(args) => pubsub::publish(args, &config()?)?,
+        Command::Thing(command) => thing::run(command)?,
         Command::Trace(args) => watch::trace(&args, &config()?)?,
         Command::Top(args) => watch::top(&args, &config()?)?,
         Command::SelfTest(args) => self_test::run(&args, &config()?)?,

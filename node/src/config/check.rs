@@ -59,6 +59,9 @@ pub(super) fn prepare(loaded: &mut Loaded) -> Result<(), ConfigError> {
             return Err(refuse(key, problem, loaded.source(key)));
         }
     }
+    if let Some((key, problem)) = loaded.config.things.problem() {
+        return Err(refuse(key, problem, loaded.source(key)));
+    }
     for admin in &mut loaded.config.auth.admins {
         let problem = match BareJid::parse(admin) {
             Ok(prepared) if prepared.local().is_some() => {

@@ -17,6 +17,7 @@ mod load;
 mod muc;
 mod push;
 mod show;
+pub mod things;
 mod units;
 
 use std::{
@@ -89,6 +90,8 @@ pub struct Config {
     pub muc: muc::Muc,
     /// `[pubsub]`
     pub pubsub: Pubsub,
+    /// `[things]`
+    pub things: things::Things,
     /// `[admin]`
     pub admin: Admin,
     /// `[peer]`
@@ -441,6 +444,7 @@ impl Default for Config {
             contact: Contact::default(),
             muc: muc::Muc::default(),
             pubsub: Pubsub::default(),
+            things: things::Things::default(),
             admin: Admin::default(),
             peer: Peer::default(),
             storage: Storage::default(),

@@ -53,6 +53,7 @@ impl CorePart {
             registration: config.auth.registration,
             federation: config.federation.enabled,
             contact_addresses: config.contact.addresses(),
+            things: config.things.settings(),
             started: middle.clock.wall(),
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,

@@ -267,6 +267,7 @@ pub(super) fn event(event: Event) {
             metrics::counter!("heronry_archive_messages_total", "what" => what).increment(messages);
         }
         Event::Push(what) => metrics::counter!("heronry_push_notifications_total", "what" => what).increment(1),
+        Event::Things(activity) => super::things_metrics::count(activity),
         Event::Fenced => metrics::counter!("heronry_shard_messages_fenced_total").increment(1),
         Event::Notified(lag) => metrics::histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
         Event::Room(event) => metrics::counter!("heronry_muc_events_total", "event" => event).increment(1),

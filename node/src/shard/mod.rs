@@ -10,6 +10,7 @@ mod metrics;
 mod proposer;
 mod status;
 mod supervisor;
+pub(crate) mod things_metrics;
 
 use std::time::Duration;
 

@@ -27,7 +27,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 15] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 16] {
     [
         (
             "health",
@@ -54,6 +54,11 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 15] {
             "federation",
             "Streams with other servers.",
             crate::edge::federation::metrics::METRICS,
+        ),
+        (
+            "things",
+            "Registry, provisioning and the bridge.",
+            crate::shard::things_metrics::METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (

@@ -39,6 +39,7 @@ async fn comes_true(conversation: Conversation) -> Result<(), String> {
     let broker = Broker::with(|config| {
         config.domains = vec![DOMAIN.to_owned()];
         config.tls.required = false;
+        config.things.generations = ["xep", "ieee", "nf", "nfi"].map(String::from).into();
         config.auth.admins = vec![ADMIN.to_owned()];
         config.auth.mechanisms = vec![Mechanism::ScramSha1];
     })

@@ -27,6 +27,7 @@ pub(crate) fn modules() -> String {
 fn checks(interpreter: &str, script: &str, arguments: &[&str], expected: usize) {
     let place = Place::new().with(&[
         "--set=auth.registration=true",
+        "--set=things.generations=xep,nfi",
         "--set=auth.admins=admin@localhost",
         "--set=contact.abuse=mailto:abuse@localhost,xmpp:juliet@localhost",
     ]);
@@ -70,6 +71,11 @@ fn slixmpp_devices_make_friends_talk_block_and_part() {
 #[test]
 fn slixmpp_devices_publish_and_subscribe() {
     checks(&python(), "pubsub.py", &[], 7);
+}
+
+#[test]
+fn slixmpp_reads_and_controls_things_of_another_generation() {
+    checks(&python(), "things.py", &[], 2);
 }
 
 #[test]

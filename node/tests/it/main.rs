@@ -45,5 +45,6 @@ mod security;
 mod seen;
 mod sessions;
 mod slow;
+mod things;
 mod traces;
 mod unruly;

@@ -97,6 +97,9 @@ impl Shard {
         if takes && (!was_taking || repeat) && reads_store != Some(place) {
             self.drain_stored(&account, place, io);
         }
+        if initial {
+            self.thing_wakes(&account, io);
+        }
     }
 
     /// The resource shows itself no more: it says so, or has nothing left to say it with (§4.5.2). Says whether anybody is told, for

@@ -74,6 +74,9 @@ impl Shard {
     pub(crate) fn forget_departed(&mut self, io: &mut Io<'_>) {
         let mut left = NODES;
         while let Some(account) = self.pubsub.departing.first().cloned().filter(|_| left > 0) {
+            if !self.things_forget(&account, io) {
+                return;
+            }
             let Ok(found) = self.nodes_of(&account, left, io) else {
                 return;
             };

@@ -109,6 +109,9 @@ impl Shard {
         if let Some(verb) = Verb::of(stanza.kind) {
             return self.subscription_arrives(transaction, &account, verb, &stanza, io);
         }
+        if self.route_of_things(transaction, &stanza, io) {
+            return;
+        }
         let is_of_node = |from: &Jid| {
             // An account says nothing to another but by its nodes, and by errors for messages of its former resources.
             let of_account = from.is_bare() && self.config.is_account(from);

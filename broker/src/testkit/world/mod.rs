@@ -101,6 +101,10 @@ impl World {
             features: features.as_slice(),
             admins: vec![super::conversation::ADMIN.into()],
             components: names.into_iter().map(super::components::named).collect(),
+            things: crate::things::Settings {
+                generations: heronry_xmpp::xep::iot::Generation::ALL.into(),
+                ..Default::default()
+            },
             ..Config::alone("example.org", 3)
         };
         let mut world = Self {

@@ -12,6 +12,7 @@ mod push;
 mod rate;
 mod shard;
 mod store;
+mod things;
 
 use std::time::Duration;
 
@@ -90,6 +91,8 @@ pub struct Limits {
     pub muc: muc::Muc,
     /// `[limits.push]`
     pub push: push::Push,
+    /// `[limits.things]`
+    pub things: things::ThingLimits,
     /// `[limits.pubsub]`
     pub pubsub: Pubsub,
     /// `[limits.group]`
@@ -160,6 +163,7 @@ impl Default for Limits {
             archive: archive::Archive::default(),
             muc: muc::Muc::default(),
             push: push::Push::default(),
+            things: things::ThingLimits::default(),
             pubsub: Pubsub::default(),
             group: Group::default(),
             link: Link::default(),

@@ -144,6 +144,7 @@ impl Limits {
             attach_timeout: shard.attach_timeout,
             asking_timeout: shard.asking_timeout,
             executed_keep: shard.executed_keep,
+            things: self.things.limits(),
             drain_rows: count(shard.drain_rows),
             muc: self.muc.limits(),
             pubsub: self.pubsub.limits(),

@@ -14,6 +14,8 @@ mod selection;
 pub mod sensor_data;
 pub mod sox;
 mod tags;
+#[cfg(test)]
+mod tests;
 pub mod twin;
 mod uri;
 

@@ -1,0 +1,34 @@
+//! Things: the service at `things.DOMAIN`, and the twins at `NAME@things.DOMAIN` (docs/decisions/0026-things.md).
+//!
+//! Every row has a *home*: the account of its thing, or the service for what belongs to no thing. `route` says at which home a request is
+//! evaluated and by which function; `evaluation` is all that such a function may see and cause. Rows declare their `index` terms, from which
+//! come searches, deadlines, and the clean-up after a removed account. `shard` is the side in the engine.
+
+mod bridge;
+mod calls;
+mod config;
+mod device;
+mod evaluation;
+mod geo;
+mod index;
+mod info;
+mod listing;
+mod notices;
+mod provisioning;
+mod registry;
+mod route;
+mod row;
+mod shard;
+mod updates;
+
+pub use config::{Limits, Settings};
+pub use evaluation::Activity;
+pub(crate) use info::SPECS;
+pub(crate) use listing::Listing;
+pub(crate) use row::is_row;
+pub(crate) use shard::{Things, ThingsService};
+
+/// Below this feature level there is no service.
+const FEATURE_LEVEL: u32 = 8;
+
+type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

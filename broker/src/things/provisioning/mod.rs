@@ -1,0 +1,217 @@
+//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules. Devices ask for it, and the bridge asks itself.
+
+pub(super) mod questions;
+pub(super) mod rules;
+pub(super) mod tokens;
+
+use std::collections::BTreeSet;
+
+use super::evaluation::{Evaluation, Reply, at_most};
+use super::registry::{RecordRow, owner_term};
+use super::route::{LABEL, Request};
+use super::{Activity, Result};
+use heronry_xmpp::stanza::{ErrorType, StanzaError};
+use heronry_xmpp::xep::iot::provisioning::{Action, Query};
+use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection};
+use rules::{RulesRow, StoredRule};
+
+/// Nodes of one query that owners are asked about. The others' turn comes when the caller asks again.
+const QUESTIONS_AT_ONCE: usize = 8;
+
+static DEVICE: NodeRef = NodeRef {
+    id: String::new(),
+    source: String::new(),
+    partition: String::new(),
+};
+
+/// What holds for a caller at one node.
+enum Verdict {
+    /// These names and types.
+    Allowed(Selection),
+    Denied,
+    /// No rule of this record's owner says.
+    Open(RecordRow),
+    /// This rule allows it if the caller proves its token.
+    Unproven(StoredRule),
+}
+
+/// A device's `<isFriend/>`, `<canRead/>` or `<canControl/>`.
+pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let query = Query::parse(&request.payload)?;
+    if cx.device()?.asks_in != Some(request.generation as u32) {
+        cx.change_device(|device| {
+            device.speaks_from(request);
+            device.asks_in = Some(request.generation as u32);
+        })?;
+    }
+    if challenges(cx, request, &query)? {
+        return Ok(Reply::Later);
+    }
+    Ok(Reply::Decision(
+        query.decision(request.generation, decide(cx, &query)?.as_ref()),
+    ))
+}
+
+/// Challenges a token that the decision depends on; says whether there is one. The request is evaluated again afterwards.
+pub(super) fn challenges(cx: &mut Evaluation<'_>, request: &Request, query: &Query) -> Result<bool> {
+    at_most(cx.limits.nodes_per_request_max, "nodes", query.selection.nodes.len())?;
+    at_most(cx.limits.tokens_max, "tokens", query.selection.tokens.len())?;
+    for node in nodes(query).iter().filter(|_| !query.selection.tokens.is_empty()) {
+        if let Verdict::Unproven(rule) = verdict(cx, query, node)? {
+            tokens::challenge(cx, request, &rule.subject, &rule.certificate)?;
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The part of a query that is allowed. Where no rule says, the caller is denied and the owner is asked.
+pub(super) fn decide(cx: &mut Evaluation<'_>, query: &Query) -> Result<Option<Selection>> {
+    let mut open = Vec::new();
+    let allowed = reduce(cx, query, &mut open)?;
+    for (node, record) in open.iter().take(QUESTIONS_AT_ONCE) {
+        questions::ask(cx, query, node, record)?;
+    }
+    cx.count(Activity::Decision(if allowed.is_some() { "allowed" } else { "denied" }));
+    Ok(allowed)
+}
+
+/// As [`decide`], without questions.
+pub(super) fn allowed(cx: &Evaluation<'_>, query: &Query) -> Result<Option<Selection>> {
+    reduce(cx, query, &mut Vec::new())
+}
+
+/// The names and types that the caller may have of a node, whatever the query selects.
+pub(super) fn rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Option<Selection>> {
+    Ok(match verdict(cx, query, node)? {
+        Verdict::Allowed(rights) => Some(rights),
+        _ => None,
+    })
+}
+
+/// The query for what the registry knows of a node, as identity fields of these names.
+pub(super) fn about_metadata(request: &Request, node: &NodeRef, names: &[&str]) -> Query {
+    let names = names.iter().map(|name| (*name).to_owned()).collect();
+    let selection = Selection {
+        nodes: vec![node.clone()],
+        names,
+        types: FieldTypes::IDENTITY,
+        tokens: Vec::new(),
+    };
+    Query {
+        action: Action::Read,
+        caller: request.sender.clone(),
+        selection,
+    }
+}
+
+/// XEP-0323 §3.3. The same whether the thing exists or not.
+pub(super) fn denied() -> StanzaError {
+    StanzaError::forbidden()
+        .with_type(ErrorType::Cancel)
+        .with_text("the owner has not allowed this")
+}
+
+fn nodes(query: &Query) -> &[NodeRef] {
+    match &query.selection.nodes[..] {
+        [] => std::slice::from_ref(&DEVICE),
+        nodes => nodes,
+    }
+}
+
+/// §3.3.2, §3.3.3. A decision has one list of names for all its nodes: what each of them allows.
+fn reduce<'q>(
+    cx: &Evaluation<'_>,
+    query: &'q Query,
+    open: &mut Vec<(&'q NodeRef, RecordRow)>,
+) -> Result<Option<Selection>> {
+    let (mut names, mut types, mut allowed) = (
+        query.selection.names.clone(),
+        query.selection.types.or_all(),
+        Vec::new(),
+    );
+    for node in nodes(query) {
+        match verdict(cx, query, node)? {
+            Verdict::Allowed(rights) => {
+                let common_types = types.and(rights.types.or_all());
+                if let Some(common) = common_names(&names, rights.names).filter(|_| !common_types.is_empty()) {
+                    (names, types) = (common, common_types);
+                    allowed.push(node.clone());
+                }
+            }
+            Verdict::Open(record) => open.push((node, record)),
+            Verdict::Denied | Verdict::Unproven(_) => {}
+        }
+    }
+    Ok((!allowed.is_empty()).then(|| Selection {
+        nodes: if query.selection.nodes.is_empty() {
+            Vec::new()
+        } else {
+            allowed
+        },
+        names,
+        types: if query.action == Action::Read {
+            types
+        } else {
+            FieldTypes::default()
+        },
+        tokens: Vec::new(),
+    }))
+}
+
+/// An empty list means all names, so having none in common is `None`.
+fn common_names(wanted: &[String], allowed: Vec<String>) -> Option<Vec<String>> {
+    if wanted.is_empty() {
+        return Some(allowed);
+    }
+    let allowed = BTreeSet::from_iter(allowed);
+    let common: Vec<String> = wanted
+        .iter()
+        .filter(|name| allowed.is_empty() || allowed.contains(*name))
+        .cloned()
+        .collect();
+    (!common.is_empty()).then_some(common)
+}
+
+fn verdict(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Verdict> {
+    let caller = query.caller.as_str();
+    let everything_if = |holds: bool| {
+        if holds {
+            Verdict::Allowed(Selection::default())
+        } else {
+            Verdict::Denied
+        }
+    };
+    if caller.strip_prefix(LABEL) == Some(cx.home.domain()) {
+        // The bridge has checked the rights of the real caller.
+        return Ok(everything_if(!cx.device()?.bridge.is_empty()));
+    }
+    if cx.shard.is_departing(&query.caller) {
+        return Ok(Verdict::Denied);
+    }
+    if query.action == Action::Befriend && owns_a_node(cx, caller)? {
+        return Ok(everything_if(true));
+    }
+    let Some(record) = RecordRow::governing(cx, node)?.filter(|record| !record.owner.is_empty()) else {
+        return Ok(Verdict::Denied);
+    };
+    if record.owner == caller {
+        return Ok(everything_if(true));
+    }
+    Ok(
+        match RulesRow::of(cx, &record.node)?.deciding(query, node, &cx.proofs) {
+            None => Verdict::Open(record),
+            Some(rule) if !rule.allow => Verdict::Denied,
+            Some(rule) if !rule.certificate.is_empty() && !cx.proofs.proven.contains(&rule.subject) => {
+                Verdict::Unproven(rule)
+            }
+            Some(rule) => Verdict::Allowed(rule.rights()),
+        },
+    )
+}
+
+/// The owner of any node needs the presence of its concentrator.
+fn owns_a_node(cx: &Evaluation<'_>, caller: &str) -> Result<bool> {
+    let term = owner_term(cx.home.domain(), caller).bytes(&cx.key::<RecordRow>(""));
+    Ok(!cx.find(&term, &[], 1)?.is_empty())
+}

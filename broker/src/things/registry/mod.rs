@@ -1,0 +1,201 @@
+//! Thing Registry (XEP-0347): things register, and owners claim, update, remove and disown them.
+
+pub(super) mod distributed;
+pub(super) mod location;
+mod record;
+pub(super) mod search;
+pub(super) mod teds;
+
+pub(super) use record::{RecordRow, owner_term};
+
+use super::bridge::twin::TwinRow;
+use super::calls::{CallRow, Purpose};
+use super::evaluation::{Evaluation, Reply, at_most};
+use super::index::{By, Term};
+use super::provisioning::rules;
+use super::route::Request;
+use super::row::{damaged, node_key};
+use super::{Activity, Result, notices};
+use heronry_rows::Key;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{IqType, StanzaError};
+use heronry_xmpp::xep::iot::registry::{Notice, Request as Change};
+use heronry_xmpp::xep::iot::{self, Generation, NodeRef, Tags};
+use heronry_xmpp::xml::Element;
+
+/// Bytes of the id, source and partition of a node together: they are part of each of its index entries.
+const NODE_BYTES_MAX: usize = 256;
+
+/// Every change but a claim.
+pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let owned = |cx: &Evaluation<'_>, node| RecordRow::owned_by(RecordRow::of(cx, node)?, &request.sender);
+    match &Change::parse(&request.payload)? {
+        Change::Register { node, tags, self_owned } => register(cx, request, node, tags, *self_owned),
+        Change::Update {
+            thing: Some(_),
+            node,
+            tags,
+        } => update(cx, owned(cx, node)?, tags),
+        Change::Update {
+            thing: None,
+            node,
+            tags,
+        } => match RecordRow::of(cx, node)? {
+            Some(record) if record.owner.is_empty() => Ok(Reply::With(
+                Notice::Disowned(record.node).to_element(request.generation),
+            )),
+            Some(record) if !record.removed => update(cx, record, tags),
+            _ => Err(StanzaError::item_not_found()),
+        },
+        Change::Remove(_, node) => {
+            RecordRow {
+                public: false,
+                removed: true,
+                ..owned(cx, node)?
+            }
+            .store(cx)?;
+            notices::of_registry(cx, &Notice::Removed(node.clone()))?;
+            Ok(Reply::Done)
+        }
+        Change::Unregister(node) => unregister(cx, node),
+        Change::Disown(_, node) => {
+            owned(cx, node)?;
+            let thing = cx.connected()?.ok_or_else(no_consent)?;
+            let notice = Notice::Disowned(node.clone()).to_element(cx.device()?.generation());
+            CallRow::new(cx, Purpose::Disown, request)?.ask(cx, thing, IqType::Set, &notice)?;
+            Ok(Reply::Later)
+        }
+        Change::Claim { .. } => Err(StanzaError::bad_request()),
+    }
+}
+
+/// What finds the thing that a request claims.
+pub(super) fn claim_term(request: &Request) -> Result<Term> {
+    match Change::parse(&request.payload)? {
+        Change::Claim { tags, .. } => Ok(Term::new(By::Claim)
+            .text(request.domain())
+            .bytes(&record::digest(&tags))),
+        _ => Err(StanzaError::bad_request()),
+    }
+}
+
+/// §3.9: the first claim gets the thing; its owner may repeat it, which changes nothing.
+pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Result<Option<Element>> {
+    let Some(mut record) = cx.get::<RecordRow>(key)? else {
+        return Ok(None);
+    };
+    if record.owner.is_empty() {
+        record.owner = request.sender.as_str().to_owned();
+        record.claimed_in = request.generation as u32;
+        record.public = iot::flag(&request.payload, "public")?.unwrap_or(true);
+        record.store(cx)?;
+        notices::of_registry(cx, &claimed(&record)?)?;
+        notices::clear_cache(cx)?;
+        cx.count(Activity::Registry("claimed"));
+    }
+    let thing = Notice::Claimed {
+        jid: cx.home.clone(),
+        node: record.node,
+        public: true,
+    };
+    Ok((record.owner == request.sender.as_str()).then(|| thing.to_element(request.generation)))
+}
+
+/// §3.17: the thing has answered, or has not in time. Without its consent nothing changes.
+pub(super) fn disowned(cx: &mut Evaluation<'_>, request: &Request, answer: Option<&Request>) -> Result<Reply> {
+    if answer.is_none_or(|answer| answer.stanza.kind.is_error()) {
+        return Err(no_consent());
+    }
+    let record = RecordRow::owned_by(RecordRow::of(cx, &NodeRef::of(&request.payload))?, &request.sender)?;
+    release(cx, &record.node)?;
+    Ok(Reply::Done)
+}
+
+/// §3.6 to §3.8.
+fn register(
+    cx: &mut Evaluation<'_>,
+    request: &Request,
+    node: &NodeRef,
+    tags: &Tags,
+    self_owned: bool,
+) -> Result<Reply> {
+    at_most(
+        NODE_BYTES_MAX,
+        "bytes in the name of a node",
+        node.id.len() + node.source.len() + node.partition.len(),
+    )?;
+    cx.change_device(|device| {
+        device.speaks_from(request);
+        device.registers_in = request.generation as u32;
+    })?;
+    if let Some(record) = RecordRow::of(cx, node)?.filter(|record| !record.owner.is_empty()) {
+        return Ok(Reply::With(claimed(&record)?.to_element(request.generation)));
+    }
+    let mut record = RecordRow {
+        node: node.clone(),
+        ..RecordRow::default()
+    };
+    if self_owned {
+        (record.owner, record.public) = (cx.home.as_str().to_owned(), true);
+        record.claimed_in = request.generation as u32;
+    } else if record::claimed_by(tags).any(|(name, _)| name == Tags::KEY || request.generation == Generation::Xep) {
+        // §6.4 lets a thing keep its secret in any tag.
+        record.claim = record::digest(tags);
+    } else {
+        return Err(iot::malformed("a registration needs the tag KEY"));
+    }
+    if RecordRow::governing(cx, node)?.map_or(self_owned, |before| before.owner != record.owner) {
+        notices::clear_cache(cx)?;
+    }
+    notices::withdraw(cx, node)?;
+    cx.count(Activity::Registry("registered"));
+    update(cx, record, tags)
+}
+
+fn update(cx: &mut Evaluation<'_>, mut record: RecordRow, tags: &Tags) -> Result<Reply> {
+    record.merge(tags);
+    at_most(cx.limits.tags_max, "tags", record.tags.len())?;
+    record.store(cx)?;
+    Ok(Reply::Done)
+}
+
+/// §3.16.
+fn unregister(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<Reply> {
+    if RecordRow::of(cx, node)?.is_some() {
+        cx.delete::<RecordRow>(&cx.key::<RecordRow>(node_key(node)))?;
+        cx.delete::<teds::TedsRow>(&cx.key::<teds::TedsRow>(node_key(node)))?;
+        forget_owner(cx, node)?;
+        cx.count(Activity::Registry("unregistered"));
+    }
+    Ok(Reply::Done)
+}
+
+/// Leaves a record without owner and tags, which nothing claims until the thing registers again.
+fn release(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
+    RecordRow {
+        node: node.clone(),
+        ..RecordRow::default()
+    }
+    .store(cx)?;
+    cx.count(Activity::Registry("disowned"));
+    forget_owner(cx, node)
+}
+
+/// The next owner inherits no rules, questions or values.
+fn forget_owner(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
+    cx.delete::<TwinRow>(&cx.key::<TwinRow>(node_key(node)))?;
+    notices::withdraw(cx, node)?;
+    rules::delete_all(cx, node)
+}
+
+fn claimed(record: &RecordRow) -> Result<Notice> {
+    Ok(Notice::Claimed {
+        jid: BareJid::parse(&record.owner).map_err(damaged)?,
+        node: record.node.clone(),
+        public: record.public,
+    })
+}
+
+fn no_consent() -> StanzaError {
+    StanzaError::not_allowed().with_text("the thing is offline or has not agreed")
+}

@@ -1,0 +1,147 @@
+//! Rows of the things service: what each kind declares, and the list of kinds.
+
+use prost::Message;
+
+use super::evaluation::{CountRow, Evaluation};
+use super::index::Term;
+use super::{Limits, Result, bridge, calls, device, geo, notices, provisioning, registry, updates};
+use crate::tables::Table;
+use heronry_rows::{Key, Value};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::StanzaError;
+use heronry_xmpp::xep::iot::{Generation, NodeRef};
+use heronry_xmpp::xml::{self, Element};
+
+/// A kind of row. [`Evaluation`] keeps its index entries and its count as it is put and deleted.
+pub(super) trait Row: Message + Default {
+    /// Its table.
+    const TABLE: Table;
+
+    /// What finds it. A function of the row alone, so that a restore makes the same index.
+    fn terms(&self, _home: &BareJid) -> Vec<Term> {
+        Vec::new()
+    }
+
+    /// The group in which it is counted, which never changes for a key.
+    fn quota(&self, _limits: &Limits) -> Option<Quota> {
+        None
+    }
+
+    /// Its [deadline](Term::deadline) has come.
+    fn expire(self, cx: &mut Evaluation<'_>, key: &Key) -> Result<()> {
+        cx.delete::<Self>(key)
+    }
+
+    /// An account that it [mentions](Term::mention) is removed. Afterwards it does not mention it.
+    fn forget(self, cx: &mut Evaluation<'_>, key: &Key, _account: &BareJid) -> Result<()> {
+        cx.delete::<Self>(key)
+    }
+}
+
+/// A bound on the rows of one kind at one home.
+pub(super) struct Quota {
+    /// Which of them are counted together.
+    pub(super) group: Vec<u8>,
+    pub(super) max: usize,
+    /// What they are, in the plural, for the error.
+    pub(super) what: &'static str,
+}
+
+impl Quota {
+    pub(super) fn of(what: &'static str, group: impl Into<Vec<u8>>, max: usize) -> Option<Self> {
+        Some(Self {
+            group: group.into(),
+            max,
+            what,
+        })
+    }
+}
+
+/// The functions of a [`Row`], for callers that have only a key.
+pub(super) struct Kind {
+    pub(super) table: Table,
+    pub(super) terms: fn(Value, &BareJid) -> Result<Vec<Term>>,
+    pub(super) expire: fn(&mut Evaluation<'_>, &Key) -> Result<()>,
+    pub(super) forget: fn(&mut Evaluation<'_>, &Key, &BareJid) -> Result<()>,
+}
+
+/// All kinds of rows.
+pub(super) static KINDS: [Kind; 16] = [
+    Kind::new::<registry::RecordRow>(),
+    Kind::new::<registry::teds::TedsRow>(),
+    Kind::new::<registry::distributed::SearchRow>(),
+    Kind::new::<provisioning::rules::RulesRow>(),
+    Kind::new::<provisioning::questions::QuestionRow>(),
+    Kind::new::<provisioning::tokens::TokenRow>(),
+    Kind::new::<device::DeviceRow>(),
+    Kind::new::<notices::NoticeRow>(),
+    Kind::new::<calls::CallRow>(),
+    Kind::new::<bridge::twin::TwinRow>(),
+    Kind::new::<updates::PackageRow>(),
+    Kind::new::<updates::SubscriberRow>(),
+    Kind::new::<geo::ItemRow>(),
+    Kind::new::<geo::subscriptions::SubscriptionRow>(),
+    Kind::new::<geo::subscriptions::ChangeRow>(),
+    Kind::new::<CountRow>(),
+];
+
+impl Kind {
+    const fn new<R: Row>() -> Self {
+        Self {
+            table: R::TABLE,
+            terms: |value, home| Ok(decoded::<R>(value)?.terms(home)),
+            expire: |cx, key| {
+                cx.get::<R>(key)?
+                    .ok_or_else(StanzaError::item_not_found)?
+                    .expire(cx, key)
+            },
+            forget: |cx, key, account| match cx.home == *account {
+                true => cx.delete::<R>(key),
+                false => cx
+                    .get::<R>(key)?
+                    .ok_or_else(StanzaError::item_not_found)?
+                    .forget(cx, key, account),
+            },
+        }
+    }
+
+    pub(super) fn of(key: &[u8]) -> Option<&'static Self> {
+        KINDS.iter().find(|kind| Some(kind.table) == Table::of_key(key))
+    }
+}
+
+/// Whether a key is that of a row of the things service.
+pub(crate) fn is_row(key: &[u8]) -> bool {
+    Kind::of(key).is_some()
+}
+
+/// The home of the row with this key.
+pub(super) fn home_of(key: &[u8]) -> Result<BareJid> {
+    let name = key.get(3..).and_then(|rest| rest.split(|byte| *byte == 0).next());
+    BareJid::parse(std::str::from_utf8(name.unwrap_or_default()).map_err(damaged)?).map_err(damaged)
+}
+
+/// A node as a part of a key; none begins with that of another.
+pub(super) fn node_key(node: &NodeRef) -> Vec<u8> {
+    format!("{}\0{}\0{}\0", node.id, node.source, node.partition).into_bytes()
+}
+
+pub(super) fn decoded<R: Row>(value: Value) -> Result<R> {
+    R::decode(value).map_err(damaged)
+}
+
+/// Reads an element that a row keeps.
+pub(super) fn stored_element(xml: &[u8]) -> Result<Element> {
+    Element::parse(xml, &xml::Limits::trusted()).map_err(damaged)
+}
+
+/// Reads a generation that a row keeps.
+pub(super) fn stored_generation(number: u32) -> Generation {
+    Generation::ALL.get(number as usize).copied().unwrap_or_default()
+}
+
+/// Logs that a row cannot be read; the error is for the client.
+pub(super) fn damaged(error: impl std::fmt::Display) -> StanzaError {
+    tracing::error!(%error, "a row of the things service cannot be read");
+    StanzaError::internal_server_error()
+}

@@ -1,0 +1,217 @@
+//! Tours: the sender's shard asks one shard after another, and stops when it has enough.
+//!
+//! A page is the shards' parts in the order of the shards, so nothing is merged and no shard reads rows that are not returned. A claim stops
+//! at the first thing that it gets. A tour is not stored: after a failover the edge repeats its frame.
+
+use std::sync::Arc;
+
+use super::count_refusal;
+use crate::link::{Forward, SessionId, ShardId};
+use crate::shard::{Config, Effect, Io, Shard, Transaction};
+use crate::things::Result;
+use crate::things::listing::PAGE_BYTES;
+use crate::things::route::{CURSOR, Request, Route};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::search::Page;
+use heronry_xmpp::xep::iot::{self, NS_HERONRY};
+use heronry_xmpp::xml::Element;
+
+/// A request on its way through the shards.
+#[derive(Debug)]
+pub(super) struct Tour {
+    /// The entity of the sender's session.
+    account: BareJid,
+    forward: Forward,
+    request: Request,
+    /// What each shard is asked: the request, or what must be known before it.
+    question: Request,
+    /// Where the request goes afterwards.
+    home: Option<BareJid>,
+    shard: u16,
+    progress: Progress,
+    bytes: usize,
+    /// The result if the tour ends here.
+    result: Result<Option<Element>>,
+}
+
+/// What the next shard is told of the tour so far.
+#[derive(Debug)]
+enum Progress {
+    LookUp,
+    /// What remains of the page.
+    List(Page),
+    /// Where the shard goes on; empty for its beginning.
+    Sweep(String),
+}
+
+impl Tour {
+    pub(super) fn new(
+        account: BareJid,
+        forward: Forward,
+        request: Request,
+        route: Route,
+        config: &Config,
+    ) -> Result<Self> {
+        let (question, home) = match route {
+            Route::After(first, home, _) => {
+                let stanza = Stanza::iq(IqType::Get, "first", Some(&first))
+                    .with_from(request.from.clone())
+                    .with_to(request.to.clone());
+                (Request::read(Arc::new(stanza), Some(Arc::new(first)))?, Some(home))
+            }
+            _ => (request.clone(), None),
+        };
+        let max = config.limits.things.page_max;
+        let progress = match question.route(config)? {
+            Route::List(_) => {
+                let mut page = Page::of(&question.payload)?;
+                page.max_count = Some(page.max_count.unwrap_or(max).min(max));
+                Progress::List(page)
+            }
+            Route::Sweep(..) => Progress::Sweep(String::new()),
+            _ => Progress::LookUp,
+        };
+        let result = match progress {
+            Progress::LookUp => Err(StanzaError::item_not_found()),
+            _ => Ok(None),
+        };
+        Ok(Self {
+            account,
+            forward,
+            request,
+            question,
+            home,
+            shard: 0,
+            progress,
+            bytes: 0,
+            result,
+        })
+    }
+
+    /// The frame with another payload.
+    fn forward(&self, stanza: &Stanza, payload: Element) -> Forward {
+        Forward {
+            stanza: Arc::new(stanza.with_payload(&payload)),
+            query: Some(Arc::new(payload)),
+            ..self.forward.clone()
+        }
+    }
+
+    /// Takes a shard's reply; says whether the tour has enough.
+    fn take(&mut self, reply: &Stanza) -> bool {
+        self.shard += 1;
+        if let Some(error) = reply.stanza_error() {
+            self.result = Err(error);
+            // A page with a gap would be wrong, but another shard may have what is looked up.
+            return !matches!(self.progress, Progress::LookUp);
+        }
+        match (&mut self.progress, reply.payload_element().ok()) {
+            (Progress::Sweep(cursor), next) => {
+                self.shard -= u16::from(next.is_some());
+                *cursor = next.map(|next| next.text()).unwrap_or_default();
+                false
+            }
+            (_, None) => false,
+            (Progress::LookUp, found) => {
+                self.result = Ok(found);
+                true
+            }
+            (&mut Progress::List(page), Some(part)) => self.add(part, page),
+        }
+    }
+
+    fn add(&mut self, part: Element, mut page: Page) -> bool {
+        let mut more = part.attr("more") == Some("true");
+        page.offset = page
+            .offset
+            .saturating_sub(iot::integer(&part, "skipped").ok().flatten().unwrap_or(0));
+        let before = self.result.as_mut().ok().and_then(Option::take);
+        let mut list = before.unwrap_or_else(|| {
+            let mut list = Element::new(part.name().to_owned(), part.ns().to_owned());
+            if let Some(count) = part.attr("maxCount") {
+                list.set_attr("maxCount", count);
+            }
+            list
+        });
+        for item in part.into_children() {
+            self.bytes += item.to_bytes().len();
+            if self.bytes > PAGE_BYTES && !list.nodes().is_empty() {
+                more = true;
+                break;
+            }
+            page.max_count = page.max_count.map(|count| count.saturating_sub(1));
+            list.push_child(item);
+        }
+        self.progress = Progress::List(page);
+        self.result = Ok(Some(list.with_attr("more", more.to_string())));
+        more
+    }
+}
+
+impl Shard {
+    pub(super) fn begin_tour(&mut self, tour: Tour, io: &mut Io<'_>) -> Result<()> {
+        if self.things.tours.len() >= self.config.limits.things.searches_max {
+            return Err(StanzaError::resource_constraint().with_text("too many searches are under way"));
+        }
+        self.visit(tour, io);
+        Ok(())
+    }
+
+    fn visit(&mut self, tour: Tour, io: &mut Io<'_>) {
+        let payload = Element::clone(&tour.question.payload);
+        let payload = match &tour.progress {
+            Progress::List(page) => page.onto(payload),
+            Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
+            Progress::LookUp => payload,
+        };
+        let mut transaction = Transaction::of(&tour.account);
+        transaction.effects.push(Effect::Forward(
+            ShardId(tour.shard),
+            tour.forward(&tour.question.stanza, payload),
+        ));
+        self.things
+            .tours
+            .insert((tour.forward.session, tour.forward.frame), tour);
+        self.finish(transaction, io);
+    }
+
+    /// The replies to a frame; `None` while its tour goes on.
+    pub(crate) fn toured(
+        &mut self,
+        session: SessionId,
+        frame: u64,
+        replies: Vec<Arc<Stanza>>,
+        io: &mut Io<'_>,
+    ) -> Option<Vec<Arc<Stanza>>> {
+        if self.things.tours.is_empty() {
+            return Some(replies);
+        }
+        let Some(mut tour) = self.things.tours.remove(&(session, frame)) else {
+            return Some(replies);
+        };
+        if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.shard < self.config.map.shards() {
+            self.visit(tour, io);
+            return None;
+        }
+        let stanza = &tour.request.stanza;
+        let reply = match (&tour.result, &tour.home) {
+            (Ok(found), Some(home)) => {
+                let attachment = Element::new("attachment", NS_HERONRY).with_children(found.clone());
+                let forward = tour.forward(stanza, Element::clone(&tour.request.payload).with_child(attachment));
+                let mut transaction = Transaction::of(&tour.account);
+                transaction
+                    .effects
+                    .push(Effect::Forward(self.config.shard_of(home.as_str()), forward));
+                self.finish(transaction, io);
+                return None;
+            }
+            (Ok(found), None) => Some(stanza.result(found.as_ref())),
+            (Err(error), _) => {
+                count_refusal(stanza, error, io);
+                stanza.error(error)
+            }
+        };
+        Some(reply.map(Arc::new).into_iter().collect())
+    }
+}

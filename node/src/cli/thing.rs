@@ -1,0 +1,90 @@
+//! `heronry thing`: the label with which an owner claims a thing. It needs no running broker.
+
+use clap::{Args, Subcommand, ValueEnum};
+use heronry_xmpp::{
+    jid::BareJid,
+    stanza::StanzaError,
+    xep::iot::{TagValue, Tags, malformed},
+};
+use qrcode::{
+    QrCode,
+    render::{svg, unicode::Dense1x2},
+};
+
+use super::{
+    failure::{Failure, USAGE},
+    printable, write_line,
+};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ThingCommand {
+    /// Print the QR code that claims a thing, for example: heronry thing qr SN=1042 MAN=example.org KEY=7f3a9c1e55d2
+    Qr(QrArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct QrArgs {
+    /// The tags that the thing registers. '#NAME=1.2' is a number; V, LAT, LON and ALT always are
+    #[arg(value_name = "NAME=VALUE", required = true)]
+    tags: Vec<String>,
+    /// Name the registry in the code, such as things.example.org
+    #[arg(long, value_name = "JID", value_parser = BareJid::parse, conflicts_with = "xep")]
+    registry: Option<BareJid>,
+    /// Encode the text of XEP-0347 §3.9 instead of an iotdisco: URI
+    #[arg(long)]
+    xep: bool,
+    /// What to print
+    #[arg(long, value_enum, default_value = "terminal")]
+    format: Format,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    /// The code for a dark terminal, and its text
+    Terminal,
+    /// An image for a label printer
+    Svg,
+    /// Only the text
+    Text,
+}
+
+pub(super) fn run(ThingCommand::Qr(args): ThingCommand) -> Result<(), Failure> {
+    let tags = tags(&args.tags).map_err(|error| Failure::new(USAGE, printable(&error.text.unwrap_or_default())))?;
+    let text = if args.xep {
+        tags.to_xep_label()
+    } else {
+        tags.to_uri(args.registry.as_ref())
+    };
+    let code = QrCode::new(&text)
+        .map_err(|error| Failure::new(USAGE, format!("the tags do not fit into a QR code: {error}")))?;
+    let label = match args.format {
+        Format::Text => text,
+        Format::Svg => code.render::<svg::Color<'_>>().build(),
+        Format::Terminal => {
+            let image = code
+                .render()
+                .dark_color(Dense1x2::Light)
+                .light_color(Dense1x2::Dark)
+                .build();
+            format!("{image}\n{text}")
+        }
+    };
+    write_line(label).map_err(|error| Failure::new(1, format!("the label cannot be written: {error}")))
+}
+
+fn tags(arguments: &[String]) -> Result<Tags, StanzaError> {
+    let mut tags = Tags::default();
+    for argument in arguments {
+        let pair = argument.split_once('=').filter(|(_, value)| !value.is_empty());
+        let (name, value) = pair.ok_or_else(|| malformed(format!("`{argument}` is not NAME=VALUE")))?;
+        let numeric = name.starts_with('#') || ["V", "LAT", "LON", "ALT"].contains(&name.to_uppercase().as_str());
+        let name = name.strip_prefix('#').unwrap_or(name);
+        tags.insert(name, TagValue::parse(name, value, numeric)?)?;
+    }
+    match tags.get(Tags::KEY) {
+        Some(_) => Ok(tags),
+        None => Err(malformed(
+            "add the thing's secret as KEY=…: without one, its other tags are enough to claim it",
+        )),
+    }
+}

@@ -1,0 +1,49 @@
+//! Metrics of the things service.
+
+use heronry_broker::things::Activity;
+use heronry_storage::Metric;
+
+pub(crate) const METRICS: &[Metric] = &[
+    Metric::counter("heronry_things_registry_changes_total", "Changes of the registry")
+        .with(&[("what", "`registered`, `claimed`, `disowned`, `unregistered`")])
+        .each(&[&["registered", "claimed", "disowned", "unregistered"]]),
+    Metric::counter(
+        "heronry_things_decisions_total",
+        "Decisions for devices and for the bridge",
+    )
+    .with(&[("result", "`allowed` (wholly or in part), `denied`")])
+    .each(&[&["allowed", "denied"]]),
+    Metric::counter("heronry_things_questions_total", "Questions sent to owners"),
+    Metric::counter("heronry_things_bridge_requests_total", "Requests to twins")
+        .with(&[(
+            "what",
+            "`relayed` to the thing, answered by its `twin`, `queued` until it wakes, `timeout`",
+        )])
+        .each(&[&["relayed", "twin", "queued", "timeout"]]),
+    Metric::counter("heronry_things_search_rows_total", "Rows that searches have examined"),
+    Metric::counter("heronry_things_requests_refused_total", "Requests that got an error")
+        .with(&[(
+            "condition",
+            "the stanza error, such as `item-not-found` for a wrong claim",
+        )])
+        .each(&[&["bad-request", "forbidden", "item-not-found", "resource-constraint"]]),
+];
+
+pub(super) fn count(activity: Activity) {
+    match activity {
+        Activity::Registry(what) => {
+            metrics::counter!("heronry_things_registry_changes_total", "what" => what).increment(1);
+        }
+        Activity::Decision(result) => {
+            metrics::counter!("heronry_things_decisions_total", "result" => result).increment(1);
+        }
+        Activity::Question => metrics::counter!("heronry_things_questions_total").increment(1),
+        Activity::Bridge(what) => {
+            metrics::counter!("heronry_things_bridge_requests_total", "what" => what).increment(1);
+        }
+        Activity::Searched(rows) => metrics::counter!("heronry_things_search_rows_total").increment(rows as u64),
+        Activity::Refused(condition) => {
+            metrics::counter!("heronry_things_requests_refused_total", "condition" => condition).increment(1);
+        }
+    }
+}
