@@ -70,3 +70,8 @@ fn the_streams_of_a_domain_share_its_limits() {
 fn messages_between_clusters_arrive_once_and_in_order_while_cores_are_killed() {
     check("failover 12000");
 }
+
+#[test]
+fn things_are_found_claimed_and_controlled_across_domains() {
+    check("things");
+}

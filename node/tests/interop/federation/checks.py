@@ -53,6 +53,38 @@ async def interoperates(product: str, proof: str) -> None:
     expect(await there.ask(disco), "identity")
 
 
+async def things() -> None:
+    """A search in a ring of three registries finds each thing once; a thing is claimed and controlled from another domain."""
+    await serve_names(f"{NAMES}*.b A {B}\n*.c A 127.0.0.4")
+    brokers = []
+    for name, ip in zip("abc", [A, B, "127.0.0.4"], strict=True):
+        certificate(f"{name}.example", f"DNS:{name}.example,DNS:*.{name}.example")
+        peers = [f"things.{other}.example" for other in "abc" if other != name]
+        brokers.append(Heronry(f"{name}.example", ip, {"things.peers": peers}))
+    await start(*brokers)
+    owner, lamp, meter = [await broker.device() for broker in brokers]
+
+    def request(kind: str, name: str, verb: str, attributes: str = "", tags: str = "<str name='KEY' value='k'/>") -> str:
+        payload = f"<{verb} xmlns='urn:xmpp:iot:discovery' {attributes}>{tags}</{verb}>"
+        return f"<iq type='{kind}' id='1' to='things.{name}.example'>{payload}</iq>"
+
+    expect(await meter.ask(request("set", "c", "register", "selfOwned='true'")), "result")
+    expect(await lamp.ask(request("set", "b", "register")), "result")
+    expect(await owner.ask(request("set", "b", "register")), "forbidden")
+    expect(await owner.ask(request("set", "b", "mine")), "claimed")
+    expect(await lamp.next(), "claimed")
+    expect(await owner.ask(request("get", "a", "search", "distributed='true'", "")), "debby")
+    found = [thing.get("jid") for _ in brokers for thing in (await owner.next()).findall(".//{*}thing")]
+    assert sorted(jid.split("@")[1] for jid in found) == ["b.example", "c.example"], found
+
+    await lamp.ask("<presence/>")
+    await lamp.ask("<iq type='set' id='2' to='things.b.example'><bridge xmlns='urn:heronry:things:0' generation='xep'/></iq>")
+    twin = f"{lamp.jid.split('@')[0]}@things.b.example"
+    owner.send(f"<iq type='set' id='3' to='{twin}'><set xmlns='urn:xmpp:iot:control'><int name='Level' value='7'/></set></iq>")
+    lamp.send(f"<iq type='result' id='{(await lamp.next()).get('id')}' to='things.b.example'/>")
+    expect(await owner.next(), "setResponse")
+
+
 async def dialing() -> None:
     """Service records, fall-back, IPv6 and IDNA; and what senders and operators learn when there is no server."""
     certificate("a.example")
