@@ -6,10 +6,12 @@
 
 mod error;
 mod features;
+pub mod framed;
 mod header;
 mod initiator;
 mod responder;
 mod sasl;
+pub mod websocket;
 
 pub use error::{StreamCondition, StreamError};
 pub use features::{Extensible, Features};

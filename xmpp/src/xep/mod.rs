@@ -3,6 +3,7 @@
 pub mod bidi;
 pub mod bind2;
 pub mod blocking;
+pub mod bosh;
 pub mod caps;
 pub mod carbons;
 pub mod commands;
@@ -17,6 +18,8 @@ pub mod dialback;
 pub mod disco;
 pub mod fast;
 pub mod hints;
+pub mod host_meta;
+pub mod http_upload;
 pub mod iot;
 pub mod mam;
 pub mod muc;

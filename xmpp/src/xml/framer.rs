@@ -246,6 +246,18 @@ impl Framer {
     }
 }
 
+/// Takes one complete element from the front of `input`, without a copy.
+pub(crate) fn take_element<'a>(input: &mut &'a [u8], limits: &Limits) -> Result<&'a [u8], XmlError> {
+    let mut scan = Scan::element();
+    let window = &input[..input.len().min(limits.bytes())];
+    if !window.starts_with(b"<") || !matches!(scan.run(window, limits)?, Some(Found::Element)) {
+        return Err(XmlError::NotWellFormed("not a complete element"));
+    }
+    let (element, rest) = input.split_at(scan.position());
+    *input = rest;
+    Ok(element)
+}
+
 /// Makes room for `more` bytes: doubles, but never beyond the limit.
 fn grow(bytes: &mut Vec<u8>, more: usize, limits: &Limits) {
     let needed = bytes.len() + more;

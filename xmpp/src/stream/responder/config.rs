@@ -175,12 +175,12 @@ impl ResponderConfig {
     }
 
     /// Appends the features of a stream that has not authenticated (RFC 6120 §5.3.1, §6.4.1).
-    pub(super) fn offer(&self, tls: Option<&ChannelBindings>, stream: &Opened, out: &mut String) {
+    pub(super) fn offer(&self, tls: Option<&ChannelBindings>, upgradable: bool, stream: &Opened, out: &mut String) {
         let mechanisms = self.offers(Profile::Core, tls, stream);
         let bindings: Vec<BindingType> = self.bindings(tls).kinds().collect();
         let starttls = match (tls, self.tls) {
             (Some(_), _) | (None, TlsPolicy::Off) => None,
-            (None, policy) => Some(policy == TlsPolicy::Required),
+            (None, policy) => upgradable.then_some(policy == TlsPolicy::Required),
         };
         let named = stream.named.as_ref();
         let extensible = Inline {

@@ -57,6 +57,8 @@ pub struct Responder {
     config: Arc<ResponderConfig>,
     /// The TLS channel, once there is one.
     tls: Option<ChannelBindings>,
+    /// The transport can be upgraded with STARTTLS.
+    upgradable: bool,
     stream: Opened,
     phase: Phase,
     /// Who authenticated, and with which version of its credentials.
@@ -96,6 +98,7 @@ impl Responder {
         Box::new(Self {
             config,
             tls,
+            upgradable: true,
             stream: Opened::default(),
             phase: Phase::Opening,
             account: None,
@@ -105,6 +108,11 @@ impl Responder {
             registered: false,
             inactive: false,
         })
+    }
+
+    /// Neither offers nor accepts STARTTLS (RFC 7395 §3.9, XEP-0206 §2).
+    pub fn forbid_starttls(&mut self) {
+        self.upgradable = false;
     }
 
     /// The limits for the next frame.
@@ -357,7 +365,8 @@ impl Responder {
         self.write_header(random, &mut text);
         match &self.account {
             None => {
-                self.config.offer(self.tls.as_ref(), &self.stream, &mut text);
+                self.config
+                    .offer(self.tls.as_ref(), self.upgradable, &self.stream, &mut text);
                 self.phase = Phase::Authenticating(Authenticating::default());
             }
             Some(_) => {
@@ -431,7 +440,7 @@ impl Responder {
     /// RFC 6120 §5.4.2
     fn starttls(&mut self) -> Vec<Output> {
         let idle = matches!(&self.phase, Phase::Authenticating(authenticating) if authenticating.is_idle());
-        if idle && self.tls.is_none() && self.config.tls != TlsPolicy::Off {
+        if idle && self.upgradable && self.tls.is_none() && self.config.tls != TlsPolicy::Off {
             self.phase = Phase::Handshake;
             return vec![
                 Output::Send(format!("<proceed xmlns='{TLS}'/>").into_bytes()),
