@@ -15,7 +15,7 @@ as_root() {
 # clang and libclang compile and bind RocksDB.
 needed=(g++ make curl ca-certificates clang libclang-dev)
 # For the interoperability tests, and for those that cut wires and freeze disks.
-[ "${1:-}" != tests ] || needed+=(python3-venv iproute2 nftables e2fsprogs)
+[ "${1:-}" != tests ] || needed+=(python3-venv chromium iproute2 nftables e2fsprogs)
 # For the image, and for linting scripts.
 [ "${1:-}" != tests ] || needed+=(buildah shellcheck)
 if command -v dpkg-query >/dev/null; then

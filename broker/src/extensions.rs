@@ -19,8 +19,8 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stream;
 use heronry_xmpp::xep::carbons as forwarding;
 use heronry_xmpp::xep::{
-    bind2, caps, contact_addresses, csi, data_forms, data_policy, date_time, delay, fast, hints, rsm, sasl_upgrade,
-    sasl2, sm, stanza_ids,
+    bind2, bosh, caps, contact_addresses, csi, data_forms, data_policy, date_time, delay, fast, hints, host_meta,
+    http_upload, rsm, sasl_upgrade, sasl2, sm, stanza_ids,
 };
 
 /// The features that answer requests. This order *is* the order of processing.
@@ -56,6 +56,11 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &sm::SPEC,
         &csi::SPEC,
         &heronry_xmpp::xep::component::SPEC,
+        &stream::websocket::SPEC,
+        &bosh::SPEC,
+        &bosh::SPEC_XMPP,
+        &host_meta::SPEC,
+        &http_upload::SPEC,
         &caps::SPEC,
         &caps::SPEC_2,
         &contact_addresses::SPEC_EXTENSIONS,

@@ -35,3 +35,4 @@ pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
 pub mod things;
+pub mod upload;

@@ -12,11 +12,17 @@ use crate::pubsub;
 use crate::session::Receipt;
 use crate::shard::{Config, Io, SessionIndex, Shard};
 use crate::things;
+use crate::upload;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
 
 /// Every kind of entity that has addresses beside those of accounts, in the order in which they are asked.
-static SERVICES: &[&dyn Service] = &[&pubsub::PubsubService, &muc::shard::RoomService, &things::ThingsService];
+static SERVICES: &[&dyn Service] = &[
+    &pubsub::PubsubService,
+    &muc::shard::RoomService,
+    &things::ThingsService,
+    &upload::UploadService,
+];
 
 /// Entities of one kind, at addresses of their own such as `pubsub.example.org`. Each is in the shard of its address and is evaluated there.
 pub(crate) trait Service: Sync {

@@ -19,6 +19,7 @@ mod start_error;
 pub mod telemetry;
 mod text_file;
 pub mod tls;
+mod upload;
 mod wire;
 
 pub use start_error::StartError;

@@ -9,6 +9,7 @@ mod core_part;
 mod edge_part;
 mod federation;
 mod health;
+mod http;
 mod leaving;
 mod membership;
 mod metrics;
@@ -80,6 +81,7 @@ pub struct Node {
 struct Listening {
     c2s: Vec<SocketAddr>,
     c2s_tls: Vec<SocketAddr>,
+    http: Vec<(&'static str, SocketAddr)>,
 }
 
 impl Listening {
@@ -87,6 +89,7 @@ impl Listening {
         Self {
             c2s: listeners.addresses(Begins::Clear),
             c2s_tls: listeners.addresses(Begins::Tls),
+            http: listeners.http_addresses(),
         }
     }
 }
@@ -164,6 +167,11 @@ impl Node {
     /// Where connections that begin with TLS are accepted; none before the node is [open](Self::open).
     pub fn c2s_tls(&self) -> &[SocketAddr] {
         self.listening.get().map_or(&[], |listening| &listening.c2s_tls)
+    }
+
+    /// The HTTP listeners, each named `http`, `https` or `upload`; none before the node is [open](Self::open).
+    pub fn http(&self) -> &[(&'static str, SocketAddr)] {
+        self.listening.get().map_or(&[], |listening| &listening.http)
     }
 
     /// Has the files of certificates looked at now, devices' and links', as is done at every `tls.check_interval`. To be called on a runtime.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustls::{
-    ServerConfig, SupportedProtocolVersion,
+    ConfigBuilder, ServerConfig, SupportedProtocolVersion, WantsVerifier,
     crypto::CryptoProvider,
     server::{ClientHello, ResolvesServerCert, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
@@ -96,6 +96,8 @@ pub struct TlsMaterial {
     /// For connections with TLS from the first byte: the client says the domain as the server's name, and `xmpp-client` is expected when it
     /// names protocols (XEP-0368 §2).
     pub direct: Arc<ServerConfig>,
+    /// For HTTP. It asks for no client certificate: a browser would present one on behalf of any page.
+    pub(crate) https: Arc<ServerConfig>,
     /// The certificates; the first is for whoever wants a domain that none is for.
     shown: Vec<Arc<Shown>>,
     /// Verifies what clients show.
@@ -159,9 +161,7 @@ impl TlsMaterial {
         let mut shown = Vec::with_capacity(certificates.len());
         for certificate in &certificates {
             let key = SingleCertAndKey::from(Arc::clone(&certificate.key));
-            let mut starttls = ServerConfig::builder_with_provider(crypto_provider())
-                .with_protocol_versions(&versions(config.tls.min_version))
-                .map_err(|error| StartError::Tls(format!("TLS cannot be set up: {error}")))?
+            let mut starttls = builder(config)?
                 .with_client_cert_verifier(Arc::clone(&clients))
                 .with_cert_resolver(Arc::new(key));
             // Of TLS 1.2 only with extended master secret (RFC 9325 §3.5): without it a channel has no exporter to bind to
@@ -180,6 +180,12 @@ impl TlsMaterial {
         let not_after = certificates.iter().map(|certificate| certificate.not_after).min();
         // A session is gone on with under the server's name that it began with, so its certificate is the same.
         direct.cert_resolver = Arc::new(ByName(certificates));
+        let mut https = builder(config)?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::clone(&direct.cert_resolver));
+        https.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
+        https.require_ems = true;
+        https.session_storage = sessions::Sessions::new(sessions);
         let mut files: Vec<_> = files
             .into_iter()
             .flat_map(|(certificate, key)| [certificate, key])
@@ -187,6 +193,7 @@ impl TlsMaterial {
         files.dedup();
         Ok(Self {
             direct: Arc::new(direct),
+            https: Arc::new(https),
             shown,
             clients,
             revocation_lists_good_until: lists_good_until,
@@ -233,6 +240,13 @@ fn chosen<'c>(certificates: impl Iterator<Item = &'c Certificate>, domain: Optio
     let mut certificates = certificates;
     let place = domain.and_then(|domain| certificates.position(|certificate| certificate.is_for(domain)));
     place.unwrap_or_default()
+}
+
+/// The beginning of a listener's TLS settings.
+fn builder(config: &Config) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, StartError> {
+    ServerConfig::builder_with_provider(crypto_provider())
+        .with_protocol_versions(&versions(config.tls.min_version))
+        .map_err(|error| StartError::Tls(format!("TLS cannot be set up: {error}")))
 }
 
 /// The versions from the lowest that is wanted on. Older ones than 1.2 do not exist here (RFC 9325 §3.1.1).

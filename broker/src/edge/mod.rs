@@ -8,6 +8,7 @@
 //! that are not released yet, the device's presence. When a shard gets a new leader the edge attaches with them
 //! ([`Connection::attach`]) and, once told [`ToEdge::Leading`], sends again what is unanswered.
 
+pub mod bosh;
 mod bound;
 mod changing;
 mod component;
@@ -260,6 +261,13 @@ impl Connection {
             conn,
             config,
             state: State::Negotiating(Box::new(Negotiating::new(responder))),
+        }
+    }
+
+    /// Neither offers nor accepts STARTTLS: for WebSocket and BOSH. To be called before the first frame.
+    pub fn forbid_starttls(&mut self) {
+        if let State::Negotiating(negotiating) = &mut self.state {
+            negotiating.responder.forbid_starttls();
         }
     }
 

@@ -10,6 +10,7 @@ use crate::feature::Feature;
 use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};
 use crate::muc;
+use crate::upload::UploadConfig;
 use crate::{extensions, pubsub};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid;
@@ -92,6 +93,8 @@ pub struct Config {
     pub contact_addresses: ContactAddresses,
     /// The things service.
     pub things: crate::things::Settings,
+    /// The upload service (XEP-0363); `None` when it is off.
+    pub upload: Option<UploadConfig>,
     /// When the cluster node was started (XEP-0012).
     pub started: Timestamp,
     /// The software's version (XEP-0092).
@@ -125,6 +128,7 @@ impl Config {
             federation: false,
             contact_addresses: ContactAddresses::default(),
             things: crate::things::Settings::default(),
+            upload: None,
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,

@@ -99,6 +99,7 @@ impl Table {
             // What waits for a session comes back as messages that are stored for its account.
             Self::Queue
             | Self::Stored
+            | Self::UploadQuota
             | Self::PrivateXml
             | Self::Vcard
             | Self::LastActivity
@@ -182,6 +183,7 @@ impl Table {
             | Self::Roster
             | Self::Blocked
             | Self::PubsubGrant
+            | Self::UploadQuota
             | Self::Tokens
             | Self::Vcard
             | Self::LastActivity

@@ -129,6 +129,8 @@ pub enum Table {
     RoomOccupant = 36,
     /// (room, real JID): the nickname of its occupant. Written by the room.
     RoomClient = 37,
+    /// (account): the upload slots of its current quota period. Written by the account.
+    UploadQuota = 55,
     /// (thing): how the service speaks to it. Written by the things service.
     ThingDevice = 80,
     /// (thing, node): its tags and its owner. Written by the things service.

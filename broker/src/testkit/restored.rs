@@ -234,6 +234,17 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
         let queued = crate::tables::shard_key(Table::FederationQueue, 0, &[7; 8]);
         before.entry(queue).or_default().insert(queued, Value::new());
         seen.insert(queue);
+        // Their domain has no upload service.
+        for account in &conversation.accounts {
+            let quota = account_key(Table::UploadQuota, account.as_str(), &[]);
+            let accounts = before.entry(Table::Account as u8).or_default();
+            if accounts.contains_key(&crate::account::management::key(account)) {
+                before
+                    .entry(Table::UploadQuota as u8)
+                    .or_default()
+                    .insert(quota, Value::new());
+            }
+        }
         let after = rows(&restore(&before));
         assert!(!after.contains_key(&queue), "{name}");
         seen.extend(before.keys().chain(after.keys()));

@@ -150,6 +150,9 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str) {
             ready.push_str(&format!(", {name} {address}"));
         }
     }
+    for (name, address) in node.http() {
+        ready.push_str(&format!(", {name} {address}"));
+    }
     let ready = format!("{ready}, admin {admin}");
 
     let domain = config.domains.first().map_or("localhost", String::as_str);

@@ -130,9 +130,13 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
         return refuse("tls.client_crl", problem);
     }
 
+    if let Err((key, problem)) = config.check_http().and_then(|()| config.check_upload()) {
+        return refuse(key, problem);
+    }
     for (key, networks) in [
         ("edge.banned", &config.edge.banned),
         ("edge.proxies", &config.edge.proxies),
+        ("edge.http_proxies", &config.edge.http_proxies),
     ] {
         for network in networks {
             if let Err(problem) = network.parse::<crate::edge::Network>() {

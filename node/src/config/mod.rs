@@ -11,6 +11,7 @@ mod contact;
 mod data_policy;
 mod federation;
 mod former_keys;
+mod http;
 pub mod keys;
 mod limits;
 mod load;
@@ -19,6 +20,7 @@ mod push;
 mod show;
 pub mod things;
 mod units;
+mod upload;
 
 use std::{
     net::SocketAddr,
@@ -55,6 +57,7 @@ pub use self::{
     load::{ConfigError, Loaded, Source, Sources},
     push::Push,
     show::{markdown, toml},
+    upload::Upload,
 };
 
 /// All of the configuration.
@@ -84,6 +87,8 @@ pub struct Config {
     pub push: Push,
     /// `[data_policy]`
     pub data_policy: DataPolicy,
+    /// `[upload]`
+    pub upload: Upload,
     /// `[contact]`
     pub contact: Contact,
     /// `[muc]`
@@ -128,6 +133,21 @@ pub struct Edge {
     /// Where clients connect with TLS from the first byte (XEP-0368). An address or a list; an empty list opens none.
     #[schemars(with = "Vec<units::Address>")]
     pub c2s_tls: Vec<SocketAddr>,
+    /// Where `/ws` (RFC 7395), `/bosh` (XEP-0206) and `/.well-known/host-meta` (XEP-0156) are served without TLS, for a proxy in front that ends
+    /// TLS. An address or a list; an empty list opens none.
+    #[schemars(with = "Vec<units::Address>")]
+    pub http: Vec<SocketAddr>,
+    /// As `http`, with TLS and the certificate of `[tls]`.
+    #[schemars(with = "Vec<units::Address>")]
+    pub https: Vec<SocketAddr>,
+    /// The URL to which host-meta appends `/ws` and `/bosh`, such as `https://xmpp.example.org`. When not set: scheme and host of each request.
+    pub http_url: Option<String>,
+    /// Networks of reverse proxies in front of `http`, `https` and `upload.listen` that name the client in `X-Forwarded-For`: bans and limits are
+    /// about that address then. The header of other peers is ignored.
+    pub http_proxies: Vec<String>,
+    /// Origins of the web pages that may use `/ws` and `/bosh`: `https://app.example.org`, `https://*.example.org`, or `*` for all. Others get
+    /// status 403. Clients that send no `Origin` are not affected.
+    pub origins: Vec<String>,
     /// The address at which devices reach this edge's `c2s`: a name or an IP address, with a port. When another edge is drained its devices are
     /// sent there (`see-other-host`, RFC 6120 §4.9.3.19); without it they find their own way.
     pub advertise: Option<String>,
@@ -441,6 +461,7 @@ impl Default for Config {
             federation: Federation::default(),
             push: Push::default(),
             data_policy: DataPolicy::default(),
+            upload: Upload::default(),
             contact: Contact::default(),
             muc: muc::Muc::default(),
             pubsub: Pubsub::default(),
@@ -496,6 +517,11 @@ impl Default for Edge {
         Self {
             c2s: vec![(any, 5222).into()],
             c2s_tls: vec![(any, 5223).into()],
+            http: Vec::new(),
+            https: Vec::new(),
+            http_url: None,
+            http_proxies: Vec::new(),
+            origins: vec!["*".to_owned()],
             advertise: None,
             advertise_tls: None,
             location: false,

@@ -135,6 +135,11 @@ impl Admission {
         Duration::from_millis(self.behind.load(Ordering::Relaxed))
     }
 
+    /// Whether the edge is too far behind for new streams.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.limits.behind_max.is_zero() && self.behind() > self.limits.behind_max
+    }
+
     /// Takes a connection from `address`, or says why not.
     pub(super) fn admit(
         self: &Arc<Self>,
@@ -144,13 +149,33 @@ impl Admission {
         if self.bans.have(address) {
             return Err(Refusal::Banned);
         }
-        if !self.limits.behind_max.is_zero() && self.behind() > self.limits.behind_max {
+        if self.is_busy() {
             return Err(Refusal::Busy);
         }
-        let block = Block::of(address);
-        if self.failed_logins.is_empty(block, now) {
+        if self.failed_logins.is_empty(Block::of(address), now) {
             return Err(Refusal::FailedLogins);
         }
+        self.count(address, now)
+    }
+
+    /// Takes an HTTP connection. It may be one of an established BOSH session, which neither load nor the failed logins of others must end.
+    pub(super) fn admit_http(
+        self: &Arc<Self>,
+        address: IpAddr,
+        now: Duration,
+    ) -> Result<(ConnectionPermit, UnauthenticatedPermit), Refusal> {
+        if self.bans.have(address) {
+            return Err(Refusal::Banned);
+        }
+        self.count(address, now)
+    }
+
+    fn count(
+        self: &Arc<Self>,
+        address: IpAddr,
+        now: Duration,
+    ) -> Result<(ConnectionPermit, UnauthenticatedPermit), Refusal> {
+        let block = Block::of(address);
         if !self.opened.take(block, now) {
             return Err(Refusal::Rate);
         }
@@ -197,6 +222,11 @@ impl UnauthenticatedPermit {
     /// The block of addresses that it is of.
     pub(super) fn block(&self) -> Block {
         self.block
+    }
+
+    /// Ends it, and takes the connection out of its block's rate.
+    pub(super) fn refund(self) {
+        self.admission.opened.give_back(self.block);
     }
 
     /// A login of this stranger has failed; says whether there may be another.

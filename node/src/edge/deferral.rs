@@ -53,6 +53,11 @@ impl PuttingOff {
         }
     }
 
+    /// Whether a busy edge can afford one more TLS handshake.
+    pub(super) fn may_handshake(&self, now: Duration) -> bool {
+        self.handshakes.take(Block::ALL, now)
+    }
+
     /// Tells a connection, which begins with `tls` or in the clear, that there is no room for it before `after`, if that can be done now. Until it has
     /// heard it, it keeps its `socket`'s place.
     pub(super) fn tell(
@@ -63,7 +68,7 @@ impl PuttingOff {
         after: Duration,
         now: Duration,
     ) {
-        if tls.is_some() && !self.handshakes.take(Block::ALL, now) {
+        if tls.is_some() && !self.may_handshake(now) {
             return;
         }
         let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {

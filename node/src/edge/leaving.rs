@@ -25,6 +25,7 @@ impl Doors {
             Begins::Server { .. } => None,
             Begins::Clear => self.clear.as_deref(),
             Begins::Tls => self.tls.as_deref(),
+            Begins::Http { .. } => None,
         }
     }
 }

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::net::sockopt;
+use rustls::ServerConfig;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::{
     Edge, EdgeLimits,
     admission::{ConnectionPermit, UnauthenticatedPermit},
     connection::Task,
+    http::{self, Site},
     metrics::{self, Phase},
     proxied,
     socket::{self, Socket},
@@ -38,6 +40,8 @@ pub(crate) enum Begins {
     Clear,
     /// With TLS (XEP-0368).
     Tls,
+    /// With an HTTP request.
+    Http { site: Site, tls: bool },
 }
 
 /// An address that is taken for a listener: no other process gets it, and whoever connects is refused until it is opened.
@@ -153,6 +157,9 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
     if let Begins::Server { tls } = begins {
         return super::federation::accept(edge, stream, peer, tls);
     }
+    if let Begins::Http { site, tls } = begins {
+        return http::accept(edge, stream, peer.ip(), site, tls);
+    }
     let (place, stranger) = match edge.admission.admit(peer.ip(), edge.clock.elapsed()) {
         Ok(admitted) => admitted,
         Err(refusal) => {
@@ -204,8 +211,23 @@ pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn socket::Simulated
 /// The handshake comes first; its memory is given back when the connection begins.
 async fn begin_tls(edge: Arc<Edge>, place: ConnectionPermit, stranger: UnauthenticatedPermit, stream: TcpStream) {
     let tls = edge.tls.current();
+    let Some((stream, unique)) = handshake(&edge, Arc::clone(&tls.direct), stream).await else {
+        return;
+    };
+    let shown = tls.shown(stream.get_ref().1.server_name());
+    let bindings = socket::bindings(&stream, unique, shown.server_end_point());
+    let socket = Socket::Tls(Box::new(stream));
+    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings)));
+}
+
+/// The TLS handshake with which a connection begins, and its `tls-unique`. `None`: it has failed or taken too long.
+pub(super) async fn handshake(
+    edge: &Edge,
+    config: Arc<ServerConfig>,
+    stream: TcpStream,
+) -> Option<(TlsStream<TcpStream>, Option<[u8; 12]>)> {
     let began = edge.clock.elapsed();
-    let accept = Noting::new(TlsAcceptor::from(Arc::clone(&tls.direct)).accept(stream));
+    let accept = Noting::new(TlsAcceptor::from(config).accept(stream));
     edge.phases.enter(Phase::Handshake);
     let handshake = tokio::time::timeout(edge.limits.tls_timeout, accept).await;
     edge.phases.leave(Phase::Handshake);
@@ -213,16 +235,17 @@ async fn begin_tls(edge: Arc<Edge>, place: ConnectionPermit, stranger: Unauthent
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {
             tracing::debug!(%error, "a TLS handshake failed");
-            return metrics::handshake_failed();
+            metrics::handshake_failed();
+            return None;
         }
-        Err(_) => return metrics::timed_out("tls"),
+        Err(_) => {
+            metrics::timed_out("tls");
+            return None;
+        }
     };
     let took = edge.clock.elapsed().saturating_sub(began);
     metrics::handshake_done(stream.get_ref().1.protocol_version(), took);
-    let shown = tls.shown(stream.get_ref().1.server_name());
-    let bindings = socket::bindings(&stream, unique, shown.server_end_point());
-    let socket = Socket::Tls(Box::new(stream));
-    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings)));
+    Some((stream, unique))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod connection;
 mod connections;
 mod deferral;
 pub(crate) mod federation;
+pub(crate) mod http;
 mod leaving;
 mod listener;
 mod mailbox;
@@ -96,6 +97,10 @@ pub(crate) struct Edge {
     config: Arc<heronry_broker::edge::Config>,
     /// For connections that begin with TLS.
     config_tls: Arc<heronry_broker::edge::Config>,
+    /// For WebSocket and BOSH, whose clients are told no location.
+    config_http: Arc<heronry_broker::edge::Config>,
+    /// Set once, before there are listeners.
+    http: OnceLock<Arc<http::Http>>,
     tls: Arc<Tls>,
     clock: Clock,
     limits: EdgeLimits,
@@ -135,6 +140,8 @@ impl Edge {
         let putting_off = PuttingOff::new(Arc::clone(&config.responder));
         Ok(Arc::new(Self {
             hub,
+            config_http: Arc::new(config.clone()),
+            http: OnceLock::new(),
             config_tls: Arc::new(heronry_broker::edge::Config {
                 location: location.tls,
                 ..config.clone()
@@ -180,6 +187,11 @@ impl Edge {
     /// These networks are proxies, whose connections begin with the PROXY protocol. To be called before listeners are opened.
     pub(crate) fn trust_proxies(&self, networks: Vec<Network>) {
         let _ = self.proxies.set(networks.into());
+    }
+
+    /// Sets what the HTTP listeners serve. To be called before they are opened.
+    pub(crate) fn serve_http(&self, http: http::Http) {
+        let _ = self.http.set(Arc::new(http));
     }
 
     /// These networks are banned by settings, and no others. Connections that there are from them end.
@@ -261,6 +273,15 @@ impl Listeners {
         self.accepting
             .spawn(listener::accept(Arc::clone(edge), listener, address, begins));
         Ok(())
+    }
+
+    /// The HTTP listeners, each with its name.
+    pub(crate) fn http_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        let named = self.addresses.iter().filter_map(|(begins, address)| match *begins {
+            Begins::Http { site, tls } => Some((site.listener_name(tls), *address)),
+            _ => None,
+        });
+        named.collect()
     }
 
     /// Where connections that begin so are accepted.

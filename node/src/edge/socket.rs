@@ -1,4 +1,4 @@
-//! The socket of a connection: in the clear, under TLS, on the way there, or gone.
+//! The socket of a connection: in the clear, under TLS, on the way there, carried by HTTP, or gone.
 
 use std::future::Future as _;
 use std::io;
@@ -15,6 +15,7 @@ use tokio::{
 };
 use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
 
+use super::http::{BoshSocket, WebSocket};
 use crate::tls::{self, Noting, Shown, TlsMaterial};
 
 /// The socket of a connection.
@@ -28,6 +29,11 @@ pub(super) enum Socket {
     Handshake(Box<Handshake>),
     /// Under TLS.
     Tls(Box<TlsStream<TcpStream>>),
+    /// A WebSocket, over one of the above.
+    #[expect(clippy::enum_variant_names, reason = "the name of the protocol")]
+    WebSocket(Box<WebSocket>),
+    /// A BOSH session.
+    Bosh(Box<BoshSocket>),
     /// Closed.
     Gone,
 }
@@ -69,6 +75,8 @@ impl Socket {
     pub(super) fn poll_read(&mut self, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         let mut buffer = ReadBuf::new(buffer);
         ready!(match self {
+            Self::WebSocket(socket) => return socket.poll_read(context, buffer.initialize_unfilled()),
+            Self::Bosh(socket) => return socket.poll_read(buffer.initialize_unfilled()),
             Self::Plain(stream) => Pin::new(stream).poll_read(context, &mut buffer),
             #[cfg(test)]
             Self::Simulated(stream) => Pin::new(stream).poll_read(context, &mut buffer),
@@ -86,6 +94,8 @@ impl Socket {
             #[cfg(test)]
             Self::Simulated(stream) => Pin::new(stream).poll_write(context, bytes),
             Self::Tls(stream) => Pin::new(&mut **stream).poll_write(context, bytes),
+            Self::WebSocket(socket) => socket.poll_write(context, bytes),
+            Self::Bosh(socket) => socket.poll_write(context, bytes),
             Self::Handshake(_) => Poll::Pending,
             Self::Gone => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         }
@@ -95,6 +105,7 @@ impl Socket {
     pub(super) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tls(stream) => Pin::new(&mut **stream).poll_flush(context),
+            Self::WebSocket(socket) => socket.poll_flush(context),
             _ => Poll::Ready(Ok(())),
         }
     }
@@ -106,7 +117,8 @@ impl Socket {
             #[cfg(test)]
             Self::Simulated(stream) => Pin::new(stream).poll_shutdown(context),
             Self::Tls(stream) => Pin::new(&mut **stream).poll_shutdown(context),
-            Self::Handshake(_) | Self::Gone => Poll::Ready(Ok(())),
+            Self::WebSocket(socket) => socket.poll_shutdown(context),
+            Self::Bosh(_) | Self::Handshake(_) | Self::Gone => Poll::Ready(Ok(())),
         }
     }
 
@@ -118,6 +130,8 @@ impl Socket {
             Self::Simulated(_) => return None,
             Self::Handshake(handshake) => handshake.accept.handshake().get_ref()?,
             Self::Tls(stream) => stream.get_ref().0,
+            Self::WebSocket(socket) => return Some(socket.client),
+            Self::Bosh(socket) => return Some(socket.client),
             Self::Gone => return None,
         };
         stream.peer_addr().ok().map(|peer| peer.ip())

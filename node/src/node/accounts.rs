@@ -266,6 +266,7 @@ const fn timeout_of(request: &Administer) -> Duration {
         | Administer::Delete(_)
         | Administer::Disable(_)
         | Administer::Enable(_)
+        | Administer::IsActive { .. }
         | Administer::Tokens(_)
         | Administer::Federation
         | Administer::Sessions { .. }

@@ -54,6 +54,7 @@ impl CorePart {
             federation: config.federation.enabled,
             contact_addresses: config.contact.addresses(),
             things: config.things.settings(),
+            upload: config.upload_service(&middle.upload_key),
             started: middle.clock.wall(),
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,

@@ -10,7 +10,7 @@ use crate::{
     clock::SystemRandom,
     config::{Config, Role},
     data,
-    edge::{Begins, Doors, Edge, Listeners, Reserved, federation::Federation},
+    edge::{Begins, Doors, Edge, Listeners, Reserved, federation::Federation, http::Site},
     tls::Tls,
 };
 
@@ -127,15 +127,22 @@ impl Addresses {
         if !config.roles.contains(&Role::Edge) {
             return Ok(Self::default());
         }
-        let clear = config
-            .edge
-            .c2s
-            .iter()
-            .map(|address| ("edge.c2s", Begins::Clear, *address));
-        let tls = config.edge.c2s_tls.iter();
-        let tls = tls.map(|address| ("edge.c2s_tls", Begins::Tls, *address));
-        let taken = clear
-            .chain(tls)
+        let http = |site, tls| Begins::Http { site, tls };
+        let listeners = [
+            ("edge.c2s", Begins::Clear, &config.edge.c2s),
+            ("edge.c2s_tls", Begins::Tls, &config.edge.c2s_tls),
+            ("edge.http", http(Site::Xmpp, false), &config.edge.http),
+            ("edge.https", http(Site::Xmpp, true), &config.edge.https),
+            (
+                "upload.listen",
+                http(Site::Upload, config.upload.has_tls()),
+                &config.upload.listen,
+            ),
+        ];
+        let addresses = listeners
+            .into_iter()
+            .flat_map(|(key, begins, addresses)| addresses.iter().map(move |address| (key, begins, *address)));
+        let taken = addresses
             .chain(config.federation.listeners())
             .map(|(key, begins, address)| {
                 let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });

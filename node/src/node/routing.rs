@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use heronry_broker::{link::EdgeId, shard::ShardMap};
+use heronry_broker::{link::EdgeId, shard::ShardMap, upload::SigningKey};
 
 use super::platform::Run;
 use crate::{
@@ -21,6 +21,8 @@ pub(super) struct Routing {
     pub(super) clock: Clock,
     pub(super) threads: Run,
     pub(super) map: ShardMap,
+    /// Shards sign upload tickets with it, and the edge checks them.
+    pub(super) upload_key: SigningKey,
     pub(super) inboxes: Arc<Inboxes>,
     pub(super) hub: Arc<ConnectionRegistry>,
     pub(super) router: Arc<Router>,
@@ -40,6 +42,7 @@ impl Routing {
             clock,
             threads,
             map,
+            upload_key: SigningKey::default(),
             router: Router::new(Arc::clone(&hub), Arc::clone(&inboxes), outboxes),
             inboxes,
             hub,

@@ -1,8 +1,9 @@
 //! The secret from which accounts that do not exist get their salts is the cluster's: edges that said different things of the same address
-//! would tell that there is no such account.
+//! would tell that there is no such account. The key for upload tickets is derived from it, too.
 
 use std::{sync::Arc, time::Duration};
 
+use heronry_broker::upload::SigningKey;
 use heronry_cluster::{
     map::{ClusterMap, Command, SECRET, is_secret},
     member::WeakMember,
@@ -15,12 +16,18 @@ use tokio::sync::watch;
 const TRY_AGAIN: Duration = Duration::from_secs(2);
 
 /// Has the edge take the cluster's secret, or the cluster this node's, if it has none. Says when that is done; until then the edge has its own.
-pub(super) fn agree(member: WeakMember, config: Arc<ResponderConfig>, own: Vec<u8>) -> watch::Receiver<bool> {
+pub(super) fn agree(
+    member: WeakMember,
+    config: Arc<ResponderConfig>,
+    upload_key: SigningKey,
+    own: Vec<u8>,
+) -> watch::Receiver<bool> {
     let (done, agreed) = watch::channel(false);
     tokio::spawn(async move {
         while let Some(secret) = wait(&member, &own).await {
             if let Some(secret) = secret {
                 config.unknown_users.agree(&secret);
+                upload_key.derive_from(&secret);
                 // Whoever waited may have given up.
                 let _ = done.send(true);
                 return;

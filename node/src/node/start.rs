@@ -60,6 +60,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     let core_part = CorePart::start(&config, &middle, Vec::new()).await?;
     let peering = Peering::new(&middle, Arc::clone(&core_part.shards));
     let accounts = Arc::new(Accounts::new(&config, &middle));
+    super::http::start(&config, &middle, &edge_part, &accounts)?;
     let member = membership::start(&config, machine, own, &peering, &edge_part, &middle.hub, &accounts).await?;
     if let Some(federation) = &edge_part.federation {
         super::federation::open(federation, &member, core_part.config.local_domains(), &config);
@@ -67,6 +68,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     let agreed = secret::agree(
         member.downgrade(),
         Arc::clone(&edge_part.responder),
+        middle.upload_key.clone(),
         edge_part.secret.clone(),
     );
     super::settings::apply(&member.downgrade(), &config.peer.settings);

@@ -27,7 +27,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 16] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 18] {
     [
         (
             "health",
@@ -39,6 +39,12 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 16] {
             "Sockets of devices: connections, TLS, logins, stanzas in and out.",
             crate::edge::METRICS,
         ),
+        (
+            "http",
+            "WebSocket, BOSH and other HTTP requests of clients.",
+            crate::edge::http::METRICS,
+        ),
+        ("upload", "Uploaded files.", crate::upload::METRICS),
         ("tls", "The certificate that devices are shown.", crate::tls::METRICS),
         (
             "shard",

@@ -324,6 +324,10 @@ fn administer_of(request: &Administer) -> administer::What {
         Administer::Disable(jid) => administer::What::Disable(jid.as_str().to_owned()),
         Administer::Enable(jid) => administer::What::Enable(jid.as_str().to_owned()),
         Administer::Federation => administer::What::Federation(Default::default()),
+        Administer::IsActive { account, since } => administer::What::IsActive(proto::IsActive {
+            jid: account.as_str().to_owned(),
+            since: since.0,
+        }),
         Administer::Tokens(jid) => administer::What::Tokens(jid.as_str().to_owned()),
         Administer::Revoke { account, client } => administer::What::Revoke(proto::Revoke {
             jid: account.as_str().to_owned(),
@@ -367,6 +371,10 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
         Some(administer::What::Disable(jid)) => Administer::Disable(address(&jid)?),
         Some(administer::What::Enable(jid)) => Administer::Enable(address(&jid)?),
         Some(administer::What::Federation(_)) => Administer::Federation,
+        Some(administer::What::IsActive(asked)) => Administer::IsActive {
+            account: address(&asked.jid)?,
+            since: Timestamp(asked.since),
+        },
         Some(administer::What::Tokens(jid)) => Administer::Tokens(address(&jid)?),
         Some(administer::What::Revoke(revoke)) => Administer::Revoke {
             account: address(&revoke.jid)?,

@@ -828,6 +828,8 @@ mod administer {
                 existing,
             }),
             restore().prop_map(Administer::Restore),
+            (bare(), any::<u64>().prop_map(Timestamp))
+                .prop_map(|(account, since)| Administer::IsActive { account, since }),
             (option::of(bare()), any::<u32>()).prop_map(|(account, from)| Administer::Sessions { account, from }),
             full().prop_map(|full| Administer::EndSession {
                 account: full.bare(),

@@ -48,3 +48,4 @@ mod slow;
 mod things;
 mod traces;
 mod unruly;
+mod web;

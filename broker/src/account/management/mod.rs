@@ -17,7 +17,7 @@ pub(crate) use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
 use crate::shard::{Effect, HeldToken, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
-use heronry_rows::{Rows, RowsError, Value, Write};
+use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
 use heronry_xmpp::stanza::Stanza;
@@ -46,6 +46,13 @@ pub enum Administer {
     Disable(BareJid),
     /// Ends that.
     Enable(BareJid),
+    /// Changes nothing, and is done if the account is enabled. An account that was created later than `since` is unknown.
+    IsActive {
+        /// Which account.
+        account: BareJid,
+        /// A time of its shard.
+        since: Timestamp,
+    },
     /// Tells which clients can log in with a token (XEP-0484).
     Tokens(BareJid),
     /// Makes tokens void. Sessions go on.
@@ -161,6 +168,7 @@ impl Administer {
             | Self::Delete(jid)
             | Self::Disable(jid)
             | Self::Enable(jid)
+            | Self::IsActive { account: jid, .. }
             | Self::Tokens(jid)
             | Self::Revoke { account: jid, .. }
             | Self::EndSession { account: jid, .. }
@@ -263,6 +271,10 @@ impl Shard {
                 }
                 Administered::Done
             }
+            (Ok(Some(row)), Administer::IsActive { since, .. }) if !row.disabled && row.created <= since.0 => {
+                Administered::Done
+            }
+            (Ok(Some(_)), Administer::IsActive { .. }) => Administered::Unknown,
             (Ok(Some(row)), Administer::Tokens(jid)) => self.tokens_held(&jid, row.version, io),
             (Ok(Some(row)), Administer::Revoke { account, client }) => {
                 self.revoke_tokens(transaction, &account, client, row.version, io)

@@ -18,7 +18,7 @@ pub(crate) struct AccountRow {
     keys: Vec<KeysRow>,
     /// In the shard's microseconds.
     #[prost(uint64, tag = "3")]
-    created: u64,
+    pub(super) created: u64,
     /// Whether it blocks anybody (XEP-0191): most do not, and then there is no row to look for.
     #[prost(bool, tag = "4")]
     pub(crate) blocks: bool,

@@ -5,6 +5,7 @@ mod before_auth;
 mod edge;
 mod federation;
 mod group;
+mod http;
 mod link;
 mod muc;
 mod pubsub;
@@ -13,6 +14,7 @@ mod rate;
 mod shard;
 mod store;
 mod things;
+mod upload;
 
 use std::time::Duration;
 
@@ -83,6 +85,10 @@ pub struct Limits {
     pub edge: Edge,
     /// `[limits.federation]`
     pub federation: Federation,
+    /// `[limits.http]`
+    pub http: http::Http,
+    /// `[limits.upload]`
+    pub upload: upload::Upload,
     /// `[limits.shard]`
     pub shard: Shard,
     /// `[limits.archive]`
@@ -159,6 +165,8 @@ impl Default for Limits {
             before_auth: BeforeAuth::default(),
             edge: Edge::default(),
             federation: Federation::default(),
+            http: http::Http::default(),
+            upload: upload::Upload::default(),
             shard: Shard::default(),
             archive: archive::Archive::default(),
             muc: muc::Muc::default(),

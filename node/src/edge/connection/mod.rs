@@ -8,6 +8,7 @@ mod writing;
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -27,6 +28,7 @@ use self::reading::READS;
 use super::{
     Edge,
     admission::{ConnectionPermit, UnauthenticatedPermit},
+    http::Site,
     listener::Begins,
     mailbox::{ConnectionMailbox, ToConnection},
     metrics::{self, Phase},
@@ -108,6 +110,8 @@ struct Established {
     _anonymous: Option<Box<UnauthenticatedPermit>>,
     /// When is looked whether the certificate that has let the device in would do so still, for the session does not outlast it.
     certificate_due: Tick,
+    /// The client's address, at an edge whose sockets may come from a load balancer.
+    proxied: Option<Box<IpAddr>>,
 }
 
 /// What a turn works with; one for each thread.
@@ -184,11 +188,22 @@ impl Task {
         if edge.admission.bans.have(stranger.address()) {
             port.send(ToConnection::Banned);
         }
+        let is_http = matches!(socket, Socket::WebSocket(_) | Socket::Bosh(_));
         let (begins, config) = match tls {
+            _ if is_http => (
+                Begins::Http {
+                    site: Site::Xmpp,
+                    tls: tls.is_some(),
+                },
+                &edge.config_http,
+            ),
             None => (Begins::Clear, &edge.config),
             Some(_) => (Begins::Tls, &edge.config_tls),
         };
-        let connection = Connection::new(port.conn(), Arc::clone(config), tls);
+        let mut connection = Connection::new(port.conn(), Arc::clone(config), tls);
+        if is_http {
+            connection.forbid_starttls();
+        }
         let since = edge.clock.elapsed();
         edge.phases.enter(Phase::Negotiating);
         Self {
@@ -223,6 +238,12 @@ impl Task {
         }
     }
 
+    /// With bytes that have been read from its socket already.
+    pub(super) fn with_unread(mut self, unread: &[u8]) -> Self {
+        self.unread = unread.to_vec();
+        self
+    }
+
     /// Takes a turn: messages, input, output.
     fn turn(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) -> Poll<()> {
         scratch.elapsed = self.edge.clock.elapsed();
@@ -232,6 +253,9 @@ impl Task {
         }
         let taken = self.port.take(context.waker());
         self.messages(taken, scratch);
+        if let Socket::Bosh(bosh) = &mut self.socket {
+            bosh.receive(context);
+        }
         let mut reads = READS;
         loop {
             self.handshake(context, scratch);
@@ -254,6 +278,9 @@ impl Task {
         }
         if scratch.began.is_some() {
             self.end_deliveries(scratch);
+        }
+        if let Socket::Bosh(bosh) = &mut self.socket {
+            bosh.expire(context);
         }
         self.close(context, scratch);
         self.submit(scratch);

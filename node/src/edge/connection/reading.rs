@@ -9,7 +9,7 @@ use std::{
 use heronry_xmpp::{stream::StreamError, xml::Frame};
 
 use super::{Scratch, Task};
-use crate::edge::{metrics, traffic};
+use crate::edge::{metrics, socket::Socket, traffic};
 
 /// Reads in one turn, or one that fills the buffer; then other connections have theirs.
 pub(super) const READS: usize = 4;
@@ -101,7 +101,12 @@ impl Task {
                 self.unread = input.to_vec();
                 return;
             }
-            match self.framer.next(&mut input, &self.connection.limits()) {
+            let limits = self.connection.limits();
+            let next = match &mut self.socket {
+                Socket::WebSocket(socket) => socket.next_frame(&mut self.framer, &mut input, &limits),
+                _ => self.framer.next(&mut input, &limits),
+            };
+            match next {
                 Ok(Some(frame)) => {
                     let share = self.takes_share(&frame, scratch.elapsed);
                     self.step(scratch, |connection, io| connection.frame(frame, io));

@@ -1,6 +1,6 @@
 //! Connection inputs. What a connection is told: by its shard, by others in this process, by the clock.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use heronry_broker::{
     edge::{Connection, Patience},
@@ -13,6 +13,7 @@ use crate::edge::{
     mailbox::{Taken, ToConnection},
     metrics,
     registry::ShardLeadership,
+    socket::Socket,
     tick::{TICK, Tick},
 };
 
@@ -83,7 +84,7 @@ impl Task {
             }
             ToConnection::Banned => {
                 let banned = |peer| self.edge.admission.bans.have(peer);
-                if self.closing.is_none() && self.socket.peer().is_some_and(banned) {
+                if self.closing.is_none() && self.client_address().is_some_and(banned) {
                     metrics::banned();
                     let error = StreamError::policy_violation().with_text("this address is banned");
                     self.step(scratch, |connection, io| connection.fail(error, io));
@@ -97,6 +98,19 @@ impl Task {
                 }
             }
         }
+    }
+
+    /// The address that bans are about: behind a load balancer it is not the socket's.
+    fn client_address(&self) -> Option<IpAddr> {
+        let admitted = self
+            .negotiation
+            .as_ref()
+            .map(|negotiation| negotiation.stranger.address());
+        let proxied = self
+            .established
+            .as_ref()
+            .and_then(|established| established.proxied.as_deref().copied());
+        self.socket.peer().map(|peer| admitted.or(proxied).unwrap_or(peer))
     }
 
     /// Ends the stream when the certificate that has let the device in would not do so now.
@@ -147,6 +161,10 @@ impl Task {
         }
         if let Some(negotiation) = self.negotiation.take() {
             metrics::established(elapsed.saturating_sub(negotiation.since));
+            if let Socket::Bosh(bosh) = &self.socket {
+                bosh.logged_in();
+            }
+            let proxied = (!self.edge.proxies().is_empty()).then(|| Box::new(negotiation.stranger.address()));
             let is_anonymous = self.connection.is_anonymous();
             let certified = negotiation.certified;
             let certificate_due = if certified {
@@ -154,7 +172,7 @@ impl Task {
             } else {
                 Tick::NEVER
             };
-            if is_anonymous || certified || self.edge.traffic.is_bounded() {
+            if is_anonymous || certified || proxied.is_some() || self.edge.traffic.is_bounded() {
                 let account = self.connection.account().unwrap_or_default();
                 let allowance = self.edge.traffic.allowance(account, negotiation.stranger.block());
                 let comes_too_soon = self.edge.traffic.comes_back_too_soon(&allowance, elapsed);
@@ -167,6 +185,7 @@ impl Task {
                     comes_too_soon,
                     _anonymous: is_anonymous.then(|| Box::new(negotiation.stranger)),
                     certificate_due,
+                    proxied,
                 }));
             }
         }

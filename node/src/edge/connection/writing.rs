@@ -51,7 +51,10 @@ impl Task {
     fn listens_less(&mut self, context: &Context<'_>, is_full: bool) {
         if is_full && self.connection.is_bound() {
             if self.choked == 0 {
-                metrics::slowed();
+                // Between two BOSH requests nothing can be written, however fast the client is.
+                if !matches!(self.socket, Socket::Bosh(_)) {
+                    metrics::slowed();
+                }
                 self.choked = CHOKED_TICKS;
             }
         } else if self.choked > 0 {
@@ -68,6 +71,10 @@ impl Task {
         if self.socket.is_handshake() {
             // Nobody is there who would understand.
             return self.gone(scratch);
+        }
+        if self.connection.is_bound() && matches!(self.socket, Socket::WebSocket(_)) {
+            // A WebSocket cannot be half closed: the close frame waits for the client's `<close/>` (RFC 7395 §3.6).
+            return;
         }
         if scratch.bytes.is_empty() && !self.shut_down {
             match self.socket.poll_shutdown(context) {

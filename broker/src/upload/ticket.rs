@@ -1,0 +1,121 @@
+//! Upload tickets: what a shard has granted, signed so that every edge can check it.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use prost::Message;
+use sha2::Sha256;
+
+use heronry_xmpp::random::Random;
+
+/// Everything but the unreserved characters of RFC 3986 §2.3.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// The right to upload one file. It is stored with the file.
+#[derive(Clone, PartialEq, Message)]
+pub struct Ticket {
+    /// The [`FileId`], as text.
+    #[prost(string, tag = "1")]
+    pub file: String,
+    /// The name that the uploader gave it.
+    #[prost(string, tag = "2")]
+    pub filename: String,
+    /// In bytes.
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    /// Its media type, if the request had one.
+    #[prost(string, optional, tag = "4")]
+    pub content_type: Option<String>,
+    /// The uploader's bare JID.
+    #[prost(string, tag = "5")]
+    pub owner: String,
+    /// The shard's time of the grant, in microseconds since the Unix epoch.
+    #[prost(uint64, tag = "6")]
+    pub issued: u64,
+    /// The upload must begin before this, in seconds since the Unix epoch.
+    #[prost(uint64, tag = "7")]
+    pub put_before: u64,
+}
+
+impl Ticket {
+    /// The file name for a URL or a header (RFC 8187 §3.2).
+    pub fn encoded_filename(&self) -> impl fmt::Display {
+        utf8_percent_encode(&self.filename, ENCODED)
+    }
+}
+
+/// Identifies a file, and is the secret that permits its download. It reveals nothing about the uploader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileId {
+    /// When the file is gone, in seconds since the Unix epoch.
+    pub expires: u64,
+    secret: u128,
+}
+
+impl FileId {
+    pub(super) fn new(expires: u64, random: &mut dyn Random) -> Self {
+        let mut secret = [0; 16];
+        random.fill(&mut secret);
+        let secret = u128::from_be_bytes(secret);
+        Self { expires, secret }
+    }
+
+    /// Reads exactly what [`Display`](fmt::Display) writes.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (expires, secret) = text.split_once('-')?;
+        let id = Self {
+            expires: expires.parse().ok()?,
+            secret: u128::from_str_radix(secret, 16).ok()?,
+        };
+        (id.to_string() == text).then_some(id)
+    }
+}
+
+impl fmt::Display for FileId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:032x}", self.expires, self.secret)
+    }
+}
+
+/// The key for tickets, shared by its clones. It signs and accepts nothing before [`Self::derive_from`].
+#[derive(Clone, Default)]
+pub struct SigningKey(Arc<OnceLock<Hmac<Sha256>>>);
+
+impl SigningKey {
+    /// Derives the key from the cluster's secret; later calls do nothing.
+    pub fn derive_from(&self, secret: &[u8]) {
+        let keyed = |key: &[u8]| Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+        let key = keyed(b"heronry upload ticket").chain_update(secret).finalize();
+        self.0.get_or_init(|| keyed(&key.into_bytes()));
+    }
+
+    /// The ticket and its signature, as text for a URL.
+    pub(super) fn sign(&self, ticket: &Ticket) -> Option<String> {
+        let mut bytes = ticket.encode_to_vec();
+        let signature = self.0.get()?.clone().chain_update(&bytes).finalize();
+        bytes.extend_from_slice(&signature.into_bytes());
+        Some(URL_SAFE_NO_PAD.encode(bytes))
+    }
+
+    /// The ticket in `signed`, if this key has signed it.
+    pub fn verify(&self, signed: &str) -> Option<Ticket> {
+        let bytes = URL_SAFE_NO_PAD.decode(signed).ok()?;
+        let (ticket, signature) = bytes.split_last_chunk::<32>()?;
+        self.0
+            .get()?
+            .clone()
+            .chain_update(ticket)
+            .verify_slice(signature)
+            .ok()?;
+        Ticket::decode(ticket).ok()
+    }
+}
+
+impl fmt::Debug for SigningKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SigningKey")
+    }
+}

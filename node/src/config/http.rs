@@ -1,0 +1,99 @@
+//! The keys of `[edge]` and `[limits.http]` for WebSocket and BOSH: their checks, and the edge's form of them.
+
+use std::time::Duration;
+
+use heronry_broker::edge::bosh;
+use hyper::Uri;
+
+use super::Config;
+use crate::edge::http::{HttpConfig, OriginPattern};
+
+/// A key, and what is wrong with its value.
+pub(super) type Problem = (&'static str, String);
+
+impl Config {
+    /// The settings of the HTTP listeners. Invalid entries were refused when the configuration was read.
+    pub(crate) fn http(&self) -> HttpConfig {
+        let (edge, limits) = (&self.edge, &self.limits.http);
+        HttpConfig {
+            origins: edge
+                .origins
+                .iter()
+                .filter_map(|origin| OriginPattern::parse(origin))
+                .collect(),
+            proxies: edge
+                .http_proxies
+                .iter()
+                .filter_map(|network| network.parse().ok())
+                .collect(),
+            url: edge.http_url.as_ref().map(|url| url.trim_end_matches('/').to_owned()),
+            idle_timeout: limits.idle_timeout,
+            head_bytes_max: limits.head_bytes_max,
+            bosh_bytes_max: limits.bosh_bytes_max,
+            bosh: bosh::Limits {
+                wait_max: limits.bosh_wait_max,
+                inactivity: limits.bosh_inactivity,
+                pause_max: limits.bosh_pause_max,
+            },
+        }
+    }
+
+    /// Finds the first of these keys that makes no sense.
+    pub(super) fn check_http(&self) -> Result<(), Problem> {
+        let (edge, limits) = (&self.edge, &self.limits.http);
+        check_url("edge.http_url", edge.http_url.as_deref())?;
+        if let Some(origin) = edge
+            .origins
+            .iter()
+            .find(|origin| OriginPattern::parse(origin).is_none())
+        {
+            let forms = "`https://app.example.org`, `https://*.example.org` or `*`";
+            return Err((
+                "edge.origins",
+                format!("names `{origin}`, which is no origin such as {forms}"),
+            ));
+        }
+        if limits.head_bytes_max < 8 << 10 {
+            return Err(("limits.http.head_bytes_max", "must be at least 8 KiB".to_owned()));
+        }
+        let is_served = !(edge.http.is_empty() && edge.https.is_empty());
+        if is_served && limits.bosh_bytes_max <= self.limits.stanza_bytes_max {
+            return Err((
+                "limits.http.bosh_bytes_max",
+                "must be larger than `limits.stanza_bytes_max`".to_owned(),
+            ));
+        }
+        check_times(&[
+            ("limits.http.idle_timeout", limits.idle_timeout),
+            ("limits.http.bosh_wait_max", limits.bosh_wait_max),
+            ("limits.http.bosh_inactivity", limits.bosh_inactivity),
+            ("limits.http.bosh_pause_max", limits.bosh_pause_max),
+        ])
+    }
+}
+
+/// Refuses what is no HTTP URL to which a path can be appended.
+pub(super) fn check_url(key: &'static str, url: Option<&str>) -> Result<(), Problem> {
+    let is_base = |url: &str| {
+        let has_host = url
+            .parse::<Uri>()
+            .is_ok_and(|url| url.host().is_some_and(|host| !host.is_empty()));
+        has_host && (url.starts_with("https://") || url.starts_with("http://")) && !url.contains(['?', '#', '@'])
+    };
+    match url {
+        Some(url) if !is_base(url) => Err((key, format!("must be a URL such as `https://example.org`, not `{url}`"))),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses times that whole seconds or a date cannot express.
+pub(super) fn check_times(times: &[(&'static str, Duration)]) -> Result<(), Problem> {
+    let century = Duration::from_hours(36_525 * 24);
+    match times
+        .iter()
+        .find(|(_, time)| !(Duration::from_secs(1)..=century).contains(time))
+    {
+        Some((key, _)) => Err((key, "must be between 1s and 100years".to_owned())),
+        None => Ok(()),
+    }
+}

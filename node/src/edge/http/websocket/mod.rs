@@ -1,0 +1,54 @@
+//! XMPP over WebSocket (RFC 7395, RFC 6455): the opening handshake.
+
+mod decoder;
+mod socket;
+
+use axum::body::Body;
+use heronry_xmpp::stream::websocket::SUBPROTOCOL;
+use hyper::{StatusCode, header};
+use tungstenite::handshake::server::create_response_with_body;
+
+pub(in crate::edge) use self::socket::WebSocket;
+use super::{
+    Request,
+    peer::{self, Client, Peer, Permits},
+    response::{self, HttpError, Response},
+};
+
+/// Answers a handshake. After status 101 the connection becomes a [`WebSocket`]. No extension is negotiated, so there is no compression.
+///
+/// # Errors
+/// Status 400 without the subprotocol `xmpp` (RFC 7395 §3.1).
+pub(super) fn upgrade(peer: &Peer, client: Client, request: &Request) -> Result<Response, HttpError> {
+    let Ok(mut response) = create_response_with_body(request, Body::empty) else {
+        // RFC 6455 §4.2.2
+        let mut response = HttpError(
+            StatusCode::UPGRADE_REQUIRED,
+            "this is an endpoint for XMPP over WebSocket",
+        )
+        .into();
+        response::set(&mut response, header::UPGRADE, "websocket");
+        response::set(&mut response, header::SEC_WEBSOCKET_VERSION, "13");
+        return Ok(response);
+    };
+    if !peer::list(request.headers(), "sec-websocket-protocol").any(|offered| offered == SUBPROTOCOL.as_bytes()) {
+        return Err(HttpError(
+            StatusCode::BAD_REQUEST,
+            "Sec-WebSocket-Protocol must include xmpp",
+        ));
+    }
+    // One socket counts once: as a stream from here on.
+    peer.exempt();
+    *peer.permits() = Permits::default();
+    match peer.admit_stream(client) {
+        Ok(stream) => {
+            peer.permits().upgraded = Some(stream);
+            response::set(&mut response, header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL);
+        }
+        Err(error) => {
+            response = error.into();
+            response::set(&mut response, header::CONNECTION, "close");
+        }
+    }
+    Ok(response)
+}

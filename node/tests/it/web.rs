@@ -1,0 +1,57 @@
+//! WebSocket, BOSH, host-meta and uploads, by the clients in `node/tests/interop/web`.
+
+use std::{path::Path, process::Command};
+
+use crate::{
+    interop::python,
+    process::{ended, own_address},
+};
+
+/// Runs a script, which starts its own brokers, and counts the checks that hold.
+fn checks(script: &str, expected: usize) {
+    let output = Command::new(python())
+        .arg("-B")
+        .arg(
+            Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join("tests/interop/web")
+                .join(script),
+        )
+        .args([
+            "--heronry",
+            env!("CARGO_BIN_EXE_heronry"),
+            "--host",
+            &own_address().to_string(),
+        ])
+        .output();
+    let stdout = ended(output.unwrap()).ok().stdout;
+    assert_eq!(
+        stdout.lines().filter(|line| line.starts_with("ok ")).count(),
+        expected,
+        "{stdout}"
+    );
+}
+
+#[test]
+fn websocket_bosh_and_host_meta_follow_their_documents() {
+    checks("bindings.py", 8);
+}
+
+#[test]
+fn origins_bans_and_limits_hold_at_the_http_listeners() {
+    checks("admission.py", 8);
+}
+
+#[test]
+fn files_are_uploaded_served_safely_and_expire() {
+    checks("uploads.py", 11);
+}
+
+#[test]
+fn files_and_web_sessions_outlive_their_nodes() {
+    checks("clustered.py", 3);
+}
+
+#[test]
+fn strophe_xmpp_js_and_stanza_work_in_chromium() {
+    checks("browser.py", 14);
+}
