@@ -99,6 +99,28 @@ federation:
   s2s: 5269
   s2sTls: 5270
 
+# WebSocket, BOSH and host-meta (docs/web.md), at the Service NAME-web. `tls` and `service` apply to uploads, too.
+web:
+  enabled: false
+  port: 443
+  # false: plain HTTP, for an Ingress that ends TLS. Name its pods' network in config.edge.http_proxies.
+  tls: true
+  service:
+    type: LoadBalancer
+    # BOSH needs all requests of a client at one edge.
+    sessionAffinity: ClientIP
+    annotations: {}
+
+# File uploads (docs/uploads.md).
+upload:
+  # Where clients reach `port` of the Service NAME-web, such as https://files.example.org:5443. Empty: no uploads.
+  url: ""
+  port: 5443
+  # s3://BUCKET/PREFIX; endpoint and region are in config.upload. With `single` it may be empty: files are on the volume.
+  store: ""
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  existingSecret: ""
+
 # The certificate that devices see: of a secret with tls.crt and tls.key, or of an issuer of cert-manager. With neither the chart signs one
 # itself. A renewed one is used without a restart.
 tls:

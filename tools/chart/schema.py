@@ -21,6 +21,8 @@ OURS = {
     "federation.enabled",
     "federation.listen",
     "federation.listen_tls",
+    "edge.http",
+    "edge.https",
     "limits.edge.connections_max",
     "limits.edge.handovers_per_second_max",
     "peer.advertise",
@@ -36,6 +38,10 @@ OURS = {
     "storage.data",
     "tls.certificate",
     "tls.key",
+    "upload.listen",
+    "upload.store",
+    "upload.tls",
+    "upload.url",
 }
 
 Schema = dict[str, Any]

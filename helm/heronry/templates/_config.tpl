@@ -21,6 +21,7 @@
 {{- /* In pods, 5269 is the port of cluster nodes. */}}
 {{- $_ := set $ours "federation" (dict "enabled" true "listen" (list (printf "%s:5369" $any)) "listen_tls" (list (printf "%s:5370" $any))) }}
 {{- end }}
+{{- $ours = mergeOverwrite $ours (include "heronry.webConfig" . | fromYaml) }}
 {{- if ne .role "single" }}
 {{- /* Cores beyond the third join those three, so more of them change nothing here, and restart nobody. */}}
 {{- $seeds := list }}

@@ -58,6 +58,10 @@ spec:
         - name: HERONRY_PEER__ZONE
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         {{- end }}
+      {{- if and .root.Values.upload.existingSecret (ne .role "core") }}
+      envFrom:
+        - secretRef: {name: {{ .root.Values.upload.existingSecret }}}
+      {{- end }}
       ports:
         - {name: admin, containerPort: 5280}
         {{- if and .root.Values.federation.enabled (ne .role "core") }}
@@ -65,6 +69,9 @@ spec:
         - {name: s2s-tls, containerPort: 5370}
         {{- end }}
         {{- if ne .role "core" }}
+        {{- range include "heronry.webPorts" .root | fromJsonArray }}
+        - {name: {{ .name }}, containerPort: {{ .pod }}}
+        {{- end }}
         - {name: c2s, containerPort: 5222}
         - {name: c2s-tls, containerPort: 5223}
         {{- end }}

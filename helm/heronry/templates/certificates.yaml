@@ -7,7 +7,7 @@ metadata:
   labels: {{- include "heronry.labels" . | nindent 4 }}
 spec:
   secretName: {{ include "heronry.tlsSecret" . }}
-  dnsNames: {{- include "heronry.domains" . | fromJsonArray | toYaml | nindent 4 }}
+  dnsNames: {{- include "heronry.certificateNames" . | fromJsonArray | toYaml | nindent 4 }}
   issuerRef: {name: {{ .Values.tls.issuer.name }}, kind: {{ .Values.tls.issuer.kind }}}
   privateKey: {rotationPolicy: Always}
 {{- end }}

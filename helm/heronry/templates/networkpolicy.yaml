@@ -30,6 +30,9 @@ spec:
     {{- end }}
     # Devices. Cores have no such listener.
     - ports:
+        {{- range include "heronry.webPorts" . | fromJsonArray }}
+        - {port: {{ .pod }}}
+        {{- end }}
         - {port: 5222}
         - {port: 5223}
 {{- end }}

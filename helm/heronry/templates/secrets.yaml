@@ -11,7 +11,7 @@ data:
   token: {{ dig "data" "token" "" $old | default (randAlphaNum 43 | b64enc) }}
 {{- end }}
 {{- if not (or .Values.tls.existingSecret .Values.tls.issuer.name) }}
-{{- $domains := include "heronry.domains" . }}
+{{- $domains := include "heronry.certificateNames" . }}
 {{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-tls" $name) }}
 ---
 apiVersion: v1
