@@ -18,6 +18,8 @@ needed=(g++ make curl ca-certificates clang libclang-dev)
 [ "${1:-}" != tests ] || needed+=(python3-venv chromium iproute2 nftables e2fsprogs)
 # For the image, and for linting scripts.
 [ "${1:-}" != tests ] || needed+=(buildah shellcheck)
+# A chat client in a terminal, for rooms.
+[ "${1:-}" != tests ] || needed+=(profanity tmux)
 if command -v dpkg-query >/dev/null; then
   missing=()
   for package in "${needed[@]}"; do

@@ -62,6 +62,11 @@ fn a_domain_taken_off_allow_is_silent_and_an_idle_one_is_forgotten() {
 }
 
 #[test]
+fn a_user_of_another_server_visits_a_room() {
+    check("rooms");
+}
+
+#[test]
 fn the_streams_of_a_domain_share_its_limits() {
     check("limits");
 }

@@ -76,6 +76,8 @@ fn slixmpp_devices_publish_and_subscribe() {
 #[test]
 fn slixmpp_reads_and_controls_things_of_another_generation() {
     checks(&python(), "things.py", &[], 2);
+fn slixmpp_and_profanity_meet_in_rooms() {
+    checks(&python(), "rooms.py", &[], 4);
 }
 
 #[test]

@@ -37,6 +37,7 @@ mod proxy;
 mod quiet;
 mod readme;
 mod released;
+mod rooms;
 mod said;
 mod sdk;
 mod sdk_pubsub;

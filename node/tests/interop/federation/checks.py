@@ -83,6 +83,35 @@ async def things() -> None:
     owner.send(f"<iq type='set' id='3' to='{twin}'><set xmlns='urn:xmpp:iot:control'><int name='Level' value='7'/></set></iq>")
     lamp.send(f"<iq type='result' id='{(await lamp.next()).get('id')}' to='things.b.example'/>")
     expect(await owner.next(), "setResponse")
+async def rooms() -> None:
+    """A user of Prosody visits a room here, and is removed when its server has lost it."""
+    certificate("a.example", "DNS:a.example,DNS:*.a.example")
+    certificate("b.example")
+    await serve_names(NAMES)
+    ours, theirs = Heronry("a.example", A, {"muc.lock_new_rooms": False}), Prosody("b.example", B, external=True)
+    await start(ours, theirs)
+    here, there = await ours.device(), await theirs.device()
+    room = "hall@conference.a.example"
+    enter = f"<presence to='{room}/{{}}'><x xmlns='http://jabber.org/protocol/muc'/></presence>"
+    speak = f"<message type='groupchat' to='{room}'><body>hark</body></message>"
+
+    expect(await there.ask(enter.format("guest")), "not-allowed")
+    expect(await here.ask(enter.format("host")), "status")
+    expect(await here.next(), "subject")
+    there.send(enter.format("guest") + speak)
+    for device, names in [(there, ["item", "status", "subject", "body"]), (here, ["item", "body"])]:
+        for name in names:
+            expect(await device.next(), name)
+    here.chat(f"{room}/guest", "psst")
+    await there.hears("psst")
+
+    await theirs.stop(kill=True)
+    await until(lambda: not ours.streams())
+    await theirs.start()
+    expect(await here.ask(speak), "body")
+    while (removal := await here.next()).get("type") != "unavailable":
+        pass
+    assert removal.find(".//{*}status").get("code") == "333"
 
 
 async def dialing() -> None:
