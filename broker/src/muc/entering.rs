@@ -11,6 +11,7 @@ use super::presence::Cause;
 use super::room::{Room, check_size};
 use super::routing::{Sender, root_of};
 use super::rows::{Occupant, folded};
+use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Condition, ErrorType, Kind, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xep::muc::{self, Affiliation, Role, Status};
 use heronry_xmpp::xml::Element;
@@ -234,7 +235,19 @@ impl Room<'_> {
         if stanza.size() <= self.limits.presence_bytes_max {
             departed.presence = self.sanitized(stanza, &root_of(stanza)?).encode();
         }
-        self.remove_client(sender, occupant, departed, Cause::reflecting(stanza))
+        // §10.1.3: the creator of a locked room has become unavailable. One that exits by its occupant JID gets the plain presence of
+        // §7.14: with `<destroy/>` in it, Smack blocks when it enters again.
+        let is_last = self.state.occupants == 1 && occupant.clients.len() == 1;
+        let destroys = self.row.locked && is_last && stanza.to.as_ref().is_some_and(Jid::is_bare);
+        self.remove_client(
+            sender,
+            occupant,
+            departed,
+            Cause {
+                destroys,
+                ..Cause::reflecting(stanza)
+            },
+        )
     }
 
     /// §11.1, §18.1.2: removes a client that the room's stanzas do not reach.
@@ -262,13 +275,7 @@ impl Room<'_> {
         }
     }
 
-    fn remove_client(
-        &mut self,
-        sender: &Sender,
-        occupant: &Occupant,
-        mut departed: Occupant,
-        mut cause: Cause,
-    ) -> Result {
+    fn remove_client(&mut self, sender: &Sender, occupant: &Occupant, mut departed: Occupant, cause: Cause) -> Result {
         let leaver = &sender.client;
         let mut rest = occupant.clone();
         // The end of a session may arrive after the same resource has entered again.
@@ -281,8 +288,6 @@ impl Room<'_> {
         self.count("exited");
         if rest.clients.is_empty() {
             self.save_occupant(Some(occupant), None);
-            // §10.1.3.
-            cause.destroys = self.row.locked && self.state.occupants == 0;
             return self.announce(&departed, &cause);
         }
         self.send(&departed.clients, &self.self_presence(&departed, &cause)?);
