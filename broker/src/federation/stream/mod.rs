@@ -12,6 +12,8 @@ mod inbound;
 mod initiating;
 mod outbound;
 mod responding;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -7,6 +7,7 @@ mod at_once;
 mod clock;
 mod closing;
 mod fanout;
+mod federation;
 mod location;
 mod lost;
 mod management;
