@@ -137,6 +137,7 @@ impl Edge {
         limits: EdgeLimits,
         password_threads: usize,
     ) -> std::io::Result<Arc<Self>> {
+        federation::metrics::begin();
         let putting_off = PuttingOff::new(Arc::clone(&config.responder));
         Ok(Arc::new(Self {
             hub,
@@ -256,6 +257,9 @@ impl Edge {
 
     /// Ends all streams and waits until every session has been given to its shard.
     pub(crate) async fn stop(&self) {
+        if let Some(federation) = self.hub.federation() {
+            federation.stop();
+        }
         self.hub.end_all(&StreamError::system_shutdown());
         self.hub.connections.until_empty().await;
     }

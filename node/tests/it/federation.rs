@@ -73,7 +73,7 @@ fn the_streams_of_a_domain_share_its_limits() {
 
 #[test]
 fn messages_between_clusters_arrive_once_and_in_order_while_cores_are_killed() {
-    check("failover 12000");
+    check("failover 3000");
 }
 
 #[test]

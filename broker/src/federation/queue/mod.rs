@@ -267,10 +267,13 @@ impl Shard {
 
     /// Returns what is overdue, stores what has waited, dials again, and forgets idle pairs.
     pub(crate) fn tick_federation(&mut self, io: &mut Io<'_>) {
-        let timeout = self.config.limits.federation.timeout;
+        let limits = &self.config.limits.federation;
+        // Remembered failures must not take the places of pairs that have stanzas.
+        let is_crowded = self.federation.pairs.len() > limits.pairs_max / 2;
+        let keep = if is_crowded { Duration::ZERO } else { limits.timeout };
         self.federation
             .pairs
-            .retain(|_, queue| !queue.is_idle(io.elapsed, timeout));
+            .retain(|_, queue| !queue.is_idle(io.elapsed, keep));
         let waiting = self
             .federation
             .pairs

@@ -107,7 +107,7 @@ impl Federation {
                 format_args!("{} is not served by this cluster", pair.local),
             ))
         } else if self.is_leaving() {
-            Err(Failure::temporary(Step::Edge, "this edge is being drained"))
+            Err(Failure::temporary(Step::Edge, "this edge is leaving"))
         } else {
             Ok(())
         }

@@ -2,17 +2,19 @@
 //!
 //! The system's name servers are asked, and caching and DNSSEC validation are left to them. Their verdict is the AD bit of an answer (RFC 6840 §5.7).
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures::StreamExt as _;
 use heronry_broker::federation::{Failure, Step};
 use heronry_xmpp::random::Random as _;
-use hickory_resolver::config::NameServerConfig;
+use hickory_resolver::config::{NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::{DnsError, DnsHandle as _, NetError, runtime::TokioRuntimeProvider};
 use hickory_resolver::proto::op::{DnsRequest, DnsRequestOptions, Query, ResponseCode};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, system_conf};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 
 use super::certificate::Tlsa;
 use crate::clock::SystemRandom;
@@ -34,6 +36,10 @@ pub(super) struct Resolver {
     /// Whether the AD bit is believed.
     validates: bool,
     blocked: Vec<Network>,
+    /// Queries have a thread of their own: the attempts for many dead domains must not wait in line with stanzas.
+    thread: Handle,
+    /// The thread ends when this is dropped.
+    _stop: oneshot::Sender<()>,
 }
 
 /// A server of a domain.
@@ -67,10 +73,18 @@ struct Answer {
 impl Resolver {
     /// Reads `/etc/resolv.conf` and `/etc/hosts`.
     pub(super) fn of_system(config: &config::Federation) -> Result<Self, StartError> {
-        let failed = |error| StartError::Failed(format!("federation needs a name server in /etc/resolv.conf: {error}"));
-        let (system, options) = system_conf::read_system_conf().map_err(failed)?;
+        let failed = |error| StartError::Failed(format!("the resolver cannot be set up: {error}"));
+        let (system, options) = system_conf::read_system_conf().unwrap_or_else(|error| {
+            // As resolv.conf(5) has it.
+            tracing::warn!(%error, "/etc/resolv.conf gives no name server: federation asks this machine");
+            let local = NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into());
+            (ResolverConfig::from_name_servers(vec![local]), ResolverOpts::default())
+        });
         let is_local = system.name_servers.iter().all(|server| server.ip.is_loopback());
+        let (thread, stop) = start_thread().map_err(NetError::from).map_err(failed)?;
         Ok(Self {
+            thread,
+            _stop: stop,
             servers: system.name_servers,
             context: Arc::new(PoolContext::new(options, TlsConfig::new().map_err(failed)?)),
             hosts: Hosts::from_system().unwrap_or_default(),
@@ -243,7 +257,8 @@ impl Resolver {
             Arc::clone(&self.context),
             TokioRuntimeProvider::default(),
         );
-        match pool.send(request).next().await.unwrap_or(Err(NetError::Timeout)) {
+        let response = self.thread.spawn(async move { pool.send(request).next().await }).await;
+        match response.ok().flatten().unwrap_or(Err(NetError::Timeout)) {
             Ok(response) => Ok(Answer {
                 secure: self.validates && response.metadata.authentic_data,
                 records: response
@@ -260,6 +275,16 @@ impl Resolver {
             Err(error) => Err(error),
         }
     }
+}
+
+/// A runtime on a new thread, which ends with the sender.
+fn start_thread() -> std::io::Result<(Handle, oneshot::Sender<()>)> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+    std::thread::Builder::new()
+        .name("dns".to_owned())
+        .spawn(move || runtime.block_on(stopped))?;
+    Ok((handle, stop))
 }
 
 /// A question for the fully qualified name; `None` when DNS cannot have it.

@@ -11,9 +11,7 @@ const DIRECTIONS: &[&str] = &["in", "out"];
 
 /// The metrics of federation.
 pub(crate) const METRICS: &[Metric] = &[
-    Metric::gauge("heronry_federation_streams", "Authenticated streams with other servers")
-        .with(&[INITIATOR])
-        .each(&[DIRECTIONS]),
+    Metric::gauge("heronry_federation_streams", "Authenticated streams with other servers").with(&[INITIATOR]),
     Metric::counter(
         "heronry_federation_authentications_total",
         "Domain pairs that were authenticated",
@@ -100,6 +98,14 @@ impl Drop for OpenStream {
     fn drop(&mut self) {
         self.streams.decrement(1);
     }
+}
+
+/// Has the gauge and the histogram begin at zero, as counters do.
+pub(crate) fn begin() {
+    for direction in DIRECTIONS {
+        gauge!("heronry_federation_streams", "direction" => *direction).increment(0);
+    }
+    let _ = histogram!("heronry_federation_connect_seconds");
 }
 
 pub(super) fn authenticated(direction: &'static str, proof: Proof) {

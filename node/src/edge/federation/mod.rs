@@ -104,7 +104,7 @@ impl Federation {
     /// Federation for an edge whose tasks run on `runtime`, until the result is dropped.
     ///
     /// # Errors
-    /// When `federation.ca` or the system's resolver configuration cannot be read.
+    /// When `federation.ca` cannot be read.
     pub(crate) fn start(edge: Arc<Edge>, runtime: Handle, config: &Config) -> Result<Arc<Self>, StartError> {
         let limits = config.limits.federation.clone();
         let roots = match &config.federation.ca {
@@ -147,9 +147,14 @@ impl Federation {
             .send_if_modified(|current| std::mem::replace(current, Arc::new(policy)) != *current)
     }
 
-    /// Whether the edge is being drained, so that another one should dial.
+    /// Whether the edge is being drained or stops, so that another one should dial.
     pub(crate) fn is_leaving(&self) -> bool {
-        self.edge.is_leaving()
+        self.edge.is_leaving() || self.outgoing.is_closed()
+    }
+
+    /// The edge stops: it dials no more.
+    pub(super) fn stop(&self) {
+        self.outgoing.close();
     }
 
     /// Authenticates to a domain and sends nothing.

@@ -63,8 +63,9 @@ async def main(count: str = "40000") -> None:
     alone = await latency_milliseconds(sender, partner, 4)
     for number in range(DEAD_DOMAINS):
         sender.chat(f"meter@{number}.{'closed' if number % 2 else 'hole'}.example", "anybody there?")
+    await sender.talks_with(partner)
     beside = await latency_milliseconds(sender, partner, 8)
-    waiting = sum(pair["queued"] > 0 for pair in a.pairs())
+    waiting = sum(pair["queued"] > 0 for pair in a.pairs() if pair["remote"] != "b.example")
     print(f"median latency: {alone:.3f} ms; beside {waiting} dead domains {beside:.3f} ms ({beside / alone - 1:+.0%})")
 
 

@@ -62,7 +62,7 @@ class Heronry(Server):
             "auth.registration": True,
             "tls.certificate": f"{domain}.pem",
             "tls.key": f"{domain}.pem",
-            "limits.group.shards": 4,
+            "limits.group.shards": 2,
             "limits.rate.enabled": False,
             "federation.enabled": True,
             "federation.listen": f"{ip}:5269",
