@@ -7,7 +7,8 @@ use heronry_xmpp::{
     xep::iot::{TagValue, Tags, malformed},
 };
 use qrcode::{
-    QrCode,
+    EcLevel, QrCode, Version,
+    bits::Bits,
     render::{svg, unicode::Dense1x2},
 };
 
@@ -55,8 +56,7 @@ pub(super) fn run(ThingCommand::Qr(args): ThingCommand) -> Result<(), Failure> {
     } else {
         tags.to_uri(args.registry.as_ref())
     };
-    let code = QrCode::new(&text)
-        .map_err(|error| Failure::new(USAGE, format!("the tags do not fit into a QR code: {error}")))?;
+    let code = encoded(&text).ok_or_else(|| Failure::new(USAGE, "the tags are too long for a QR code"))?;
     let label = match args.format {
         Format::Text => text,
         Format::Svg => code.render::<svg::Color<'_>>().build(),
@@ -70,6 +70,21 @@ pub(super) fn run(ThingCommand::Qr(args): ThingCommand) -> Result<(), Failure> {
         }
     };
     write_line(label).map_err(|error| Failure::new(1, format!("the label cannot be written: {error}")))
+}
+
+/// The smallest code. Scanners guess the encoding of other text than ASCII unless the code says that it is UTF-8.
+fn encoded(text: &str) -> Option<QrCode> {
+    const UTF_8: u32 = 26;
+    if text.is_ascii() {
+        return QrCode::new(text).ok();
+    }
+    (1..=40).find_map(|version| {
+        let mut bits = Bits::new(Version::Normal(version));
+        bits.push_eci_designator(UTF_8).ok()?;
+        bits.push_byte_data(text.as_bytes()).ok()?;
+        bits.push_terminator(EcLevel::M).ok()?;
+        QrCode::with_bits(bits, EcLevel::M).ok()
+    })
 }
 
 fn tags(arguments: &[String]) -> Result<Tags, StanzaError> {
