@@ -6,6 +6,7 @@ const FILES: &[&str] = &[
     "heronry/v1/administer.proto",
     "heronry/v1/federation.proto",
     "heronry/v1/join.proto",
+    "heronry/v1/keys.proto",
     "heronry/v1/link.proto",
     "heronry/v1/log.proto",
     "heronry/v1/map.proto",

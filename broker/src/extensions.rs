@@ -9,6 +9,7 @@ use crate::account::{
     amp, blocking, blocking_reports, carbons, disco, entity_time, last_activity, ping, private_xml, registration,
     roster, session_establishment, stored, vcard_temp, version,
 };
+use crate::account::{avatars, external_services, multicast, vcard4};
 use crate::archive::{AccountArchive, preferences};
 use crate::feature::Feature;
 use crate::pubsub::{
@@ -22,6 +23,7 @@ use heronry_xmpp::xep::{
     bind2, bosh, caps, contact_addresses, csi, data_forms, data_policy, date_time, delay, fast, hints, host_meta,
     http_upload, rsm, sasl_upgrade, sasl2, sm, stanza_ids,
 };
+use heronry_xmpp::xep::{invitations, signed_forms, stream_limits};
 
 /// The features that answer requests. This order *is* the order of processing.
 pub static FEATURES: &[&dyn Feature] = &[
@@ -38,6 +40,8 @@ pub static FEATURES: &[&dyn Feature] = &[
     &entity_time::EntityTime,
     &last_activity::LastActivity,
     &vcard_temp::VcardTemp,
+    &vcard4::Vcard4,
+    &external_services::ExternalServices,
     &commands::Commands,
     &private_xml::PrivateXml,
     &registration::Registration,
@@ -69,6 +73,14 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &preferences::SPEC,
         &blocking_reports::SPEC,
         &administration::SPEC,
+        &stream_limits::SPEC,
+        &invitations::SPEC,
+        &invitations::SPEC_REGISTRATION,
+        &signed_forms::SPEC,
+        &multicast::SPEC,
+        &avatars::SPEC,
+        &avatars::SPEC_PEP,
+        &avatars::SPEC_VCARD,
     ]
     .into_iter();
     let pubsub = [

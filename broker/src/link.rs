@@ -23,6 +23,7 @@ use prost::Message;
 pub(crate) use delivery::shared;
 pub use delivery::{Addressee, Delivery, Fanout, Recipient};
 
+use crate::account::registration::keys::{KeyRequest, RegistrationEffect};
 use crate::federation::{Pair, Report};
 use crate::muc::dispatch::{Dispatch, Inbound};
 use crate::pubsub::RosterRelation;
@@ -160,6 +161,13 @@ pub enum ToShard {
         account: BareJid,
         /// Keys made of its password.
         keys: Box<[ScramKeys]>,
+    },
+    /// A step of a registration with a key; answered by [`ToEdge::Redeemed`]. Not below feature level 8.
+    Redeem {
+        /// Where the answer goes.
+        conn: Conn,
+        /// Which step.
+        request: Box<KeyRequest>,
     },
     /// Keys of an account's password for hash functions that it has none for (XEP-0480); nobody waits for an answer. Not below feature
     /// level 3.
@@ -414,6 +422,13 @@ pub enum ToEdge {
         /// Done, or the error of XEP-0077 §3.1.
         result: Result<(), StanzaError>,
     },
+    /// Answers [`ToShard::Redeem`].
+    Redeemed {
+        /// Who asked.
+        conn: Conn,
+        /// The key's secret for [`KeyRequest::Look`], empty for the other steps; or the refusal.
+        result: Result<String, StanzaError>,
+    },
     /// Answers [`ToShard::Token`]: committed, or refused.
     Token {
         /// Who asked.
@@ -582,6 +597,8 @@ pub enum ToPeer {
 pub enum Durable {
     /// This stanza is routed to its `to`.
     Stanza(Arc<Stanza>),
+    /// A part of a registration with a key. Not below feature level 8.
+    Registration(Arc<RegistrationEffect>),
     /// Pubsub nodes and the shards of their subscribers. Not below feature level 2.
     Pubsub(Arc<PubsubEffect>),
     /// What a room has for the clients of a shard. Not below feature level 8.
@@ -599,12 +616,16 @@ const ROOM_DISPATCH: u8 = 10;
 pub(crate) const ROOM_INBOUND: u8 = 11;
 /// In outboxes only: a reference to the row of a dispatch.
 pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
+const REGISTRATION: u8 = 25;
 
 impl Durable {
     /// As bytes for rows and links.
     pub fn encode(&self) -> Bytes {
         match self {
             Self::Stanza(stanza) => stanza.encode(),
+            Self::Registration(effect) => [vec![REGISTRATION], prost::Message::encode_to_vec(&**effect)]
+                .concat()
+                .into(),
             Self::Pubsub(effect) => Self::pubsub_bytes(&effect.encode()),
             Self::RoomDispatch(dispatch) => [vec![ROOM_DISPATCH], dispatch.encode_to_vec()].concat().into(),
             Self::RoomInbound(inbound) => [vec![ROOM_INBOUND], inbound.encode_to_vec()].concat().into(),
@@ -624,6 +645,12 @@ impl Durable {
 
     /// Reads what [`Self::encode`] wrote; `None` when it is something else.
     pub fn decode(bytes: Bytes) -> Option<Self> {
+        if let Some((&REGISTRATION, effect)) = bytes.split_first() {
+            return prost::Message::decode(effect)
+                .ok()
+                .map(Arc::new)
+                .map(Self::Registration);
+        }
         if let Some((&GONE, account)) = bytes.split_first() {
             return BareJid::parse(std::str::from_utf8(account).ok()?).ok().map(Self::Gone);
         }

@@ -1,5 +1,5 @@
 //! A device that leaves the factory with its manufacturer's account, and gets its own one from whoever buys it:
-//! `cargo run -p heronry-client --example bootstrap -- FACTORY_ACCOUNT PASSWORD SERVICE SERIAL`
+//! `cargo run -p heronry-client --example bootstrap -- FACTORY_ACCOUNT PASSWORD SERVICE SERIAL [KEY SECRET]`
 //!
 //! It logs in with what it was made with, waits at the node with its serial number for an assignment, changes over, and follows the nodes
 //! that it was given. When its own account does not let it in any more it is back at the factory's. `docs/guides/bootstrap.md` is
@@ -8,7 +8,7 @@
 use std::{env, error::Error, fs, io, path::PathBuf, time::Duration};
 
 use heronry_client::{
-    Client, ConnectError, Event, Events, Options, Password, Presence, Reconnect,
+    Client, ConnectError, Event, Events, Options, Password, Presence, Reconnect, Registration,
     jid::BareJid,
     pubsub::{Change, Following, Item, ItemsQuery, Node, Refusal, SubscribeOptions},
     stanza::Condition,
@@ -21,8 +21,8 @@ const NS: &str = "urn:example:bootstrap:1";
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [account, password, service, serial] = &arguments[..] else {
-        return Err("usage: bootstrap FACTORY_ACCOUNT PASSWORD SERVICE SERIAL".into());
+    let ([account, password, service, serial] | [account, password, service, serial, _, _]) = &arguments[..] else {
+        return Err("usage: bootstrap FACTORY_ACCOUNT PASSWORD SERVICE SERIAL [KEY SECRET]".into());
     };
     let device = Device {
         factory: (BareJid::parse(account)?, password.clone()),
@@ -37,6 +37,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
             })
         },
     };
+    if let [_, _, _, _, key, secret] = &arguments[..] {
+        device.register(key, secret).await?;
+    }
     device.live(|said| println!("{said}")).await
 }
 
@@ -78,6 +81,22 @@ impl Assignment {
 }
 
 impl<O: Fn(Options) -> Options> Device<O> {
+    /// Makes its factory account with the manufacturer's key, unless it has an account.
+    pub async fn register(&self, key: &str, secret: &str) -> Result<(), Box<dyn Error>> {
+        if self.kept_in.exists() {
+            return Ok(());
+        }
+        let (account, password) = &self.factory;
+        let options = (self.options)(Options::new(account.clone(), Password::new(password)?));
+        let registration = Registration::Signed {
+            key: key.to_owned(),
+            secret: secret.to_owned(),
+        };
+        let (client, _) = Client::connect_or_register(options, &registration).await?;
+        client.close().await;
+        Ok(())
+    }
+
     /// Lives as long as somebody lets it in.
     pub async fn live(&self, mut say: impl FnMut(String)) -> Result<(), Box<dyn Error>> {
         loop {

@@ -358,7 +358,7 @@ async fn negotiate_at(options: &Options, wanted: Wanted, place: Candidate) -> Re
     }
 }
 
-async fn say(transport: &mut Transport, bytes: &[u8]) -> io::Result<()> {
+pub(crate) async fn say(transport: &mut Transport, bytes: &[u8]) -> io::Result<()> {
     transport.write_all(bytes).await?;
     transport.flush().await
 }
@@ -479,6 +479,6 @@ fn limits(options: &Options) -> Limits {
 }
 
 /// The operating system's randomness. Where that fails nothing can be kept secret, and nothing is begun.
-fn random(bytes: &mut [u8]) {
+pub(crate) fn random(bytes: &mut [u8]) {
     getrandom::fill(bytes).expect("the operating system has randomness");
 }

@@ -58,6 +58,7 @@ mod options;
 mod presence;
 pub mod pubsub;
 mod receiving;
+mod registration;
 mod requests;
 pub mod rooms;
 mod roster;
@@ -85,6 +86,7 @@ pub use message::{Message, message};
 pub use options::{Limits, Options, Reconnect, Tls};
 pub use presence::{Presence, PresenceChange, Presences, Show};
 pub use receiving::{Carbon, Delay, Direction, Receipts};
+pub use registration::{RegisterError, Registration};
 pub use roster::{CachedRoster, Contact, Roster, RosterCache, RosterChange, Subscription};
 pub use trust::{Trust, TrustError};
 

@@ -16,6 +16,7 @@ pub mod links;
 pub mod node;
 mod shard;
 mod start_error;
+mod stop_order;
 pub mod telemetry;
 mod text_file;
 pub mod tls;

@@ -25,6 +25,7 @@ mod generated {
     package!(federation, "heronry.federation.v1");
     package!(group, "heronry.group.v1");
     package!(join, "heronry.join.v1");
+    package!(keys, "heronry.keys.v1");
     package!(link, "heronry.link.v1");
     package!(log, "heronry.log.v1");
     package!(map, "heronry.map.v1");
@@ -42,6 +43,8 @@ pub use generated::federation::v1 as federation;
 pub use generated::group::v1 as group;
 /// How a node comes into a cluster: `heronry/v1/join.proto`.
 pub use generated::join::v1 as join;
+/// Registration keys: `heronry/v1/keys.proto`.
+pub use generated::keys::v1 as keys;
 /// What edges and shards of different cluster nodes say to each other: `heronry/v1/link.proto`.
 pub use generated::link::v1 as link;
 /// What a log entry contains: `heronry/v1/log.proto`.

@@ -6,6 +6,7 @@
 
 pub(crate) mod amp;
 pub(crate) mod anonymous;
+pub mod avatars;
 pub mod blocking;
 pub mod blocking_reports;
 pub(crate) mod capabilities;
@@ -15,9 +16,11 @@ pub mod commands;
 pub mod delivery;
 pub mod disco;
 pub mod entity_time;
+pub mod external_services;
 pub(crate) mod foreign_interests;
 pub mod last_activity;
 pub mod management;
+pub(crate) mod multicast;
 pub(crate) mod notices;
 pub mod ping;
 pub mod presence;
@@ -31,5 +34,6 @@ pub mod stored_retrieval;
 pub mod subscription;
 pub(crate) mod tokens;
 pub(crate) mod uses;
+pub mod vcard4;
 pub mod vcard_temp;
 pub mod version;

@@ -1,5 +1,6 @@
 //! XEP-0054: vcard-temp. What an account says about itself, to everybody who asks (§5).
 
+use crate::account::avatars;
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::tables::{Table, account_key};
 use heronry_xmpp::spec::Spec;
@@ -12,7 +13,7 @@ pub const NS: &str = "vcard-temp";
 /// Since this feature level vCards are kept.
 const FEATURE_LEVEL: u32 = 3;
 
-/// Keeps and shows the vCards of accounts. What is in them is not looked at.
+/// Keeps and shows the vCards of accounts. Only the photo is looked at ([`avatars`]).
 #[derive(Debug)]
 pub struct VcardTemp;
 
@@ -43,7 +44,7 @@ impl Feature for VcardTemp {
             target.own_only()?;
             return set(context, request).map(|()| None);
         }
-        match (target, stored(context)?) {
+        match (target, avatars::with_photo(context, stored(context)?)?) {
             (Target::Own | Target::Other, Some(vcard)) => Ok(Some(vcard)),
             (Target::Own, None) => Err(StanzaError::item_not_found()),
             // §3.3: the same as of an account that does not exist.
@@ -56,6 +57,7 @@ impl Feature for VcardTemp {
 fn set(context: &mut Context<'_>, request: &Stanza) -> Result<(), StanzaError> {
     let vcard = request.payload_element().map_err(|_| StanzaError::bad_request())?;
     let key = account_key(Table::Vcard, context.account.as_str(), &[]);
+    avatars::publish_photo(context, &vcard);
     if vcard.children().next().is_none() {
         context.delete(key);
         return Ok(());

@@ -16,6 +16,7 @@ pub(crate) mod forged;
 mod inactive;
 mod negotiating;
 mod outgoing;
+mod redemption;
 mod silence;
 
 use std::sync::Arc;

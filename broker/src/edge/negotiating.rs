@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::bound::{Bound, enabled};
+use super::redemption::Redemption;
 use super::{Connection, EdgeLimits, Io, Output, Patience, State, add_keys};
 use crate::link::{Binding, Conn, ResumeRefused, ShardId, ToEdge, ToShard};
 use heronry_xmpp::jid::BareJid;
@@ -19,6 +20,8 @@ pub(super) struct Negotiating {
     asked: Option<Asked>,
     /// Keys are made for this account, which is not there yet.
     registering: Option<BareJid>,
+    /// How far a registration with a key is.
+    pub(super) redemption: Option<Box<Redemption>>,
     /// Whose credentials have been asked for last.
     claimed: Option<BareJid>,
     /// For whom attempts have failed, as often as that may be on one stream.
@@ -41,6 +44,7 @@ impl Negotiating {
             responder,
             asked: None,
             registering: None,
+            redemption: None,
             claimed: None,
             failed: Vec::new(),
             phase: NegotiationPhase::Header,
@@ -82,7 +86,7 @@ impl Negotiating {
         }
     }
 
-    fn ask(&mut self, account: &str, request: ToShard, io: &mut Io<'_>) {
+    pub(super) fn ask(&mut self, account: &str, request: ToShard, io: &mut Io<'_>) {
         let shard = io.shards.shard_of(account);
         self.asked = Some(Asked {
             shard,
@@ -107,12 +111,14 @@ impl Negotiating {
         if let Some(account) = self.registering.take() {
             let name = account.clone();
             self.ask(name.as_str(), ToShard::Register { conn, account, keys }, io);
+        } else {
+            self.redeem(conn, keys, io);
         }
     }
 
     /// Nobody works on the device's password.
     pub(super) fn password_refused(&mut self, io: &mut Io<'_>) -> Vec<stream::Output> {
-        if self.registering.take().is_some() {
+        if self.registering.take().is_some() || self.redemption.take().is_some() {
             let error = StanzaError::resource_constraint().with_text("too many accounts are being made; try later");
             return self.responder.registered(Err(error), io.random);
         }
@@ -165,6 +171,11 @@ impl Negotiating {
             return self.responder.error(error, io.random);
         }
         match self.asked.take().map(|asked| asked.request) {
+            // The stream ends: a late answer could pass for that about another key.
+            Some(ToShard::Redeem { .. }) => {
+                let error = StreamError::resource_constraint().with_text("the registration cannot be completed now");
+                self.responder.error(error, io.random)
+            }
             Some(ToShard::Register { .. }) => {
                 // It may yet be made. Then the device can log in.
                 let error = StanzaError::resource_constraint().with_text("the account cannot be reached now");
@@ -193,6 +204,10 @@ impl Connection {
                 stream::Output::Restart => io.out.push(Output::Restart),
                 stream::Output::VerifyPassword(job) => {
                     io.out.push(Output::Password(Box::new(PasswordJob::Verify(job))));
+                }
+                stream::Output::CheckInvitation(token) => negotiating.check_invitation(self.conn, &token, io),
+                stream::Output::Register(request) if request.authorization.is_some() => {
+                    negotiating.begin_redemption(self.conn, request, &self.config.responder, io);
                 }
                 stream::Output::Register(request) => {
                     let hashes = self.config.responder.registration.as_deref().unwrap_or_default();
@@ -333,6 +348,12 @@ impl Connection {
             (ToShard::Token { .. }, ToEdge::Token { result, .. }) => {
                 let result = result.map(|granted| *granted);
                 self.negotiate(|negotiating, io| negotiating.responder.token(result, io.random), io);
+            }
+            (ToShard::Redeem { request, .. }, ToEdge::Redeemed { conn, result }) => {
+                self.negotiate(
+                    |negotiating, io| negotiating.key_answered(conn, *request, result, io),
+                    io,
+                );
             }
             (ToShard::Register { .. }, ToEdge::Registered { result, .. }) => {
                 self.negotiate(

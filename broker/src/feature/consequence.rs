@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
+use crate::account::avatars::Image;
 use crate::account::commands::Gather;
+use crate::account::registration::keys::RegistrationEffect;
 use crate::account::roster::reading::RosterReading;
 use crate::pubsub::RosterRelation;
 use crate::shard::Audit;
@@ -64,6 +66,12 @@ pub enum Consequence {
     ReadRoster(Box<RosterReading>),
     /// The audit log says this.
     Audit(Audit),
+    /// One use of a service of the domain is counted.
+    CountService(&'static str),
+    /// The shard of an invited account does its part, exactly once.
+    Registration(Box<RegistrationEffect>),
+    /// The account publishes this avatar, or that it has none (XEP-0398 §3.2). Comes last.
+    PublishAvatar(Option<Image>),
     /// Whether the account blocks anybody.
     Blocks(bool),
     /// The account's archive begins, unless it has.

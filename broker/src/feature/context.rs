@@ -11,6 +11,7 @@ use crate::rows::View;
 use crate::shard::{Act, Audit, Config};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::random::Random;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
@@ -27,6 +28,7 @@ pub struct Context<'a> {
     /// The cluster's feature level: what older programs do not know is not there below theirs.
     pub feature_level: u32,
     pub(crate) rows: View<'a>,
+    pub(crate) random: &'a mut dyn Random,
     pub(crate) writes: Vec<Write>,
     pub(crate) consequences: Vec<Consequence>,
 }
@@ -127,6 +129,11 @@ impl Context<'_> {
     /// Has copies of archived or stored messages precede the answer to the request. Nothing may follow, and nothing be written.
     pub(crate) fn results(&mut self, messages: Vec<Arc<Stanza>>) {
         self.consequences.push(Consequence::Results(messages));
+    }
+
+    /// Counts one use of a service of the domain, by its label in the metric.
+    pub(crate) fn count_service(&mut self, what: &'static str) {
+        self.consequences.push(Consequence::CountService(what));
     }
 
     /// Has the audit log say that who asks did this to somebody.

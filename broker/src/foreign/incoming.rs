@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::FEATURE_LEVEL;
 use crate::account::subscription::states::Verb;
-use crate::account::{amp, disco, entity_time, last_activity, ping, version};
+use crate::account::{amp, disco, entity_time, last_activity, multicast, ping, vcard4, version};
 use crate::feature::Target;
 use crate::link::Forward;
 use crate::services;
@@ -14,12 +14,13 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 /// What the host answers to any sender. Its other requests are for its own accounts.
-const PUBLIC_REQUESTS: [&str; 6] = [
+const PUBLIC_REQUESTS: [&str; 7] = [
     disco::NS_INFO,
     disco::NS_ITEMS,
     entity_time::NS,
     last_activity::NS,
     ping::NS,
+    vcard4::NS,
     version::NS,
 ];
 
@@ -69,6 +70,10 @@ impl Shard {
             io.out.push(Output::Count(Event::Refused("improper-addressing")));
             return self.settle(place, frame, None, io);
         };
+        if self.config.bars(&stanza) {
+            io.out.push(Output::Count(Event::Refused("access-list")));
+            return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+        }
         if is_component {
             self.note_request(place, &stanza);
         }
@@ -78,6 +83,8 @@ impl Shard {
         };
         if self.config.is_account(&to) {
             self.forward_to_address(place, frame, repeat, stanza, io);
+        } else if self.config.serves(to.domain()) && multicast::is_request(&stanza) {
+            self.multicast(place, frame, repeat, &stanza, io);
         } else if self.config.serves(to.domain()) {
             let mut transaction = Transaction::of(&domain);
             self.route_push_answer(&mut transaction, &stanza, io);

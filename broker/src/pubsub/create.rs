@@ -6,6 +6,7 @@ use super::evaluation::{Answer, Evaluation, Node};
 use super::index::{NodeCountRow, NodeOfShardRow, entity_key, node_count_key, node_of_shard_key, term_key};
 use super::limits::Limits;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key};
+use crate::account::vcard4;
 use crate::pubsub::collection_nodes::{self, Kinship};
 use crate::pubsub::{attachments, pep, social_feed};
 use heronry_xmpp::jid::BareJid;
@@ -54,6 +55,11 @@ impl Evaluation<'_> {
         let own = self.address.is_of_account().then(|| self.address.node.as_str());
         match asked.or(own).filter(|type_| social_feed::is_profile(type_)) {
             Some(profile) => social_feed::configured(config, profile),
+            None if own == Some(vcard4::CONTACTS_NODE) => Config {
+                access_model: super::AccessModel::Whitelist as i32,
+                max_items: 0,
+                ..config
+            },
             None => config,
         }
     }

@@ -306,6 +306,7 @@ impl Shard {
         }
         self.read_blocks(io);
         self.read_notices(io);
+        self.read_access_lists(io);
         io.out.push(Output::AllEdges {
             term: self.term,
             message: ToEdge::Leading,

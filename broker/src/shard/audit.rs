@@ -22,6 +22,14 @@ pub enum Act {
     ReportAbuse,
     /// An account was made.
     AddAccount,
+    /// An invitation was made.
+    Invite,
+    /// An account was made with a registration key or an invitation.
+    RedeemKey,
+    /// The blacklist, the whitelist or the list of administrators was replaced.
+    EditList,
+    /// A restart or shutdown was ordered.
+    Stop,
     /// An account was removed, with everything it had.
     DeleteAccount,
     /// Nobody can log in to an account any more.
@@ -49,6 +57,10 @@ impl Act {
             Self::ReportSpam => "report-spam",
             Self::ReportAbuse => "report-abuse",
             Self::AddAccount => "add-account",
+            Self::Invite => "invite",
+            Self::RedeemKey => "redeem-key",
+            Self::EditList => "edit-list",
+            Self::Stop => "stop",
             Self::DeleteAccount => "delete-account",
             Self::DisableAccount => "disable-account",
             Self::EnableAccount => "enable-account",

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::account::commands::administration::access_lists::AccessLists;
+use crate::account::external_services;
 use crate::account::push;
+use crate::account::registration::keys;
 use crate::archive;
 use crate::component::{self, Component};
 use crate::feature::Feature;
@@ -89,6 +92,12 @@ pub struct Config {
     pub registration: bool,
     /// Whether stanzas for other servers are sent.
     pub federation: bool,
+    /// Invitations and signed registration.
+    pub registration_keys: keys::Settings,
+    /// STUN and TURN servers (XEP-0215).
+    pub external_services: external_services::Settings,
+    /// The lists that administrators edit (XEP-0133). Empty at the start: each shard fills its own copy from its rows.
+    pub access_lists: AccessLists,
     /// Whom to turn to (XEP-0157).
     pub contact_addresses: ContactAddresses,
     /// The things service.
@@ -126,6 +135,9 @@ impl Config {
             token_lifetime: Duration::from_secs(21 * 24 * 3600),
             registration: false,
             federation: false,
+            registration_keys: keys::Settings::default(),
+            external_services: external_services::Settings::default(),
+            access_lists: AccessLists::default(),
             contact_addresses: ContactAddresses::default(),
             things: crate::things::Settings::default(),
             upload: None,
@@ -142,7 +154,7 @@ impl Config {
 
     /// Whether the address is one of an administrator, or of a resource of it.
     pub fn is_admin(&self, jid: &jid::Jid) -> bool {
-        self.admins.iter().any(|admin| **admin == *jid.bare_str())
+        self.admins.iter().any(|admin| **admin == *jid.bare_str()) || self.access_lists.is_admin(jid)
     }
 
     /// The domain served that a service's domain is within: the nearest one.
@@ -227,6 +239,14 @@ pub struct Limits {
     pub private_elements_max: usize,
     /// Bytes of a vCard (XEP-0054). Beyond: `not-acceptable`.
     pub vcard_bytes_max: usize,
+    /// Bytes of the blacklist, of the whitelist, and of the list of administrators (XEP-0133). Beyond: the command fails.
+    pub access_list_bytes_max: usize,
+    /// Bytes of all copies of one multicast stanza. Beyond: the sender gets `not-acceptable`.
+    pub multicast_bytes_max: usize,
+    /// Addresses in one multicast stanza (XEP-0033), at most 255. Beyond: the sender gets `not-acceptable`.
+    pub multicast_addresses_max: usize,
+    /// Unexpired invitations of one account, used ones included (XEP-0401). Beyond: the sender gets `resource-constraint`.
+    pub invitations_max: usize,
     /// Items of one roster. Beyond: `resource-constraint`.
     pub roster_items_max: usize,
     /// Bytes of one roster as it is sent. Beyond: `resource-constraint`.
@@ -285,6 +305,10 @@ impl Default for Limits {
             push: push::Limits::default(),
             private_elements_max: 64,
             vcard_bytes_max: 64 << 10,
+            access_list_bytes_max: 32 << 10,
+            multicast_bytes_max: 1 << 20,
+            multicast_addresses_max: 50,
+            invitations_max: 25,
             roster_items_max: 1000,
             roster_bytes_max: 192 << 10,
             roster_name_bytes_max: 1023,

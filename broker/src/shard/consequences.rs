@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Io, Output, SessionIndex, Shard, Transaction};
+use super::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use crate::feature::{Audience, Consequence, Said};
 use crate::link::{SessionFlags, ToEdge};
 use heronry_rows::Timestamp;
@@ -63,10 +63,15 @@ impl Shard {
                 }
                 Consequence::Sees(contact) => self.sees_from_now_on(transaction, account, &contact, io),
                 // Taken out by whoever can answer later.
-                Consequence::Gather(_) | Consequence::ReadRoster(_) | Consequence::Results(_) => {}
+                Consequence::Gather(_)
+                | Consequence::PublishAvatar(_)
+                | Consequence::ReadRoster(_)
+                | Consequence::Results(_) => {}
                 Consequence::Audit(audit) => io.out.push(Output::Audit(Box::new(audit))),
                 Consequence::UsesArchive => self.note_uses(transaction, account, |uses| uses.archive = true, io),
                 Consequence::UsesPush(any) => self.note_uses(transaction, account, |uses| uses.push = any, io),
+                Consequence::CountService(what) => io.out.push(Output::Count(Event::Service(what))),
+                Consequence::Registration(effect) => self.enqueue_registration(transaction, *effect, io),
                 Consequence::Blocks(any) => {
                     self.note_blocks(transaction, account, any, io);
                     for place in self.sessions.of_account(account.as_str()).to_vec() {

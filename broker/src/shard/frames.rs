@@ -7,7 +7,7 @@ use crate::account::anonymous;
 use crate::account::registration::by_owner;
 use crate::account::roster;
 use crate::account::subscription::states::Verb;
-use crate::account::{amp, blocking, commands};
+use crate::account::{amp, blocking, commands, multicast};
 use crate::feature::{self, Consequence, Target};
 use crate::foreign::Outgoing;
 use crate::link::{Forward, Origin, SessionId, ShardId};
@@ -82,6 +82,10 @@ impl Shard {
         if let Some(error) = anonymous::refusal(&self.config, &session.full, &stanza) {
             return self.bounce(place, frame, &stanza, error, io);
         }
+        if self.config.bars(&stanza) {
+            io.out.push(Output::Count(Event::Refused("access-list")));
+            return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+        }
         if session.blocks
             && let Some(to) = &stanza.to
             && self.blocks(&session.full.bare(), to, io)
@@ -89,7 +93,7 @@ impl Shard {
             return self.bounce(place, frame, &stanza, blocking::blocked(), io);
         }
         let stanza = match amp::accepted(stanza) {
-            Ok(stanza) => stanza,
+            Ok(stanza) => self.with_avatar(stanza, io),
             Err(refusal) => return self.settle(place, frame, Some(*refusal), io),
         };
         match self.route(&stanza) {
@@ -97,6 +101,7 @@ impl Shard {
                 Kind::Presence(kind) => self.own_presence(place, frame, said_before, kind, &stanza, io),
                 _ => self.own(place, frame, repeat, Target::Own, &stanza, io),
             },
+            Route::Host if multicast::is_request(&stanza) => self.multicast(place, frame, repeat, &stanza, io),
             Route::Host => self.own(place, frame, repeat, Target::Host, &stanza, io),
             Route::Account(account) => match Verb::of(stanza.kind) {
                 // RFC 6121 §3.1.2: a request to a resource is one to its account. So are the other three, which §8.5.3.2.2 would have ignored where
@@ -216,6 +221,11 @@ impl Shard {
             Some(Consequence::Gather(asked)) => return self.order(place, frame, repeat, *asked, stanza, io),
             Some(Consequence::ReadRoster(reading)) => return self.read_roster(place, frame, *reading, stanza, io),
             Some(Consequence::Results(results)) => replies = results,
+            Some(Consequence::PublishAvatar(image)) => {
+                if let Err(error) = self.publish_avatar(&account, image.as_ref(), io) {
+                    return self.bounce(place, frame, stanza, error, io);
+                }
+            }
             last => consequences.extend(last),
         }
         let reply = Arc::new(reply);
@@ -368,6 +378,9 @@ impl Shard {
 
     /// The recipient's side has taken responsibility for a frame of one of our sessions.
     pub(crate) fn answered(&mut self, session: SessionId, frame: u64, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) {
+        let Some((session, replies)) = self.multicasts.gather(session, frame, replies) else {
+            return;
+        };
         if self.command_answered(session, frame, &replies, io) {
             return;
         }

@@ -97,6 +97,8 @@ pub enum Output {
     },
     /// Something an operator counts.
     Count(Event),
+    /// End the process after this delay (XEP-0133 §4.30, §4.31).
+    Stop(super::Stop, Duration),
     /// Something for the audit log.
     Audit(Box<Audit>),
 }
@@ -138,6 +140,8 @@ pub enum Event {
     SessionEnded(&'static str),
     /// The owner of an account did this to it (XEP-0077).
     Account(&'static str),
+    /// A service of the domain was used: invitations, multicast, TURN credentials.
+    Service(&'static str),
     /// A message was stored.
     Stored,
     /// So many messages of archives were `archived`, `retrieved` or `expired`.

@@ -52,6 +52,7 @@ mod transaction;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+pub use crate::account::commands::administration::{Stop, access_lists::AccessLists};
 pub use crate::account::management::{
     Account, Administer, Administered, Existing, Imported, Listed, SessionInfo, accounts_beginning, accounts_of,
 };
@@ -69,6 +70,7 @@ pub use trace::TraceStep;
 use crate::account::capabilities::Capabilities;
 use crate::account::commands::administration;
 use crate::account::commands::orders::Commands;
+use crate::account::multicast::Multicasts;
 use crate::account::notices::Notices;
 use crate::archive;
 use crate::component::Components;
@@ -152,6 +154,8 @@ pub struct Shard {
     pub(crate) pubsub: Pubsub,
     /// What administrators have under way.
     pub(crate) commands: Commands,
+    /// Multicast stanzas whose copies are not all answered.
+    pub(crate) multicasts: Multicasts,
     /// Requests that look at many rows.
     scans: Scans,
     /// What the things service has under way.
@@ -196,6 +200,7 @@ impl Shard {
             rooms: Rooms::default(),
             pubsub: Pubsub::default(),
             commands: Commands::default(),
+            multicasts: Multicasts::default(),
             scans: Scans::default(),
             things: Things::default(),
             notices: Notices::default(),
@@ -307,6 +312,7 @@ impl Shard {
             ToShard::Credentials { conn, account, hash } => self.credentials(edge, conn, &account, hash, io),
             ToShard::AddKeys { account, version, keys } => self.add_keys(&account, version, &keys, io),
             ToShard::Token { conn, request } => self.tokens(edge, conn, &request, io),
+            ToShard::Redeem { conn, request } => self.key_requested(edge, conn, &request, io),
             ToShard::Register { conn, account, keys } => self.register(edge, conn, &account, &keys, io),
             ToShard::Bind {
                 conn,
@@ -598,6 +604,7 @@ impl Shard {
         self.rooms = Rooms::default();
         self.pubsub = Pubsub::default();
         self.commands = Commands::default();
+        self.multicasts = Multicasts::default();
         self.scans = Scans::default();
         self.things = Things::default();
     }

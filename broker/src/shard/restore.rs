@@ -177,6 +177,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                     },
                     None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
                         Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
+                        // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
+                        Durable::Registration(_) => return Ok(None),
                         // Those of one sender stay in order.
                         Durable::Stanza(stanza) => match &stanza.from {
                             Some(from) => of(from.bare_str()),
@@ -407,9 +409,11 @@ impl Shard {
             Table::Outbox => match Durable::decode(value.clone())? {
                 Durable::Stanza(stanza) => self.durably(transaction, stanza, io),
                 Durable::RoomDispatch(_) | Durable::RoomInbound(_) => {}
+                Durable::Registration(_) => return None,
                 Durable::Pubsub(effect) => self.restore_pubsub_effect(transaction, &effect, io),
                 Durable::Gone(account) => self.departs(transaction, account),
             },
+            Table::AccessList => self.restore_access_list(transaction, key, value)?,
             Table::Notice => self.restore_notice(transaction, key, value)?,
             Table::PubsubRooted => self.restore_rooted(transaction, key, value)?,
             Table::PubsubDeparting => self.restore_departing(transaction, key)?,

@@ -102,6 +102,8 @@ impl Table {
             | Self::UploadQuota
             | Self::PrivateXml
             | Self::Vcard
+            | Self::RegistrationKey
+            | Self::Reservation
             | Self::LastActivity
             | Self::LastLogin
             | Self::Heard
@@ -127,6 +129,7 @@ impl Table {
             }
             Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRestore::LeftOut(LeftOut::Notifications),
             Self::Outbox => OnRestore::Afterwards(Afterwards::Effects),
+            Self::AccessList => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubDeparting | Self::PubsubRooted | Self::Notice => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubLeftover => OnRestore::Afterwards(Afterwards::WithNode),
             Self::PubsubDigest => OnRestore::Afterwards(Afterwards::WithSubscriber),
@@ -186,6 +189,8 @@ impl Table {
             | Self::UploadQuota
             | Self::Tokens
             | Self::Vcard
+            | Self::RegistrationKey
+            | Self::Reservation
             | Self::LastActivity
             | Self::LastLogin
             | Self::Heard
@@ -247,6 +252,7 @@ impl Table {
             | Self::FederationQueue
             | Self::Deadline
             | Self::Restored
+            | Self::AccessList
             | Self::PubsubLeftover
             | Self::PubsubNotifying
             | Self::PubsubEvent

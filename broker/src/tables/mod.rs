@@ -131,6 +131,10 @@ pub enum Table {
     RoomClient = 37,
     /// (account): the upload slots of its current quota period. Written by the account.
     UploadQuota = 55,
+    /// (issuer, id): a registration key or an invitation. Written by the issuer.
+    RegistrationKey = 60,
+    /// (account): until when an invitation reserves this address. Written by the account.
+    Reservation = 61,
     /// (thing): how the service speaks to it. Written by the things service.
     ThingDevice = 80,
     /// (thing, node): its tags and its owner. Written by the things service.
@@ -223,6 +227,8 @@ pub enum Table {
     RoomListener = 155,
     /// (what): unfinished sweeps, and how far dispatches have been routed. Written by the shard.
     RoomProgress = 156,
+    /// (which): the blacklist, the whitelist, or the list of administrators. Written by the shard.
+    AccessList = 175,
     /// (term, key): what finds a row of the things service. Written with that row.
     ThingIndex = 195,
 }

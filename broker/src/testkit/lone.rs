@@ -429,6 +429,7 @@ impl Lone {
                 | Output::AllPeers { .. }
                 | Output::Replica { .. }
                 | Output::Administered { .. }
+                | Output::Stop(..)
                 | Output::Audit(_) => {}
             }
         }
@@ -478,6 +479,7 @@ impl Lone {
             }
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
+            | ToEdge::Redeemed { conn, .. }
             | ToEdge::Remember { conn, .. }
             | ToEdge::Token { conn, .. }
             | ToEdge::Bound { conn, .. }

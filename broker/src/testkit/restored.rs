@@ -7,6 +7,7 @@ use prost::Message;
 use super::conversation::{self, Conversation, How, Stage};
 use super::{Seed, Topology, World};
 use crate::account::commands::administration::NoticeRow;
+use crate::account::commands::administration::access_lists::ListRow;
 use crate::shard::{Administer, Administered, Phase, Restore, place_of};
 use crate::tables::{OnRestore, Table, account_key};
 use heronry_rows::{Key, Timestamp, Value};
@@ -184,6 +185,7 @@ fn lasting(rows: &Rows) -> BTreeMap<String, Texts> {
             let value = match table {
                 // Each shard has its own time for a notice.
                 Table::Notice => NoticeRow::decode(value.clone()).expect("a notice").text,
+                Table::AccessList => ListRow::decode(value.clone()).expect("a list").entries.join(" "),
                 // No nodes, as if there never had been any.
                 Table::PubsubNodeCount if value.is_empty() => return None,
                 _ => value.escape_ascii().to_string(),

@@ -8,6 +8,7 @@ pub(crate) mod credentials;
 mod guard;
 mod http;
 mod import;
+mod keys;
 mod metrics;
 mod server;
 mod service;

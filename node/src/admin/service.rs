@@ -25,6 +25,7 @@ use heronry_proto::admin::{
     UserTokensRequest, admin_server, user_add_request, user_passwd_request,
 };
 use heronry_proto::federation;
+use heronry_proto::keys::{KeyCommand, KeyList};
 use heronry_xmpp::{
     jid::{BareJid, FullJid, Jid},
     sasl::{Password, ScramHash, ScramKeys},
@@ -62,6 +63,7 @@ struct Inner<B> {
     broker: Arc<B>,
     config: Config,
     hashes: Vec<ScramHash>,
+    registration: crate::config::Registration,
     started: Instant,
     /// Deriving keys costs a core some 20 ms: two at a time, the rest wait.
     derivations: Semaphore,
@@ -88,6 +90,7 @@ impl<B: Broker> AdminService<B> {
             broker,
             config: config.clone(),
             hashes: config.auth.scram_hashes(),
+            registration: config.registration.clone(),
             started: Instant::now(),
             derivations: Semaphore::new(2),
             import_limits: ImportLimits {
@@ -417,6 +420,12 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         audit(OPERATOR, "revoke-tokens", account.as_str());
         let tokens = self.broker().user_revoke(account, client).await.map_err(status)?;
         Ok(Response::new(told(&tokens)))
+    }
+
+    async fn registration_keys(&self, request: Request<KeyCommand>) -> Result<Response<KeyList>, Status> {
+        super::keys::execute(&*self.0.broker, &self.0.registration, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn user_messages(

@@ -13,6 +13,7 @@ mod failure;
 mod federation;
 mod hook;
 mod import;
+mod key;
 mod networks;
 mod operate;
 mod probe;
@@ -68,6 +69,9 @@ enum Command {
     /// Accounts of a running broker
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Keys and invitations with which clients make their own accounts
+    #[command(subcommand)]
+    Key(key::KeyCommand),
     /// Addresses from which no connection is taken
     #[command(subcommand)]
     Ban(ban::BanCommand),
@@ -148,6 +152,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
     match command {
         Command::Run(args) => run::run(&args, &flags.load()?, &flags.flags())?,
         Command::User(command) => user::run(command, &flags.load_with_context()?)?,
+        Command::Key(command) => key::run(command, &config()?)?,
         Command::Ban(command) => ban::run(command, &config()?)?,
         Command::Session(command) => operate::session(command, &config()?)?,
         Command::Messages(args) => operate::messages(args, &config()?)?,

@@ -1,8 +1,11 @@
 //! `heronry run`: from start to signal to end.
 
-use std::{future::Future, net::SocketAddr, thread, time::Duration};
+use std::{
+    future::Future, net::SocketAddr, os::unix::process::CommandExt as _, process::Command, thread, time::Duration,
+};
 
 use clap::Args;
+use heronry_broker::shard::Stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{Failure, say};
@@ -55,9 +58,19 @@ pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Fa
     if !heronry_storage::wait_until_closed(CLOSE_TIMEOUT.saturating_sub(telemetry::FLUSH_TIMEOUT)) {
         tracing::warn!("the store is not closed in time; what was acknowledged is committed");
     }
-    ended?;
+    let stop = ended?;
     telemetry::flush_logs();
-    Ok(())
+    match stop {
+        Stop::Restart => Err(start_again()),
+        Stop::Shutdown => Ok(()),
+    }
+}
+
+/// Replaces the process with a new start of its command line. Returns only when that fails.
+fn start_again() -> Failure {
+    let mut words = std::env::args_os();
+    let error = Command::new(words.next().unwrap_or_default()).args(words).exec();
+    Failure::new(1, format!("the program cannot be started again: {error}"))
 }
 
 /// How many threads serve links to other nodes and the admin port: half as many as the process may use processors, for edges and shards
@@ -74,7 +87,7 @@ fn small_pages() {
     }
 }
 
-async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<(), StartError> {
+async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<Stop, StartError> {
     let config = &loaded.config;
     // From the first moment: a signal while we start ends us as well.
     let mut signals = Signals::new()?;
@@ -83,7 +96,7 @@ async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<(), St
         started = start(config, metrics.clone()) => started?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
-            return Ok(());
+            return Ok(Stop::Shutdown);
         }
     };
     node.follow_federation_policy(loaded.read_from.clone());
@@ -97,7 +110,7 @@ async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<(), St
     };
     if !matches!(opened, Ok(true)) {
         tokio::join!(node.shutdown(), admin.stop());
-        return opened.map(drop);
+        return opened.map(|_| Stop::Shutdown);
     }
     let upkeep = tokio::spawn(async move {
         loop {
@@ -108,14 +121,18 @@ async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<(), St
     announce(config, &node, admin.address(), flags);
 
     let mut failed = std::pin::pin!(node.failed());
-    let failure = loop {
+    let ended = loop {
         tokio::select! {
             name = signals.next() => {
                 tracing::info!(signal = name, "stopping");
-                break None;
+                break Ok(Stop::Shutdown);
+            }
+            order = crate::stop_order::due() => {
+                tracing::info!(?order, "stopping");
+                break Ok(order);
             }
             _ = hangup.recv() => node.look_at_certificate(),
-            failure = &mut failed => break Some(failure),
+            failure = &mut failed => break Err(failure),
         }
     };
     upkeep.abort();
@@ -125,9 +142,12 @@ async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<(), St
             Some(_) => tracing::info!("stopped"),
             None => tracing::warn!("stopped before every connection was closed; what was acknowledged is committed"),
         },
-        name = signals.next() => tracing::warn!(signal = name, "stopped at once"),
+        name = signals.next() => {
+            tracing::warn!(signal = name, "stopped at once");
+            return ended.map(|_| Stop::Shutdown);
+        }
     }
-    failure.map_or(Ok(()), Err)
+    ended
 }
 
 /// Every address is taken before the node founds a cluster or joins one: what cannot be is known while it costs nothing.

@@ -144,6 +144,13 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
             }
         }
     }
+    if let Some((key, problem)) = config
+        .registration
+        .problem()
+        .or_else(|| config.external_services.problem())
+    {
+        return refuse(key, problem);
+    }
     if let Some((key, address)) = config.contact.problem() {
         return refuse(
             key,

@@ -9,6 +9,7 @@ mod archive;
 mod check;
 mod contact;
 mod data_policy;
+mod external_services;
 mod federation;
 mod former_keys;
 mod http;
@@ -17,6 +18,7 @@ mod limits;
 mod load;
 mod muc;
 mod push;
+mod registration;
 mod show;
 pub mod things;
 mod units;
@@ -49,6 +51,7 @@ pub use self::{
     archive::Archive,
     contact::Contact,
     data_policy::DataPolicy,
+    external_services::ExternalServices,
     federation::Federation,
     limits::{
         BeforeAuth, Edge as EdgeLimits, Federation as FederationLimits, Group as GroupLimits, Limits, Rate,
@@ -56,6 +59,7 @@ pub use self::{
     },
     load::{ConfigError, Loaded, Source, Sources},
     push::Push,
+    registration::{Inviters, Registration},
     show::{markdown, toml},
     upload::Upload,
 };
@@ -77,6 +81,8 @@ pub struct Config {
     pub tls: Tls,
     /// `[auth]`
     pub auth: Auth,
+    /// `[registration]`
+    pub registration: Registration,
     /// `[delivery]`
     pub delivery: Delivery,
     /// `[archive]`
@@ -93,6 +99,8 @@ pub struct Config {
     pub contact: Contact,
     /// `[muc]`
     pub muc: muc::Muc,
+    /// `[external_services]`
+    pub external_services: ExternalServices,
     /// `[pubsub]`
     pub pubsub: Pubsub,
     /// `[things]`
@@ -456,6 +464,7 @@ impl Default for Config {
             core: Core::default(),
             tls: Tls::default(),
             auth: Auth::default(),
+            registration: Registration::default(),
             delivery: Delivery::default(),
             archive: Archive::default(),
             federation: Federation::default(),
@@ -464,6 +473,7 @@ impl Default for Config {
             upload: Upload::default(),
             contact: Contact::default(),
             muc: muc::Muc::default(),
+            external_services: ExternalServices::default(),
             pubsub: Pubsub::default(),
             things: things::Things::default(),
             admin: Admin::default(),
@@ -716,12 +726,11 @@ impl Config {
             mechanisms: mechanisms.collect(),
             anonymous_domain: domain_of(self.auth.anonymous_domain.as_deref()),
             registration: self.auth.registration.then(|| self.auth.scram_hashes().into()),
-            capabilities: capabilities::stream_features(
-                self.auth.registration,
-                self.contact.addresses(),
-                self.stated_data_policy().unwrap_or_default(),
-            )
-            .into(),
+            capabilities: capabilities::stream_features(&self.discoverable()).into(),
+            invitations: self.registration.invitations != Inviters::Nobody,
+            signed_registration: self.registration.signed,
+            advertises_limits: true,
+            ping_after: Some(self.limits.edge.ping_after).filter(|after| !after.is_zero()),
             limits_before_auth: before_auth.xml(),
             limits_after_auth: self.limits.xml(),
             sasl_retries_max: before_auth.sasl_retries_max,
@@ -730,6 +739,18 @@ impl Config {
             feature_level,
             tokens: !self.auth.token_lifetime.is_zero(),
             ..ResponderConfig::new(domains, unknown_users)
+        }
+    }
+
+    /// The settings of shards that decide what disco#info says of the domain.
+    fn discoverable(&self) -> shard::Config {
+        shard::Config {
+            registration: self.auth.registration,
+            registration_keys: self.registration.settings(),
+            external_services: self.external_services.without_secret(),
+            contact_addresses: self.contact.addresses(),
+            data_policy: self.stated_data_policy().unwrap_or_default(),
+            ..shard::Config::alone("localhost", 1)
         }
     }
 

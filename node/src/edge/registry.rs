@@ -273,6 +273,7 @@ impl ConnectionRegistry {
             }
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
+            | ToEdge::Redeemed { conn, .. }
             | ToEdge::Token { conn, .. }
             | ToEdge::Bound { conn, .. }
             | ToEdge::Resumed { conn, .. }

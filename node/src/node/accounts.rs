@@ -265,6 +265,7 @@ const fn timeout_of(request: &Administer) -> Duration {
         | Administer::SetKeys(_)
         | Administer::Delete(_)
         | Administer::Disable(_)
+        | Administer::Keys(_)
         | Administer::Enable(_)
         | Administer::IsActive { .. }
         | Administer::Tokens(_)

@@ -158,6 +158,7 @@ impl LocalBroker {
             | Administered::Restoring(_)
             | Administered::HasAccounts
             | Administered::Federation(_)
+            | Administered::Keys(_)
             | Administered::OtherRestore
             | Administered::NotRows => Err(cannot(shard)),
         }

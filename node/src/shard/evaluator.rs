@@ -527,6 +527,7 @@ impl Evaluator {
                 }
             }
             Output::Count(event) => metrics::event(event),
+            Output::Stop(stop, delay) => crate::stop_order::schedule(stop, delay),
             Output::Audit(line) => audit(line.actor.as_str(), line.act.name(), &line.subject),
         }
     }

@@ -24,6 +24,9 @@ const REFUSALS: &[&str] = &[
     "scans-full",
     "nodes-not-told",
     "commands-full",
+    "registration-key",
+    "multicast",
+    "access-list",
     "directed-presence",
     "subscription",
     "subscription-requests",
@@ -95,6 +98,9 @@ pub(crate) const METRICS: &[Metric] = &[
     )
     .with(&[("what", "`registered`, `password-changed`, `removed`, `keys-added` (XEP-0480), `token-made` (XEP-0484)")])
     .each(&[&["registered", "password-changed", "removed", "keys-added", "token-made"]]),
+    Metric::counter("heronry_services_used_total", "Uses of the services of the domain")
+        .with(&[("what", "`invitation` (made), `key-redeemed` (an account made with a key or an invitation), `multicast`, `external-services`")])
+        .each(&[&["invitation", "key-redeemed", "multicast", "external-services"]]),
     Metric::counter("heronry_shard_started_over_total", "Times a shard started over because a commit had failed"),
     Metric::counter(
         "heronry_shard_messages_fenced_total",
@@ -262,6 +268,7 @@ pub(super) fn event(event: Event) {
             metrics::counter!("heronry_shard_sessions_ended_total", "reason" => reason).increment(1);
         }
         Event::Account(what) => metrics::counter!("heronry_shard_accounts_by_owner_total", "what" => what).increment(1),
+        Event::Service(what) => metrics::counter!("heronry_services_used_total", "what" => what).increment(1),
         Event::Stored => metrics::counter!("heronry_shard_messages_stored_total").increment(1),
         Event::Archive(what, messages) => {
             metrics::counter!("heronry_archive_messages_total", "what" => what).increment(messages);

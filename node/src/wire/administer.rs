@@ -24,7 +24,7 @@ use heronry_xmpp::{
 };
 use prost::Message;
 
-use super::{WireError, decode, encode, federation};
+use super::{WireError, decode, encode, federation, keys};
 use crate::admin::UserFilter;
 
 type Read<T> = Result<T, WireError>;
@@ -159,6 +159,7 @@ impl Answer {
             Self::Administered(Administered::Federation(pairs)) => {
                 answer::What::Federation(federation::status_of(pairs))
             }
+            Self::Administered(Administered::Keys(list)) => answer::What::Keys(keys::encode_list(list)),
             Self::Administered(Administered::Tokens(tokens)) => answer::What::Tokens(proto::Tokens {
                 tokens: tokens.iter().map(token_of).collect(),
             }),
@@ -209,6 +210,7 @@ impl Answer {
             Some(answer::What::Federation(pairs)) => {
                 Self::Administered(Administered::Federation(federation::status(pairs)?))
             }
+            Some(answer::What::Keys(list)) => Self::Administered(Administered::Keys(keys::decode_list(list))),
             Some(answer::What::Tokens(tokens)) => {
                 let tokens: Read<_> = tokens.tokens.into_iter().map(token).collect();
                 Self::Administered(Administered::Tokens(tokens?))
@@ -328,6 +330,7 @@ fn administer_of(request: &Administer) -> administer::What {
             jid: account.as_str().to_owned(),
             since: since.0,
         }),
+        Administer::Keys(command) => administer::What::Keys(keys::encode_command(command)),
         Administer::Tokens(jid) => administer::What::Tokens(jid.as_str().to_owned()),
         Administer::Revoke { account, client } => administer::What::Revoke(proto::Revoke {
             jid: account.as_str().to_owned(),
@@ -375,6 +378,7 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
             account: address(&asked.jid)?,
             since: Timestamp(asked.since),
         },
+        Some(administer::What::Keys(command)) => Administer::Keys(keys::decode_command(command)?),
         Some(administer::What::Tokens(jid)) => Administer::Tokens(address(&jid)?),
         Some(administer::What::Revoke(revoke)) => Administer::Revoke {
             account: address(&revoke.jid)?,

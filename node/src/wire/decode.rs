@@ -129,6 +129,10 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             account: account(&register.account)?,
             keys: all_keys(&register.keys)?,
         },
+        Some(to_shard::Message::Redeem(request)) => ToShard::Redeem {
+            conn,
+            request: Box::new(super::keys::decode_request(request)?),
+        },
         Some(to_shard::Message::AddKeys(add)) => ToShard::AddKeys {
             account: account(&add.account)?,
             version: add.version,
@@ -292,6 +296,13 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
                 Some(to_edge::token::Result::Granted(is)) => Ok(Box::new(granted(is)?)),
                 Some(to_edge::token::Result::Refused(name)) => Err(Condition::from_name(&name)),
                 None => return no("no result about a token"),
+            },
+        },
+        Some(to_edge::Message::Redeemed(redeemed)) => ToEdge::Redeemed {
+            conn,
+            result: match redeemed.error {
+                None => Ok(redeemed.secret),
+                Some(refused) => Err(error(refused)?),
             },
         },
         Some(to_edge::Message::Registered(registered)) => ToEdge::Registered {

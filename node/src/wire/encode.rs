@@ -91,6 +91,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             };
             (conn.0, to_shard::Message::Register(register))
         }
+        ToShard::Redeem { conn, request } => (conn.0, to_shard::Message::Redeem(super::keys::encode_request(request))),
         ToShard::AddKeys { account, version, keys } => {
             let add_keys = to_shard::AddKeys {
                 account: name(account),
@@ -299,6 +300,13 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
             };
             let result = Some(result);
             (conn.0, to_edge::Message::Token(to_edge::Token { result }))
+        }
+        ToEdge::Redeemed { conn, result } => {
+            let redeemed = to_edge::Redeemed {
+                error: result.as_ref().err().map(error),
+                secret: result.clone().unwrap_or_default(),
+            };
+            (conn.0, to_edge::Message::Redeemed(redeemed))
         }
         ToEdge::Registered { conn, result } => {
             let error = result.as_ref().err().map(error);

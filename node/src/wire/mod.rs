@@ -8,6 +8,7 @@ pub(crate) mod administer;
 mod decode;
 mod encode;
 pub(crate) mod federation;
+pub(crate) mod keys;
 #[cfg(test)]
 mod tests;
 

@@ -95,7 +95,7 @@ async def refused(condition, execution):
 async def commands_are_found_and_executed(options):
     romeo = await session(options, "romeo")
     found = await romeo.plugin["xep_0050"].get_commands(HOST, timeout=PATIENCE)
-    assert {item[1] for item in found["disco_items"]["items"]} == {"ping"}, found
+    assert {item[1] for item in found["disco_items"]["items"]} == {"ping", "urn:xmpp:invite#invite"}, found
     assert (await execute(romeo, "ping"))["command"]["notes"], "somebody should hear that the server is there"
     await refused("forbidden", execute(romeo, f"{ADMIN}add-user"))
     await romeo.leave()

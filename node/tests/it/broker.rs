@@ -2,6 +2,10 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
+use heronry_broker::{
+    account::registration::keys::{KeyCommand, RegistrationKey, operator},
+    shard::Administer,
+};
 use heronry_client::{Client, Event, Events, Options, Password, Server, Tls, Trust, stanza::Stanza};
 use heronry_node::{
     StartError,
@@ -109,6 +113,28 @@ impl Broker {
         let keys = ScramKeys::derive(ScramHash::Sha256, &password, name.as_bytes(), 4096).unwrap();
         self.node.broker().user_add(jid.clone(), vec![keys]).await.unwrap();
         jid
+    }
+
+    /// Adds a registration key for so many accounts, and returns its secret.
+    pub(crate) async fn registration_key(&self, id: &str, quota: u64) -> String {
+        let secret = format!("the secret of the key {id}");
+        let key = RegistrationKey {
+            id: id.to_owned(),
+            secret: secret.clone(),
+            accounts: "*".to_owned(),
+            quota,
+            ..RegistrationKey::default()
+        };
+        let broker = self.node.broker();
+        let shard = broker
+            .shard_map()
+            .unwrap()
+            .shard_of(heronry_xmpp::jid::slot(operator().as_str()));
+        broker
+            .ask_shard(shard, Administer::Keys(KeyCommand::Add(vec![key])))
+            .await
+            .unwrap();
+        secret
     }
 
     /// How this account logs in over STARTTLS.

@@ -41,6 +41,7 @@ async fn comes_true(conversation: Conversation) -> Result<(), String> {
         config.tls.required = false;
         config.things.generations = ["xep", "ieee", "nf", "nfi"].map(String::from).into();
         config.auth.admins = vec![ADMIN.to_owned()];
+        config.registration.invitations = heronry_node::config::Inviters::Admins;
         config.auth.mechanisms = vec![Mechanism::ScramSha1];
     })
     .await;

@@ -52,6 +52,11 @@ fn signed_tlsa_records_prove_a_domain() {
 }
 
 #[test]
+fn multicast_crosses_domains_and_relays_for_no_other_server() {
+    check("multicast");
+}
+
+#[test]
 fn a_web_site_proves_its_domain() {
     check("posh");
 }

@@ -59,11 +59,10 @@ fn blocks(text: &str) -> Vec<Block> {
 pub(crate) fn follow(page: &Path) -> Followed {
     let blocks = blocks(&fs::read_to_string(page).unwrap());
     let (start, blocks) = blocks.split_first().unwrap();
-    assert_eq!(
-        *start,
-        Block::Shell("heronry run".to_owned()),
-        "a tour starts a broker first"
-    );
+    let start = match start {
+        Block::Shell(start) if start.starts_with("heronry run") => start,
+        _ => panic!("a tour starts a broker first"),
+    };
     assert!(blocks.len() > 3, "{blocks:?}");
     let place = Place::new();
     let directory = place.directory.path();
@@ -88,7 +87,7 @@ pub(crate) fn follow(page: &Path) -> Followed {
         command
     };
     let shell = |text: &str| command(Path::new("bash"), &["-euo", "pipefail", "-c"], text);
-    let broker = Broker::start(&mut shell("exec heronry run"));
+    let broker = Broker::start(&mut shell(&format!("exec {start}")));
     for block in blocks {
         let mut command = match block {
             Block::Shell(text) => shell(text),
@@ -113,6 +112,11 @@ fn page(name: &str) -> PathBuf {
 #[test]
 fn devices_in_python() {
     follow(&page("slixmpp.md"));
+}
+
+#[test]
+fn registration_as_written() {
+    follow(&page("../registration.md"));
 }
 
 #[test]

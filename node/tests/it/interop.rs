@@ -30,7 +30,11 @@ fn checks(interpreter: &str, script: &str, arguments: &[&str], expected: usize) 
         "--set=things.generations=xep,nfi",
         "--set=auth.admins=admin@localhost",
         "--set=contact.abuse=mailto:abuse@localhost,xmpp:juliet@localhost",
+        "--set=registration.invitations=everybody",
+        "--set=external_services.uris=stun:relay.example,turn:relay.example?transport=tcp",
+        "--set=external_services.turn_secret_file=turn.secret",
     ]);
+    std::fs::write(place.directory.path().join("turn.secret"), "north\n").unwrap();
     let _broker = place.start();
     for jid in ["juliet@localhost", "romeo@localhost", "admin@localhost"] {
         place.run(&["user", "add", jid, "--password", "wherefore"]).ok();
@@ -83,6 +87,11 @@ fn slixmpp_and_profanity_meet_in_rooms() {
 #[test]
 fn slixmpp_devices_share_what_they_do() {
     checks(&python(), "pep.py", &[], 4);
+}
+
+#[test]
+fn slixmpp_uses_the_services_of_the_domain() {
+    checks(&python(), "domain.py", &[], 6);
 }
 
 #[test]

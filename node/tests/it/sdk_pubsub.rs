@@ -219,8 +219,9 @@ async fn epoch(node: &Node) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_goes_from_the_factory_to_its_owner_and_on_to_the_next() {
-    let broker = Broker::start().await;
-    for name in ["factory", "press", "saw"] {
+    let broker = Broker::with(|config| config.registration.signed = true).await;
+    let secret = broker.registration_key("acme", 1).await;
+    for name in ["press", "saw"] {
         broker.user(name).await;
     }
     let (owner, _owner_events) = device(&broker, "owner").await;
@@ -238,6 +239,7 @@ async fn a_device_goes_from_the_factory_to_its_owner_and_on_to_the_next() {
             options.server(Server::Address(address)).tls(tls).reconnect(AT_ONCE)
         },
     };
+    device.register("acme", &secret).await.unwrap();
     let (lines, mut said) = mpsc::unbounded_channel();
     let living = device.live(|line| {
         let _ = lines.send(line);

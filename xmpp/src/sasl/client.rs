@@ -27,7 +27,8 @@ impl Secret {
         self
     }
 
-    pub(super) const fn password(&self) -> &Password {
+    /// The password.
+    pub const fn password(&self) -> &Password {
         &self.password
     }
 

@@ -4,7 +4,7 @@ use super::{BIND, SASL, SASL_CB, SESSION, TLS};
 use crate::sasl::{BindingType, Mechanism, ScramHash};
 use crate::stream::{NS_PRE_APPROVAL, NS_VERSIONING};
 use crate::xep::registration;
-use crate::xep::{bind2, csi, fast, sasl_upgrade, sasl2, sm};
+use crate::xep::{bind2, csi, fast, invitations, sasl_upgrade, sasl2, sm};
 use crate::xml::{Element, STREAM};
 
 /// What a server offers at one stage of a negotiation.
@@ -20,6 +20,10 @@ pub(super) struct Offer<'a> {
     pub(super) bindings: &'a [BindingType],
     /// In-band registration (XEP-0077).
     pub(super) registration: bool,
+    /// Registration with an invitation (XEP-0445).
+    pub(super) invitations: bool,
+    /// The limits of the stream (XEP-0478).
+    pub(super) limits: Option<Element>,
     /// Resource binding, and the session that nobody needs any more.
     pub(super) bind: bool,
     /// What is only said and not negotiated: roster versioning, subscription pre-approval (RFC 6121 §2.6.1, §3.4) and client state
@@ -85,6 +89,10 @@ impl Offer<'_> {
         if self.registration {
             Element::new("register", registration::NS_FEATURE).write_str(out, "");
         }
+        if self.invitations {
+            Element::new("register", invitations::NS_FEATURE).write_str(out, "");
+            Element::new("register", invitations::NS_LEGACY_FEATURE).write_str(out, "");
+        }
         if self.bind {
             Element::new("bind", BIND).write_str(out, "");
             // RFC 6121 dropped it, but clients written before look for it, and skip it when it says that they may.
@@ -99,6 +107,9 @@ impl Offer<'_> {
         }
         if self.management {
             Element::new("sm", sm::NS).write_str(out, "");
+        }
+        if let Some(limits) = &self.limits {
+            limits.write_str(out, "");
         }
         out.push_str(self.capabilities);
         out.push_str("</stream:features>");

@@ -19,8 +19,8 @@ pub use initiator::{
     AtOnce, BegunWith, Initiator, InitiatorConfig, InitiatorError, InitiatorOutput, KeptToken, TlsDemand,
 };
 pub use responder::{
-    BindRequest, Established, NegotiationPhase, Output, RegisterRequest, Responder, ResponderConfig, ResumeRequest,
-    TlsPolicy,
+    Authorization, BindRequest, Established, NegotiationPhase, Output, RegisterRequest, Responder, ResponderConfig,
+    ResumeRequest, TlsPolicy,
 };
 
 use crate::spec::Spec;

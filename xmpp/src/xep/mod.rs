@@ -1,5 +1,6 @@
 //! Elements of extensions, read and written. What a server does with them is not here.
 
+pub mod addressing;
 pub mod bidi;
 pub mod bind2;
 pub mod blocking;
@@ -20,6 +21,7 @@ pub mod fast;
 pub mod hints;
 pub mod host_meta;
 pub mod http_upload;
+pub mod invitations;
 pub mod iot;
 pub mod mam;
 pub mod muc;
@@ -30,5 +32,7 @@ pub mod registration;
 pub mod rsm;
 pub mod sasl2;
 pub mod sasl_upgrade;
+pub mod signed_forms;
 pub mod sm;
 pub mod stanza_ids;
+pub mod stream_limits;

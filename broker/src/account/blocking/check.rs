@@ -1,14 +1,17 @@
 //! Block list checks. Whether an account wants to hear of somebody (XEP-0191): nearly always yes, and then without
 //! reading a row.
 
-use crate::account::blocking;
+use crate::account::{avatars, blocking};
 use crate::shard::{Io, SessionIndex, Shard};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
 impl Shard {
-    /// Whether `account` blocks `other`.
+    /// Whether `account` blocks `other`, or the whole service does (XEP-0133 §4.11).
     pub(crate) fn blocks(&self, account: &BareJid, other: &Jid, io: &Io<'_>) -> bool {
+        if self.config.is_barred(other) {
+            return true;
+        }
         self.blocks_anybody(account, io) && {
             let matched = blocking::matches(&self.overlay.over(io.rows), account, other);
             matched.unwrap_or_else(|error| {
@@ -32,11 +35,18 @@ impl Shard {
             .map(|(place, session)| (place, session.full.bare()))
             .collect();
         for (place, account) in accounts {
-            let blocks = self.account_blocks(&account, io);
+            let row = self.account(&account, io).ok().flatten().unwrap_or_default();
             let uses = self.stored_uses(&account, io).unwrap_or_default();
             if let Some(session) = self.sessions.get_mut(place) {
-                session.blocks = blocks;
+                session.blocks = row.blocks;
                 session.uses = uses;
+                // The edge has attached the presence as the device wrote it.
+                if let Some(hash) = &row.avatar {
+                    session.presence = session
+                        .presence
+                        .take()
+                        .map(|presence| avatars::with_hash(presence, hash));
+                }
             }
         }
     }

@@ -8,8 +8,9 @@ pub(crate) mod administration;
 pub(crate) mod orders;
 mod session;
 
-use self::administration::{Order, Task};
+use self::administration::{Order, Task, access_lists};
 use crate::account::disco;
+use crate::account::registration::{invitations, keys};
 use crate::feature::{Context, Feature, Payload, Target};
 use heronry_rows::Key;
 use heronry_xmpp::spec::Spec;
@@ -43,6 +44,10 @@ pub struct Gather {
 enum Command {
     /// Says that the broker is there, to clients whose users cannot send pings.
     Ping,
+    /// XEP-0401 §5.1.
+    Invite,
+    /// XEP-0401 §5.4.
+    CreateAccount,
     Administration(Task),
 }
 
@@ -79,6 +84,7 @@ impl Feature for Commands {
         }
         match command {
             Command::Ping => ping(context, &request).map(Some),
+            Command::Invite | Command::CreateAccount => invite(context, command, &request).map(Some),
             Command::Administration(task) => administer(context, task, &request, &element),
         }
     }
@@ -86,7 +92,9 @@ impl Feature for Commands {
 
 impl Command {
     fn all() -> impl Iterator<Item = Self> {
-        std::iter::once(Self::Ping).chain(Task::all().map(Self::Administration))
+        [Self::Ping, Self::Invite, Self::CreateAccount]
+            .into_iter()
+            .chain(Task::all().map(Self::Administration))
     }
 
     fn of(node: &str) -> Option<Self> {
@@ -96,6 +104,8 @@ impl Command {
     fn node(self) -> String {
         match self {
             Self::Ping => "ping".to_owned(),
+            Self::Invite => invitations::INVITE.to_owned(),
+            Self::CreateAccount => invitations::CREATE_ACCOUNT.to_owned(),
             Self::Administration(task) => task.node(),
         }
     }
@@ -103,6 +113,8 @@ impl Command {
     fn name(self) -> &'static str {
         match self {
             Self::Ping => "Ping the server",
+            Self::Invite => "Invite a contact",
+            Self::CreateAccount => "Invite to a new account",
             Self::Administration(task) => task.name(),
         }
     }
@@ -111,6 +123,11 @@ impl Command {
     fn is_for(self, context: &Context<'_>) -> bool {
         match self {
             Self::Ping => true,
+            Self::Invite => {
+                context.feature_level >= keys::FEATURE_LEVEL && invitations::may_invite(context.config, context.origin)
+            }
+            Self::CreateAccount => Self::Invite.is_for(context) && context.config.is_admin(context.origin),
+            Self::Administration(Task::Edit(_)) if context.feature_level < access_lists::FEATURE_LEVEL => false,
             Self::Administration(_) => {
                 context.feature_level >= FEATURE_LEVEL && context.config.is_admin(context.origin)
             }
@@ -136,6 +153,35 @@ fn ping(context: &Context<'_>, request: &Request) -> Result<Element, StanzaError
         }
         (None, _) => Err(refused("bad-action")),
     }
+}
+
+/// XEP-0401: an invitation at once, or after the form of an account.
+fn invite(context: &mut Context<'_>, command: Command, request: &Request) -> Result<Element, StanzaError> {
+    if let Some(id) = &request.session {
+        let row = session::find(context, &request.node, id)?;
+        context.delete(row);
+    }
+    let session = request
+        .session
+        .clone()
+        .unwrap_or_else(|| session::of_one_stage(context));
+    let invitation = match (request.action, &request.form) {
+        (Action::Cancel, _) if request.session.is_some() => {
+            return Ok(answer(&request.node, &session, Status::Canceled));
+        }
+        (Action::Cancel | Action::Prev | Action::Next, _) => return Err(refused("bad-action")),
+        _ if command == Command::Invite => invitations::invite(context)?,
+        (_, Some(form)) => invitations::create_account(context, form)?,
+        (_, None) if request.session.is_some() => return Err(refused("bad-payload")),
+        (_, None) => {
+            let session = session::begin(context, &request.node)?;
+            return Ok(only_stage(
+                answer(&request.node, &session, Status::Executing),
+                &invitations::account_form(),
+            ));
+        }
+    };
+    Ok(answer(&request.node, &session, Status::Completed).with_child(invitation.to_element()))
 }
 
 /// A form, and then the order that it makes; at once when no form is needed, or the client knows it.

@@ -181,6 +181,11 @@ impl Shard {
         }
         self.audit(&asked.order, &session.full.clone().into(), io);
         let outcome = Outcome::of_all(&asked.order, parts);
+        if let Task::Stop(stop) = asked.order.task
+            && outcome.problems.is_empty()
+        {
+            io.out.push(Output::Stop(stop, asked.order.delay));
+        }
         let command = answer(&asked.node, &asked.session, Status::Completed);
         let reply = Arc::new(request.result(Some(&outcome.add_to(command))));
         let mut transaction = Transaction::of(&account);
@@ -259,11 +264,16 @@ impl Shard {
                     outcome.fields.insert(users.fields().1.to_owned(), present);
                 }
             },
-            Task::Announce => {
+            Task::Stop(_) if !self.alone => {
+                outcome.conflict = Some("the nodes of a cluster are drained and stopped one at a time".to_owned())
+            }
+            Task::Stop(_) if order.text.is_empty() => {}
+            Task::Announce | Task::Stop(_) => {
                 if !self.announce(stanza.to.as_ref(), &order.text, 0) {
                     outcome.fails("too many announcements are under way");
                 }
             }
+            Task::Edit(list) => self.edit_access_list(list, order.entries, io),
             Task::Delete(notice) => self.delete_notice(notice, io),
             // It was carried out before.
             Task::Set(notice) if forward.repeat && self.is_notice(notice, &order.text) => {}
@@ -313,6 +323,8 @@ impl Shard {
             Task::GetLastLogin => return self.show_last_login(&account, outcome, io),
             Task::GetStatistics => return self.show_statistics(&account, outcome, io),
             Task::GetUserRoster
+            | Task::Edit(_)
+            | Task::Stop(_)
             | Task::Count(_)
             | Task::List(_)
             | Task::Announce
@@ -492,6 +504,8 @@ fn act(task: Task) -> Act {
         Task::EndUserSession => Act::EndSessions,
         Task::ChangeUserPassword => Act::SetPassword,
         Task::GetUserRoster => Act::ReadRoster,
+        Task::Edit(_) => Act::EditList,
+        Task::Stop(_) => Act::Stop,
         Task::GetLastLogin | Task::GetStatistics => Act::ReadAccount,
         Task::Announce | Task::Set(_) | Task::EditOfTheDay | Task::Delete(_) => Act::Announce,
         Task::Count(_) | Task::List(_) => Act::ListAccounts,

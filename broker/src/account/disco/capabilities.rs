@@ -3,25 +3,13 @@
 use crate::account::disco;
 use crate::shard::Config;
 use heronry_xmpp::xep::caps;
-use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 
 /// Names this software to whoever keeps capabilities.
 const SOFTWARE: &str = "urn:heronry";
 
-/// The stream features with the capabilities of a broker with these settings, as XML: clients that know them need not ask. `registration`
-/// says whether accounts can be made (XEP-0077), `contact_addresses` whom to turn to (XEP-0157).
-pub fn stream_features(
-    registration: bool,
-    contact_addresses: ContactAddresses,
-    data_policy: Option<heronry_xmpp::xep::data_policy::DataPolicy>,
-) -> String {
-    let config = Config {
-        registration,
-        contact_addresses,
-        data_policy,
-        ..Config::alone("localhost", 1)
-    };
-    let info = disco::host_info(&config);
+/// The stream features with the capabilities of a broker with these settings, as XML: clients that know them need not ask.
+pub fn stream_features(config: &Config) -> String {
+    let info = disco::host_info(config);
     let mut features = String::new();
     for feature in [caps::element(SOFTWARE, &info), caps::element_2(&info)]
         .into_iter()

@@ -6,7 +6,7 @@ pub mod capabilities;
 use std::collections::BTreeSet;
 
 use crate::account::stored_retrieval::StoredRetrieval;
-use crate::account::{amp, blocking_reports, commands};
+use crate::account::{amp, avatars, blocking_reports, commands, multicast};
 use crate::extensions::MESSAGES;
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::pubsub::features;
@@ -17,9 +17,8 @@ use heronry_xmpp::jid::Jid;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
-use heronry_xmpp::xep::caps;
 pub(crate) use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
-use heronry_xmpp::xep::{data_policy::DataPolicy, offline};
+use heronry_xmpp::xep::{caps, data_policy::DataPolicy, offline, signed_forms};
 use heronry_xmpp::xml::Element;
 
 /// Answers disco#info and disco#items.
@@ -176,10 +175,17 @@ fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Ite
         .features
         .iter()
         .filter(move |feature| feature.is_on(config) && is_offered(**feature));
-    [&caps::SPEC, &caps::SPEC_2, &blocking_reports::SPEC]
-        .into_iter()
-        .chain(MESSAGES.iter().copied())
-        .chain(features.map(|feature| feature.spec()))
+    [
+        &caps::SPEC,
+        &caps::SPEC_2,
+        &blocking_reports::SPEC,
+        &multicast::SPEC,
+        &avatars::SPEC,
+    ]
+    .into_iter()
+    .chain(config.registration_keys.signed.then_some(&signed_forms::SPEC))
+    .chain(MESSAGES.iter().copied())
+    .chain(features.map(|feature| feature.spec()))
 }
 
 /// Each once, in their order.

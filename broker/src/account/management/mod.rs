@@ -16,6 +16,7 @@ use self::row::disabled_key;
 pub(crate) use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
+use crate::account::registration::keys::{KeyCommand, RegistrationKey};
 use crate::shard::{Effect, HeldToken, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
 use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -53,6 +54,8 @@ pub enum Administer {
         /// A time of its shard.
         since: Timestamp,
     },
+    /// Manages registration keys.
+    Keys(KeyCommand),
     /// Tells which clients can log in with a token (XEP-0484).
     Tokens(BareJid),
     /// Makes tokens void. Sessions go on.
@@ -118,6 +121,8 @@ pub enum Administered {
     Tokens(Vec<HeldToken>),
     /// The domain pairs of the shard.
     Federation(Vec<crate::federation::PairStatus>),
+    /// Registration keys, as [`KeyCommand`] says.
+    Keys(Vec<RegistrationKey>),
     /// Sessions.
     Sessions {
         /// In no particular order.
@@ -175,7 +180,12 @@ impl Administer {
             | Self::Messages { account: jid, .. } => Some(jid),
             Self::Federation => None,
             Self::Sessions { account, .. } => account.as_ref(),
-            Self::Import { .. } | Self::Restore(_) | Self::Send(_) | Self::Pubsub(_) | Self::Trace { .. } => None,
+            Self::Import { .. }
+            | Self::Keys(_)
+            | Self::Restore(_)
+            | Self::Send(_)
+            | Self::Pubsub(_)
+            | Self::Trace { .. } => None,
         }
     }
 }
@@ -195,6 +205,7 @@ impl Shard {
                 let result = self.poll_trace(id, jid, io);
                 io.out.push(Output::Administered { ticket, result });
             }
+            Administer::Keys(command) => self.manage_keys(ticket, command, io),
             Administer::Sessions { account, from } => {
                 let result = self.list_sessions(account.as_ref(), from);
                 io.out.push(Output::Administered { ticket, result });
@@ -288,6 +299,7 @@ impl Shard {
             (
                 Ok(_),
                 Administer::Import { .. }
+                | Administer::Keys(_)
                 | Administer::Restore(_)
                 | Administer::Federation
                 | Administer::Send(_)

@@ -9,7 +9,7 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Credentials, ScramHash, ScramKeys};
 
 /// An account as it is stored.
-#[derive(Clone, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct AccountRow {
     /// Grows with each change of the credentials.
     #[prost(uint64, tag = "1")]
@@ -24,13 +24,16 @@ pub(crate) struct AccountRow {
     pub(crate) blocks: bool,
     /// Nobody can log in to it.
     #[prost(bool, tag = "5")]
-    pub(super) disabled: bool,
+    pub(crate) disabled: bool,
     /// Which other features it uses, once it has used any.
     #[prost(message, optional, tag = "45")]
     pub(crate) uses: Option<Uses>,
+    /// The hash of its avatar, which its presence carries (XEP-0398 §4).
+    #[prost(string, optional, tag = "55")]
+    pub(crate) avatar: Option<String>,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 struct KeysRow {
     /// The hash function's registered name.
     #[prost(string, tag = "1")]
@@ -60,7 +63,17 @@ impl AccountRow {
             created,
             blocks: false,
             uses: None,
+            avatar: None,
             disabled: false,
+        }
+    }
+
+    /// The account as made at this time, in the shard's microseconds.
+    pub(crate) fn created_at(self, at: u64) -> Self {
+        Self {
+            version: at,
+            created: at,
+            ..self
         }
     }
 

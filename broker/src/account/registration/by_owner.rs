@@ -55,6 +55,7 @@ impl Shard {
         match self.account(account, io) {
             // Type wait: the account may be in the backup that is being restored.
             Ok(_) if self.restoring => Err(StanzaError::recipient_unavailable()),
+            Ok(None) if self.is_reserved(account, io) => Err(StanzaError::conflict()),
             Ok(None) => {
                 let at = self.stamp(io);
                 transaction.put(key(account), &AccountRow::new(at.0, at.0, keys));
@@ -134,7 +135,7 @@ impl Shard {
     }
 }
 
-fn unreadable(error: &heronry_rows::RowsError) -> StanzaError {
+pub(super) fn unreadable(error: &heronry_rows::RowsError) -> StanzaError {
     tracing::error!(%error, "an account cannot be read");
     StanzaError::internal_server_error()
 }

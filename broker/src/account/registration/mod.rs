@@ -8,6 +8,8 @@
 //! Errors have conditions only: the numbers that §9 wants beside them (XEP-0086, deprecated) are not in RFC 6120's schema any more.
 
 pub(crate) mod by_owner;
+pub(crate) mod invitations;
+pub mod keys;
 
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::shard::Config;

@@ -120,6 +120,7 @@ impl Shard {
             config: &config,
             feature_level: self.feature_level,
             rows: self.overlay.over(io.rows),
+            random: &mut *io.random,
             writes: Vec::new(),
             consequences: Vec::new(),
         };

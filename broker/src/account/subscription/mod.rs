@@ -4,7 +4,8 @@
 pub(crate) mod delivery;
 pub(crate) mod states;
 
-use self::states::{Disclosure, State, Verb};
+use self::states::{Disclosure, Side, State, Verb};
+use super::registration::invitations;
 use super::roster::change::{change, contact};
 use super::roster::row::ContactRow;
 use crate::feature::{Audience, Context};
@@ -70,7 +71,27 @@ pub(crate) fn received(
     let jid = Jid::from(other);
     let row = contact(context, &jid)?;
     let state = state(row.as_ref());
-    let outcome = states::inbound(state, verb);
+    // XEP-0379 §3.5: an invitation is a pre-approval, and is answered with a request of the account's own.
+    let invited = verb == Verb::Subscribe && invitations::redeem_for_subscription(context, stanza)?;
+    let mut outcome = states::inbound(
+        if invited {
+            State {
+                from: Side::None,
+                approved: true,
+                ..state
+            }
+        } else {
+            state
+        },
+        verb,
+    );
+    let asks_back = invited && !state.receives();
+    if invited {
+        outcome.next.approved = state.approved;
+    }
+    if asks_back {
+        outcome.next.to = Side::Pending;
+    }
     let delivered = stanza.clone().with_to(context.account);
     if outcome.deliver {
         // §3.1.6: before the push.
@@ -88,6 +109,13 @@ pub(crate) fn received(
         reply.id.clone_from(&stanza.id);
         context.send(stamped(&reply, context.account, &jid));
     }
+    if asks_back {
+        context.send(stamped(
+            &Stanza::presence(PresenceType::Subscribe, []),
+            context.account,
+            &jid,
+        ));
+    }
     if !state.receives() && outcome.next.receives() {
         context.sees(other.clone());
     }
@@ -100,6 +128,22 @@ pub(crate) fn received(
         None => {}
     }
     Ok(())
+}
+
+/// XEP-0401 §5.5: the account and `other` see each other, because one has invited the other.
+///
+/// # Errors
+/// When the roster has no room, or cannot be read.
+pub(crate) fn make_mutual(context: &mut Context<'_>, other: &BareJid) -> Result<(), StanzaError> {
+    let jid = Jid::from(other);
+    let row = contact(context, &jid)?;
+    let state = state(row.as_ref());
+    let both = State {
+        to: Side::Subscribed,
+        from: Side::Subscribed,
+        ..state
+    };
+    store(context, &jid, row, state, both, None)
 }
 
 fn state(row: Option<&ContactRow>) -> State {

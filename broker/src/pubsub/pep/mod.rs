@@ -7,6 +7,9 @@
 mod blocked;
 mod contacts;
 mod gaining;
+mod reading;
+
+pub(crate) use reading::{address, payload};
 
 use crate::account::{commands, disco};
 use crate::pubsub::{AccessModel, Config, Limits, SendLast, Verdict, is_get_pending, node_of_notification};

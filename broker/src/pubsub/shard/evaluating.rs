@@ -179,7 +179,7 @@ impl Shard {
     }
 
     /// Has a node evaluate something as part of a turn: what it writes and causes is added.
-    pub(super) fn at_node(
+    pub(crate) fn at_node(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
@@ -203,6 +203,9 @@ impl Shard {
         }
         if !matches!(answer, Ok(_) | Err(Refusal::Partly(..))) {
             return answer;
+        }
+        if evaluation.changes_avatar() {
+            self.note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
         }
         let Evaluation {
             writes,

@@ -74,6 +74,7 @@ impl Shard {
                 .to
                 .as_ref()
                 .map_or_else(Transaction::of_shard, |to| Transaction::of(&self.config.entity_of(to))),
+            Durable::Registration(effect) => effect.transaction(),
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Gone(_) => Transaction::of_shard(),
@@ -81,10 +82,14 @@ impl Shard {
         transaction.put(self.inbox_last_key(from), &LastRow { number });
         match effect {
             Durable::Stanza(stanza) => self.route_durable(&mut transaction, stanza, io),
+            Durable::Registration(effect) => self.registration_arrives(&mut transaction, &effect, io),
             Durable::Pubsub(effect) => self.pubsub_arrives(&mut transaction, &effect, io),
             Durable::RoomDispatch(dispatch) => self.dispatch_arrives(&mut transaction, dispatch, io),
             Durable::RoomInbound(inbound) => self.room_inbound(&mut transaction, &inbound, io),
-            Durable::Gone(account) => self.departs(&mut transaction, account),
+            Durable::Gone(account) => {
+                self.dismiss_admin(&mut transaction, &account, io);
+                self.departs(&mut transaction, account);
+            }
         }
         self.finish(transaction, io);
     }

@@ -15,6 +15,7 @@ mod patience;
 mod pubsub;
 mod push;
 mod registration;
+mod registration_keys;
 mod restore;
 mod rooms;
 mod scans;

@@ -261,6 +261,7 @@ impl World {
             ToEdge::Dial(_) | ToEdge::Declined { .. } => {}
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
+            | ToEdge::Redeemed { conn, .. }
             | ToEdge::Token { conn, .. }
             | ToEdge::Bound { conn, .. }
             | ToEdge::Resumed { conn, .. }

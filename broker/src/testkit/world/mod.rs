@@ -16,6 +16,7 @@ use super::counter::Counter;
 use super::device::{self, Act, Device};
 use super::disk::Disk;
 use super::network::{Network, Parcel, Party};
+use crate::account::registration::keys;
 use crate::edge;
 use crate::extensions;
 use crate::feature::Feature;
@@ -104,6 +105,11 @@ impl World {
             things: crate::things::Settings {
                 generations: heronry_xmpp::xep::iot::Generation::ALL.into(),
                 ..Default::default()
+            },
+            registration_keys: keys::Settings {
+                inviters: keys::Inviters::Admins,
+                invitation_lifetime: Duration::from_secs(3600),
+                ..keys::Settings::default()
             },
             ..Config::alone("example.org", 3)
         };

@@ -194,7 +194,7 @@ impl World {
             Output::Read(read) => self.hosts[place].reads.push_back(read),
             Output::Administered { result, .. } => self.administered.push(result),
             Output::Scan(scan) => self.hosts[place].scan = Some(scan),
-            Output::Count(_) | Output::Audit(_) => {}
+            Output::Count(_) | Output::Stop(..) | Output::Audit(_) => {}
         }
     }
 }

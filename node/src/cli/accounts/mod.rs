@@ -5,7 +5,7 @@
 //! refused: a password that is nearly right locks its owner out.
 
 mod header;
-mod rows;
+pub(super) mod rows;
 
 use std::{
     borrow::Cow,

@@ -24,7 +24,7 @@ pub(super) struct Line {
 }
 
 /// Lines of a file. What has been read can be given back.
-pub(super) struct Lines<R> {
+pub(crate) struct Lines<R> {
     reader: BufReader<R>,
     read: u64,
     /// The last line ended with CR: an LF that comes now belongs to that.
@@ -33,7 +33,7 @@ pub(super) struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    pub(super) fn new(reader: R) -> Self {
+    pub(crate) fn new(reader: R) -> Self {
         Self {
             reader: BufReader::with_capacity(LINE_BYTES_MAX, reader),
             read: 0,
@@ -83,10 +83,10 @@ impl<R: Read> Lines<R> {
 
 /// A cell.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Cell {
+pub(crate) struct Cell {
     /// Without its quotes.
-    pub(super) text: Vec<u8>,
-    pub(super) quoted: bool,
+    pub(crate) text: Vec<u8>,
+    pub(crate) quoted: bool,
 }
 
 /// A row that cannot be taken apart: why.
@@ -103,7 +103,7 @@ pub(super) type NumberedRow = (u64, Result<Vec<Cell>, Problem>);
 
 /// The next row with its first line's number; `None` at the end. Rows without any text are left out. A line break is allowed in quotes, but not
 /// in columns that `one_line` names: there a quote was forgotten, and the next line is another row.
-pub(super) fn next_row<R: Read>(
+pub(crate) fn next_row<R: Read>(
     lines: &mut Lines<R>,
     separator: u8,
     one_line: impl Fn(usize) -> bool,

@@ -39,6 +39,18 @@ pub struct Shard {
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub vcard_bytes_max: usize,
+    /// Bytes of the blacklist, of the whitelist, and of the list of administrators (XEP-0133); beyond it the command fails.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub access_list_bytes_max: usize,
+    /// Bytes of all copies of one multicast stanza; beyond it the sender gets `not-acceptable`.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub multicast_bytes_max: usize,
+    /// Addresses in one multicast stanza (XEP-0033), at most 255; beyond it the sender gets `not-acceptable`.
+    pub multicast_addresses_max: u32,
+    /// Unexpired invitations of one account, used ones included (XEP-0401); beyond it the sender gets `resource-constraint`.
+    pub invitations_max: u32,
     /// Items of one roster; beyond it the device gets `resource-constraint`.
     pub roster_items_max: u32,
     /// Bytes of one roster as it is sent; beyond it the device gets `resource-constraint`.
@@ -127,6 +139,10 @@ impl Limits {
             push: self.push.limits(),
             private_elements_max: count(shard.private_elements_max),
             vcard_bytes_max: shard.vcard_bytes_max,
+            access_list_bytes_max: shard.access_list_bytes_max,
+            multicast_bytes_max: shard.multicast_bytes_max,
+            multicast_addresses_max: count(shard.multicast_addresses_max),
+            invitations_max: count(shard.invitations_max),
             roster_items_max: count(shard.roster_items_max),
             roster_bytes_max: shard.roster_bytes_max,
             roster_name_bytes_max: shard.roster_name_bytes_max,
@@ -178,6 +194,10 @@ impl Default for Shard {
             stored_bytes_max: limits.stored_bytes_max,
             private_elements_max: number(limits.private_elements_max),
             vcard_bytes_max: limits.vcard_bytes_max,
+            access_list_bytes_max: limits.access_list_bytes_max,
+            multicast_bytes_max: limits.multicast_bytes_max,
+            multicast_addresses_max: number(limits.multicast_addresses_max),
+            invitations_max: number(limits.invitations_max),
             roster_items_max: number(limits.roster_items_max),
             roster_bytes_max: limits.roster_bytes_max,
             roster_name_bytes_max: limits.roster_name_bytes_max,

@@ -114,6 +114,25 @@ async def rooms() -> None:
     assert removal.find(".//{*}status").get("code") == "333"
 
 
+async def multicast() -> None:
+    """XEP-0033: an account reaches other domains; a sender of another domain reaches accounts only."""
+    await serve_names(NAMES)
+    certificate("a.example")
+    certificate("b.example")
+    a, b = Heronry("a.example", A), Heronry("b.example", B)
+    await start(a, b)
+    here, there = await a.device(), await b.device()
+
+    def message(service: str, recipient: str) -> str:
+        header = f"<addresses xmlns='http://jabber.org/protocol/address'><address type='bcc' jid='{recipient}'/></addresses>"
+        return f"<message id='m' to='{service}'>{header}<body>copied</body></message>"
+
+    for service in ["a.example", "b.example"]:
+        here.send(message(service, there.jid))
+        expect(await there.next(), "body")
+    expect(await here.ask(message("b.example", here.jid)), "forbidden")
+
+
 async def dialing() -> None:
     """Service records, fall-back, IPv6 and IDNA; and what senders and operators learn when there is no server."""
     certificate("a.example")

@@ -186,7 +186,9 @@ impl Pair {
                     let result = self.shard.tokens(&request);
                     server.token(result, &mut self.random)
                 }
-                Output::Register(_) => server.registered(Err(StanzaError::conflict()), &mut self.random),
+                Output::Register(_) | Output::CheckInvitation(_) => {
+                    server.registered(Err(StanzaError::conflict()), &mut self.random)
+                }
                 Output::Authenticated { .. }
                 | Output::NotAuthenticated(_)
                 | Output::Complete { .. }

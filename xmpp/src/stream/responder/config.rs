@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use super::super::features::{Inline, Offer};
 use super::super::sasl::Profile;
 use super::opening::Opened;
 use crate::jid::BareJid;
 use crate::sasl::{self, BindingType, ChannelBindings, Mechanism, ScramHash, UnknownUsers};
-use crate::xml::Limits;
+use crate::xep::stream_limits;
+use crate::xml::{Element, Limits};
 
 /// The feature level of a cluster whose shards all know what XEP-0388 asks of them.
 const SASL2_LEVEL: u32 = 3;
+
+/// The feature level of a cluster whose shards keep registration keys.
+const REGISTRATION_KEYS_LEVEL: u32 = 8;
 
 /// Whether streams are to be encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +48,14 @@ pub struct ResponderConfig {
     /// Accounts can be made on a stream and changed in a session (XEP-0077), with keys for these hash functions. Offered without
     /// TLS only where TLS is not required.
     pub registration: Option<Box<[ScramHash]>>,
+    /// Accounts can be made with an invitation (XEP-0445), also without `registration`.
+    pub invitations: bool,
+    /// Accounts can be made with a signed form (XEP-0348), also without `registration`.
+    pub signed_registration: bool,
+    /// Stream features state the limits (XEP-0478).
+    pub advertises_limits: bool,
+    /// The silence after which a session is pinged, as it is advertised.
+    pub ping_after: Option<Duration>,
     /// Stream management is offered (XEP-0198).
     pub management: bool,
     /// The stream features with the server's capabilities (XEP-0115 §6.3); empty when they are not said.
@@ -78,6 +91,10 @@ impl ResponderConfig {
             anonymous_domain: None,
             plain_without_tls: false,
             registration: None,
+            invitations: false,
+            signed_registration: false,
+            advertises_limits: false,
+            ping_after: None,
             management: true,
             capabilities: Box::default(),
             feature_level: Arc::new(SASL2_LEVEL.into()),
@@ -163,7 +180,21 @@ impl ResponderConfig {
 
     /// Whether a stream with this TLS channel may make an account.
     pub(super) fn registers(&self, tls: Option<&ChannelBindings>) -> bool {
-        self.registration.is_some() && (tls.is_some() || self.tls != TlsPolicy::Required)
+        let any = self.registration.is_some() || self.takes_invitations() || self.takes_signatures();
+        any && (tls.is_some() || self.tls != TlsPolicy::Required)
+    }
+
+    pub(super) fn takes_invitations(&self) -> bool {
+        self.invitations && self.feature_level.load(Ordering::Relaxed) >= REGISTRATION_KEYS_LEVEL
+    }
+
+    pub(super) fn takes_signatures(&self) -> bool {
+        self.signed_registration && self.feature_level.load(Ordering::Relaxed) >= REGISTRATION_KEYS_LEVEL
+    }
+
+    fn advertised(&self, limits: &Limits, idle: Option<Duration>) -> Option<Element> {
+        self.advertises_limits
+            .then(|| stream_limits::feature(limits.stanza_bytes_max, idle))
     }
 
     /// The bindings of the channel, when mechanisms that use them are offered.
@@ -196,6 +227,8 @@ impl ResponderConfig {
             extensible: Some(extensible).filter(|inline| !inline.mechanisms.is_empty()),
             bindings: &bindings,
             registration: self.registers(tls),
+            invitations: self.registers(tls) && self.takes_invitations(),
+            limits: self.advertised(&self.limits_before_auth, None),
             ..Offer::default()
         }
         .write(out);
@@ -208,6 +241,7 @@ impl ResponderConfig {
             said: true,
             management: self.management,
             capabilities: &self.capabilities,
+            limits: self.advertised(&self.limits_after_auth, self.ping_after),
             ..Offer::default()
         }
         .write(out);
@@ -218,6 +252,7 @@ impl ResponderConfig {
         Offer {
             said: true,
             management: self.management && !managed,
+            limits: self.advertised(&self.limits_after_auth, self.ping_after),
             ..Offer::default()
         }
         .write(out);

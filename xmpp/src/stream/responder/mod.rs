@@ -35,8 +35,8 @@ use self::entering::Entering;
 use self::named::Named;
 use self::opening::Opened;
 pub use self::outputs::{Established, NegotiationPhase, Output};
-pub use self::registering::RegisterRequest;
 use self::registering::Registering;
+pub use self::registering::{Authorization, RegisterRequest};
 use self::upgrading::Upgrading;
 use super::header::{CLOSE, Header, LANG};
 use super::{SASL, StreamError, TLS};
@@ -235,11 +235,14 @@ impl Responder {
         let Phase::Registering(registering) = &mut self.phase else {
             return Vec::new();
         };
-        let registering = std::mem::take(registering);
+        let mut registering = std::mem::take(registering);
         self.phase = Phase::Authenticating(Authenticating::default());
         match result {
             Ok(()) => {
-                self.registered = true;
+                match registering.token.take() {
+                    Some(token) => self.stream.invitation = Some(token),
+                    None => self.registered = true,
+                }
                 vec![Output::Send(registering.done())]
             }
             Err(error) => self.attempt_failed(registering.refused(&error), random),
@@ -515,14 +518,13 @@ impl Responder {
     }
 
     fn register(&mut self, iq: &Element, random: &mut dyn Random) -> Vec<Output> {
-        let host = self.stream.host.as_ref().map_or("", BareJid::domain);
-        match registering::request(iq, host, self.registered) {
+        match registering::request(iq, &self.config, &mut self.stream, self.registered, random) {
             None => self.error(StreamError::not_authorized(), random),
             Some(registering::Step::Send(send)) => vec![Output::Send(send)],
             Some(registering::Step::Refused(send)) => self.attempt_failed(send, random),
             Some(registering::Step::Ask(registering, request)) => {
                 self.phase = Phase::Registering(registering);
-                vec![Output::Register(request)]
+                vec![*request]
             }
         }
     }

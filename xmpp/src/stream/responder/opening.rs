@@ -4,6 +4,7 @@ use super::super::StreamError;
 use super::named::Named;
 use crate::jid::{BareJid, Jid};
 use crate::sasl::ScramHash;
+use crate::xep::signed_forms::Challenge;
 use crate::xml::{CLIENT, OpenTag, STREAM, StreamPrefixes};
 
 /// What is known of one stream. A restart forgets it.
@@ -21,6 +22,10 @@ pub(super) struct Opened {
     pub(super) named: Option<Box<Named>>,
     /// Hash functions for which the account that authenticates has no keys, strongest last.
     pub(super) lacks: Vec<ScramHash>,
+    /// The token of the invitation that has been accepted (XEP-0445).
+    pub(super) invitation: Option<String>,
+    /// The parameters of the registration form that was sent last (XEP-0348).
+    pub(super) challenge: Option<Box<Challenge>>,
     pub(super) lang: Option<Box<str>>,
     pub(super) prefixes: StreamPrefixes,
 }

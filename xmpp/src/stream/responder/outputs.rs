@@ -25,6 +25,8 @@ pub enum Output {
     Token(TokenRequest),
     /// Make keys of the password on such a thread, make the account, and answer with [`Responder::registered`].
     Register(RegisterRequest),
+    /// Check the token of an invitation (XEP-0445 §4), and answer with [`Responder::registered`].
+    CheckInvitation(String),
     /// Make keys of the password for these hash functions, for which the account has none, and add them to it. Nothing is to be answered.
     Complete {
         /// Whose password it is.

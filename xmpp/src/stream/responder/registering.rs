@@ -1,9 +1,12 @@
-//! A stream that has not authenticated, because there is no account yet: XEP-0077 §3.1.
+//! A stream that has not authenticated, because there is no account yet: XEP-0077 §3.1, with XEP-0445 and XEP-0348.
 
+use super::{Opened, Output, ResponderConfig};
 use crate::jid::{BareJid, Jid};
+use crate::random::Random;
 use crate::sasl::Password;
 use crate::stanza::StanzaError;
-use crate::xep::registration;
+use crate::xep::signed_forms::{self, Challenge, Signature};
+use crate::xep::{invitations, registration};
 use crate::xml::{CLIENT, Element};
 
 /// A client wants an account.
@@ -13,6 +16,17 @@ pub struct RegisterRequest {
     pub account: BareJid,
     /// Its password.
     pub password: Password,
+    /// What entitles the client to it; `None` where registration is open.
+    pub authorization: Option<Authorization>,
+}
+
+/// What entitles a client to an account.
+#[derive(Debug)]
+pub enum Authorization {
+    /// The token of an invitation that has been checked on this stream.
+    Invitation(String),
+    /// A signed form, which the caller has to verify.
+    Signature(Box<Signature>),
 }
 
 /// The iq that is to be answered.
@@ -20,6 +34,8 @@ pub struct RegisterRequest {
 pub(super) struct Registering {
     id: Option<Box<str>>,
     to: Option<Box<str>>,
+    /// The token that is being checked; `None` when an account is being made.
+    pub(super) token: Option<String>,
 }
 
 /// What comes of an iq.
@@ -29,15 +45,29 @@ pub(super) enum Step {
     /// It is answered with an error.
     Refused(Vec<u8>),
     /// It is to be carried out.
-    Ask(Registering, RegisterRequest),
+    Ask(Registering, Box<Output>),
 }
 
-/// Takes an iq on a stream to `host`. `None`: it asks for something else. `again` says that this stream has registered already.
-pub(super) fn request(iq: &Element, host: &str, again: bool) -> Option<Step> {
-    let query = iq.child("query", registration::NS).filter(|_| iq.name() == "iq")?;
+/// Takes an iq on a stream. `None`: it asks for something else. `again` says that this stream has registered already.
+pub(super) fn request(
+    iq: &Element,
+    config: &ResponderConfig,
+    stream: &mut Opened,
+    again: bool,
+    random: &mut dyn Random,
+) -> Option<Step> {
+    let preauth = iq
+        .child("preauth", invitations::NS)
+        .filter(|_| config.takes_invitations());
+    let query = iq
+        .child("query", registration::NS)
+        .or(preauth)
+        .filter(|_| iq.name() == "iq")?;
+    let host = stream.host();
     let registering = Registering {
         id: iq.attr("id").map(Box::from),
         to: iq.attr("to").map(Box::from),
+        token: invitations::token(iq).map(str::to_owned),
     };
     let set = match iq.attr("type") {
         Some("get") => false,
@@ -52,8 +82,16 @@ pub(super) fn request(iq: &Element, host: &str, again: bool) -> Option<Step> {
     if iq.children().count() != 1 || registering.id.is_none() {
         return refuse(StanzaError::bad_request());
     }
+    if preauth.is_some() {
+        return match registering.token.clone().filter(|_| set) {
+            Some(token) => Some(Step::Ask(registering, Box::new(Output::CheckInvitation(token)))),
+            None => refuse(StanzaError::bad_request()),
+        };
+    }
     if !set {
-        return Some(Step::Send(registering.answer("result", Some(registration::fields()))));
+        return Some(Step::Send(
+            registering.answer("result", Some(fields(config, stream, random))),
+        ));
     }
     if registration::is_removal(query) {
         // §3.2: nobody in particular asks.
@@ -63,10 +101,38 @@ pub(super) fn request(iq: &Element, host: &str, again: bool) -> Option<Step> {
         // §3.1.1
         return refuse(StanzaError::not_acceptable().with_text("this stream has registered an account"));
     }
-    match registration::registration(query, host) {
-        Ok((account, password)) => Some(Step::Ask(registering, RegisterRequest { account, password })),
+    match submitted(query, config, stream) {
+        Ok(request) => Some(Step::Ask(registering, Box::new(Output::Register(request)))),
         Err(error) => refuse(error),
     }
+}
+
+fn fields(config: &ResponderConfig, stream: &mut Opened, random: &mut dyn Random) -> Element {
+    if !config.takes_signatures() || stream.invitation.is_some() {
+        return registration::fields();
+    }
+    registration::fields_in(stream.challenge.insert(Box::new(Challenge::new(random))).form())
+}
+
+fn submitted(query: &Element, config: &ResponderConfig, stream: &Opened) -> Result<RegisterRequest, StanzaError> {
+    let authorization = match registration::form(query).filter(signed_forms::is_signed) {
+        Some(form) => {
+            let challenge = stream.challenge.as_ref().ok_or_else(signed_forms::invalid)?;
+            Some(Authorization::Signature(Box::new(
+                challenge.signature(&form, stream.host())?,
+            )))
+        }
+        None => stream.invitation.clone().map(Authorization::Invitation),
+    };
+    if authorization.is_none() && config.registration.is_none() {
+        return Err(StanzaError::not_allowed().with_text("registration needs an invitation or a signed form"));
+    }
+    let (account, password) = registration::registration(query, stream.host())?;
+    Ok(RegisterRequest {
+        account,
+        password,
+        authorization,
+    })
 }
 
 impl Registering {

@@ -166,6 +166,14 @@ impl Form {
         field.values.first().map(String::as_str)
     }
 
+    /// Gives a field one value, in place of those it has.
+    pub fn set(&mut self, var: &str, value: impl Into<String>) {
+        match self.fields.iter_mut().find(|field| field.var == var) {
+            Some(field) => field.values = vec![value.into()],
+            None => self.fields.push(Field::new(var, value)),
+        }
+    }
+
     /// This form with one more field.
     #[must_use]
     pub fn with(mut self, field: Field) -> Self {

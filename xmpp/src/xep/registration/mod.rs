@@ -3,6 +3,7 @@
 use crate::jid::BareJid;
 use crate::sasl::{Password, is_reserved};
 use crate::stanza::StanzaError;
+use crate::xep::data_forms::{self, Field, FieldType, Form};
 use crate::xml::Element;
 
 /// The namespace of XEP-0077.
@@ -16,6 +17,24 @@ pub(crate) fn fields() -> Element {
     query("Choose a username and a password.")
         .with_child(Element::new("username", NS))
         .with_child(Element::new("password", NS))
+}
+
+/// As [`fields`], and the same fields in a form (§4).
+pub(crate) fn fields_in(form: Form) -> Element {
+    let field = |type_, var, label| Field {
+        label: Some(label),
+        required: true,
+        ..Field::of(type_, var, Vec::new())
+    };
+    let form = form
+        .with(field(FieldType::TextSingle, "username", "Username"))
+        .with(field(FieldType::TextPrivate, "password", "Password"));
+    fields().with_child(form.to_element())
+}
+
+/// The form in a request or an answer (§4).
+pub fn form(query: &Element) -> Option<Form> {
+    Form::parse(query.child("x", data_forms::NS)?).ok()
 }
 
 /// What is on file for an account (§3.1): its name.
@@ -72,7 +91,11 @@ fn prepared(password: &str) -> Result<Password, StanzaError> {
     Password::new(password).map_err(|error| StanzaError::not_acceptable().with_text(error.to_string()))
 }
 
-/// The text of a child, when there is one that has any.
+/// The value of a field, unless it is empty. A form takes precedence (§6): it is what a signature covers.
 fn text(query: &Element, name: &str) -> Option<String> {
-    query.child(name, NS).map(Element::text).filter(|text| !text.is_empty())
+    let text = match form(query) {
+        Some(form) => form.value(name).map(str::to_owned),
+        None => query.child(name, NS).map(Element::text),
+    };
+    text.filter(|text| !text.is_empty())
 }

@@ -1,14 +1,16 @@
-//! XEP-0133: Service Administration, for the accounts in `admins`: the commands that make sense for this broker.
+//! XEP-0133: Service Administration, for the accounts in `admins`.
 //!
-//! Who administers is in the configuration, whole networks are banned by `heronry ban`, and nodes are stopped and started one by one: those
-//! commands are not here. Passwords are taken out of a form by the edge, which makes keys of them ([`keys`]): no shard sees one.
+//! Restart and shutdown work on a single node only: the nodes of a cluster are drained one by one.
+//! Passwords are taken out of a form by the edge, which makes keys of them ([`keys`]): no shard sees one.
 
+pub(crate) mod access_lists;
 pub(crate) mod keys;
 pub(crate) mod last_login;
 mod notices;
 mod order;
 mod outcome;
 
+use self::access_lists::AccessList;
 use crate::feature::Context;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::StanzaError;
@@ -50,6 +52,8 @@ pub(crate) enum Task {
     GetLastLogin,
     /// §4.10.
     GetStatistics,
+    /// §4.11, §4.12, §4.29.
+    Edit(AccessList),
     /// §4.13 to §4.17.
     Count(Users),
     /// §4.18 to §4.22.
@@ -62,6 +66,17 @@ pub(crate) enum Task {
     EditOfTheDay,
     /// §4.26, §4.28.
     Delete(Notice),
+    /// §4.30, §4.31.
+    Stop(Stop),
+}
+
+/// How the process is to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// It starts again.
+    Restart,
+    /// It exits.
+    Shutdown,
 }
 
 /// Some of the accounts.
@@ -92,6 +107,8 @@ impl Task {
             Self::GetUserRoster,
             Self::GetLastLogin,
             Self::GetStatistics,
+            Self::Edit(AccessList::Blacklist),
+            Self::Edit(AccessList::Whitelist),
         ]
         .into_iter()
         .chain(users.map(Self::Count))
@@ -103,6 +120,9 @@ impl Task {
             Self::Delete(Notice::OfTheDay),
             Self::Set(Notice::Welcome),
             Self::Delete(Notice::Welcome),
+            Self::Edit(AccessList::Admins),
+            Self::Stop(Stop::Restart),
+            Self::Stop(Stop::Shutdown),
         ])
     }
 
@@ -117,6 +137,9 @@ impl Task {
             Self::GetUserRoster => ("get-user-roster", "Get rosters of users"),
             Self::GetLastLogin => ("get-user-lastlogin", "Get last login times of users"),
             Self::GetStatistics => ("user-stats", "Get statistics of users"),
+            Self::Edit(AccessList::Blacklist) => ("edit-blacklist", "Edit the blacklist"),
+            Self::Edit(AccessList::Whitelist) => ("edit-whitelist", "Edit the whitelist"),
+            Self::Edit(AccessList::Admins) => ("edit-admin", "Edit the list of administrators"),
             Self::Count(Users::Registered) => ("get-registered-users-num", "Get the number of registered users"),
             Self::Count(Users::Disabled) => ("get-disabled-users-num", "Get the number of disabled users"),
             Self::Count(Users::Online) => ("get-online-users-num", "Get the number of online users"),
@@ -133,6 +156,8 @@ impl Task {
             Self::Delete(Notice::OfTheDay) => ("delete-motd", "Delete the message of the day"),
             Self::Set(Notice::Welcome) => ("set-welcome", "Set the welcome message"),
             Self::Delete(Notice::Welcome) => ("delete-welcome", "Delete the welcome message"),
+            Self::Stop(Stop::Restart) => ("restart", "Restart the server"),
+            Self::Stop(Stop::Shutdown) => ("shutdown", "Shut down the server"),
         }
     }
 
@@ -152,13 +177,14 @@ impl Task {
     /// When rows cannot be read.
     pub(crate) fn form_now(self, context: &Context<'_>) -> Result<Option<Form>, StanzaError> {
         let mut form = self.form();
-        let notice = match self {
-            Self::EditOfTheDay => Notice::OfTheDay,
-            Self::Set(Notice::Welcome) => Notice::Welcome,
+        let values = match self {
+            Self::EditOfTheDay => Notice::OfTheDay.lines(context)?,
+            Self::Set(Notice::Welcome) => Notice::Welcome.lines(context)?,
+            Self::Edit(list) => list.entries(context.config),
             _ => return Ok(form),
         };
         if let Some(field) = form.as_mut().and_then(|form| form.fields.last_mut()) {
-            field.values = notice.lines(context)?;
+            field.values = values;
         }
         Ok(form)
     }
@@ -189,12 +215,27 @@ impl Task {
             | Self::GetStatistics => {
                 vec![field(FieldType::JidMulti, ACCOUNTS, "The addresses of the accounts")]
             }
+            Self::Edit(list) => vec![Field {
+                required: false,
+                ..field(FieldType::JidMulti, list.field(), "The addresses")
+            }],
             Self::List(_) => vec![Field {
                 options: ["25", "50", "75", "100", "150", "200", "none"]
                     .map(str::to_owned)
                     .into(),
                 ..field(FieldType::ListSingle, MAX_ITEMS, "The most to show")
             }],
+            Self::Stop(_) => vec![
+                Field {
+                    options: ["30", "60", "120", "300"].map(str::to_owned).into(),
+                    is_open: true,
+                    ..field(FieldType::ListSingle, DELAY, "Seconds until then")
+                },
+                Field {
+                    required: false,
+                    ..field(FieldType::TextMulti, ANNOUNCEMENT, "An announcement")
+                },
+            ],
             Self::Announce => vec![field(FieldType::TextMulti, ANNOUNCEMENT, "The announcement")],
             Self::EditOfTheDay => vec![field(FieldType::TextMulti, Notice::OfTheDay.field(), "The message")],
             Self::Set(notice) => vec![field(FieldType::TextMulti, notice.field(), "The message")],
@@ -231,4 +272,5 @@ const ACCOUNTS: &str = "accountjids";
 const PASSWORD: &str = "password";
 const PASSWORD_VERIFY: &str = "password-verify";
 const MAX_ITEMS: &str = "max_items";
+const DELAY: &str = "delay";
 const ANNOUNCEMENT: &str = "announcement";

@@ -1,7 +1,9 @@
 //! Administrative orders: what an administrator wants done, read the same by the shard that is asked and by those that
 //! do it.
 
-use super::{ACCOUNT, ACCOUNTS, ANNOUNCEMENT, MAX_ITEMS, Notice, Task, keys};
+use std::time::Duration;
+
+use super::{ACCOUNT, ACCOUNTS, ANNOUNCEMENT, DELAY, MAX_ITEMS, Notice, Task, keys};
 use crate::shard::Config;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
@@ -24,8 +26,12 @@ pub(crate) struct Order {
     pub(crate) keys: Vec<ScramKeys>,
     /// What is to be announced.
     pub(crate) text: String,
+    /// The new content of an access list.
+    pub(crate) entries: Vec<String>,
     /// How many are to be shown at most.
     pub(crate) max: usize,
+    /// How long a restart or shutdown waits; zero when that is missing or invalid.
+    pub(crate) delay: Duration,
 }
 
 impl Order {
@@ -61,10 +67,17 @@ impl Order {
                 subjects.push(jid);
             }
         }
+        let entries = match task {
+            Task::Edit(_) if !subjects.is_empty() => return Err("a list is edited for all accounts".to_owned()),
+            Task::Edit(list) => list.parse(&values(list.field()), config)?,
+            _ => Vec::new(),
+        };
         let order = Self {
             task,
+            entries,
             subjects,
             keys: keys::read(command),
+            delay: Duration::from_secs(values(DELAY).concat().parse::<u16>().map_or(0, u64::from)),
             text: [ANNOUNCEMENT, Notice::OfTheDay.field(), Notice::Welcome.field()]
                 .map(values)
                 .concat()
@@ -79,10 +92,11 @@ impl Order {
 
     fn is_complete(&self) -> Result<(), String> {
         let missing = match self.task {
-            Task::Count(_) | Task::List(_) | Task::Delete(_) => return Ok(()),
+            Task::Count(_) | Task::List(_) | Task::Delete(_) | Task::Edit(_) => return Ok(()),
             Task::Announce | Task::Set(_) | Task::EditOfTheDay => {
                 self.text.is_empty().then_some("there is nothing to announce")
             }
+            Task::Stop(_) => self.delay.is_zero().then_some("the delay is 1 to 65535 seconds"),
             _ if self.subjects.is_empty() => Some("no account is named"),
             _ if self.subjects.len() > SUBJECTS_MAX => Some("too many accounts are named"),
             Task::AddUser | Task::ChangeUserPassword if self.subjects.len() > 1 => Some("one account is needed"),

@@ -1,0 +1,40 @@
+//! Items of an account's nodes, read for the other extensions of that account.
+
+use std::collections::HashMap;
+
+use crate::feature::Context;
+use crate::pubsub::{Evaluation, Node, NodeAddress, NodeId};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::xml::{Element, Limits};
+
+/// The address of an account's node with a well-known id.
+pub(crate) fn address(account: &BareJid, node: &'static str) -> NodeAddress {
+    NodeAddress::new(account.clone(), NodeId::new(node).expect("a well-known id is valid"))
+}
+
+/// The payload of the item `id`, or of the newest one, if the requester may retrieve it.
+pub(crate) fn payload(context: &Context<'_>, node: &'static str, id: Option<&str>) -> Option<Element> {
+    let (address, relations) = (address(context.account, node), HashMap::new());
+    let evaluation = Evaluation::new(
+        context.origin,
+        &address,
+        context.now,
+        context.config,
+        &relations,
+        context.rows,
+    );
+    let node = evaluation.node().ok()?;
+    evaluation.may_retrieve_at_all(&node).ok()?;
+    evaluation.parsed_payload(&node, id)
+}
+
+impl Evaluation<'_> {
+    /// The payload of the item `id`, or of the newest one.
+    pub(crate) fn parsed_payload(&self, node: &Node, id: Option<&str>) -> Option<Element> {
+        let item = match id {
+            Some(id) => self.item(node, id).ok()??,
+            None => self.newest_item(node).ok()??.1,
+        };
+        Element::parse(&item.payload, &Limits::trusted()).ok()
+    }
+}

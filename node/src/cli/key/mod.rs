@@ -1,0 +1,207 @@
+//! `heronry key add|invite|import|list|quota|revoke`.
+
+mod batch;
+
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use clap::Subcommand;
+use heronry_broker::account::registration::keys::{self, KEYS_AT_ONCE_MAX, RegistrationKey};
+use heronry_rows::Timestamp;
+use heronry_xmpp::{
+    jid::BareJid,
+    xep::{date_time::date_time, signed_forms::escape},
+};
+
+use super::{Failure, client, failure, say};
+use crate::{config::Config, wire};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum KeyCommand {
+    /// Make a key that devices sign their registration with, and print its secret
+    Add {
+        /// Its name, for example that of a manufacturer or a batch
+        id: String,
+        /// How many accounts it may register
+        #[arg(long)]
+        quota: u64,
+        /// The addresses that it may register, for example 'lamp-*@example.org'
+        #[arg(long, default_value = "*")]
+        accounts: String,
+        /// How long it is valid, for example 90d [default: until it is revoked]
+        #[arg(long = "for", value_name = "TIME", value_parser = humantime::parse_duration)]
+        lasts: Option<Duration>,
+    },
+    /// Make an invitation, and print its URI
+    Invite {
+        /// The domain of the new accounts
+        #[arg(value_parser = |text: &str| BareJid::new(None, text))]
+        domain: BareJid,
+        /// How many accounts it may register
+        #[arg(long, default_value_t = 1)]
+        quota: u64,
+        /// How long it is valid
+        #[arg(long = "for", value_name = "TIME", default_value = "7d", value_parser = humantime::parse_duration)]
+        lasts: Duration,
+    },
+    /// Add the keys of a CSV file with the columns id, secret and optionally quota, accounts, expires
+    Import {
+        /// The file; - is standard input
+        file: PathBuf,
+    },
+    /// Print keys and invitations, without their secrets
+    List {
+        /// Print one JSON object a line
+        #[arg(long)]
+        json: bool,
+    },
+    /// Change how many accounts a key may register in all
+    Quota {
+        /// The key
+        id: String,
+        /// The new number
+        quota: u64,
+    },
+    /// Revoke a key for good; the accounts that it has registered stay
+    Revoke {
+        /// The key
+        id: String,
+    },
+}
+
+pub(super) fn run(command: KeyCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        KeyCommand::Add {
+            id,
+            quota,
+            accounts,
+            lasts,
+        } => {
+            let secret = new_secret();
+            add(
+                config,
+                &[RegistrationKey {
+                    id,
+                    secret: secret.clone(),
+                    accounts,
+                    quota,
+                    expires: lasts.map(from_now),
+                    ..RegistrationKey::default()
+                }],
+            )?;
+            say(secret);
+        }
+        KeyCommand::Invite { domain, quota, lasts } => {
+            let token = new_secret();
+            add(
+                config,
+                &[RegistrationKey {
+                    id: keys::invitation_id(&token),
+                    accounts: format!("*@{domain}"),
+                    quota,
+                    expires: Some(from_now(lasts)),
+                    ..RegistrationKey::default()
+                }],
+            )?;
+            say(format_args!(
+                "xmpp:{}?register;preauth={token}",
+                escape(domain.as_str())
+            ));
+        }
+        KeyCommand::Import { file } => {
+            let keys = batch::read(&file).map_err(|problem| {
+                Failure::new(
+                    failure::USAGE,
+                    format!("{}: {problem}; nothing was imported", file.display()),
+                )
+            })?;
+            add(config, &keys)?;
+            say(format_args!("{} keys imported", keys.len()));
+        }
+        KeyCommand::List { json } => list(config, json)?,
+        KeyCommand::Quota { id, quota } => change(config, &id, &keys::KeyCommand::SetQuota(id.clone(), quota))?,
+        KeyCommand::Revoke { id } => change(config, &id, &keys::KeyCommand::Revoke(id.clone()))?,
+    }
+    Ok(())
+}
+
+fn ask(config: &Config, command: &keys::KeyCommand) -> Result<Vec<RegistrationKey>, Failure> {
+    let reply = client::ask(config, async |admin| {
+        admin.registration_keys(wire::keys::encode_command(command)).await
+    })?;
+    Ok(wire::keys::decode_list(reply.into_inner()))
+}
+
+fn add(config: &Config, keys: &[RegistrationKey]) -> Result<(), Failure> {
+    for (done, chunk) in keys.chunks(KEYS_AT_ONCE_MAX).enumerate() {
+        if let Some(taken) = ask(config, &keys::KeyCommand::Add(chunk.to_vec()))?.first() {
+            let sentence = format!(
+                "there is a key {} with another secret; {} keys were added",
+                taken.id,
+                done * KEYS_AT_ONCE_MAX
+            );
+            return Err(Failure::new(failure::REFUSED, sentence));
+        }
+    }
+    Ok(())
+}
+
+fn change(config: &Config, id: &str, command: &keys::KeyCommand) -> Result<(), Failure> {
+    let key = ask(config, command)?
+        .pop()
+        .ok_or_else(|| Failure::new(failure::REFUSED, format!("there is no key {id}")))?;
+    print(&key, false);
+    Ok(())
+}
+
+fn list(config: &Config, json: bool) -> Result<(), Failure> {
+    let mut after = String::new();
+    loop {
+        let mut page = ask(config, &keys::KeyCommand::List(after))?;
+        page.iter().for_each(|key| print(key, json));
+        let Some(last) = page.pop() else { return Ok(()) };
+        after = last.id;
+    }
+}
+
+fn print(key: &RegistrationKey, json: bool) {
+    let RegistrationKey {
+        id,
+        accounts,
+        quota,
+        used,
+        ..
+    } = key;
+    let state = match (
+        key.revoked,
+        key.is_valid(Timestamp(from_now(Duration::ZERO))),
+        key.is_used_up(),
+    ) {
+        (true, ..) => "revoked",
+        (_, false, _) => "expired",
+        (.., true) => "used-up",
+        _ => "valid",
+    };
+    let expires = key.expires.map(date_time);
+    if json {
+        return say(
+            serde_json::json!({ "id": id, "state": state, "used": used, "quota": quota, "accounts": accounts, "expires": expires }),
+        );
+    }
+    let until = expires.map(|expires| format!(" until {expires}")).unwrap_or_default();
+    say(format_args!("{id} {state} {used}/{quota} {accounts}{until}"));
+}
+
+fn new_secret() -> String {
+    keys::new_token(None, &mut |bytes: &mut [u8]| {
+        getrandom::fill(bytes).expect("the operating system has randomness");
+    })
+}
+
+/// In microseconds since the Unix epoch.
+fn from_now(time: Duration) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.saturating_add(time).as_micros()).unwrap_or(u64::MAX)
+}
