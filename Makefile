@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build package run cluster cluster-demo simulate fuzz test check test-rust test-operations test-install deny docs clean
+.PHONY: help setup build package run cluster cluster-demo bikes simulate fuzz test check test-rust test-operations test-install deny docs clean
 
 # Where rustup puts cargo, also in the run that installs it.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -14,6 +14,7 @@ help:
 	@echo 'make run      install what is missing, build, start the broker (ARGS="--set tls.required=false" adds flags)'
 	@echo 'make cluster  start three cores and two edges on this machine, for people to try'
 	@echo 'make cluster-demo  kill cores of such a cluster under load, and see that no device notices; a minute'
+	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
@@ -49,6 +50,11 @@ cluster-demo: setup
 	@$(CARGO) build --profile quick -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh quick heronry heronry-loadtest
 	@exec tools/cluster-demo.sh target/quick
+
+bikes: setup
+	@$(CARGO) build --profile quick -p heronry-node -p heronry-loadtest
+	@tools/link-binaries.sh quick heronry heronry-loadtest
+	@exec tools/bikes.sh target/quick $(ARGS)
 
 # Whole nodes in virtual time: SEEDS=5000 FIRST=1 TROUBLES=Killed,Mute (all: everything).
 simulate: setup

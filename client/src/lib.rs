@@ -32,6 +32,7 @@
 //!   receipts from us. [`Client::roster`], [`Client::presence`], [`Client::blocked`]: contacts.
 //! - [`Client::pubsub`]: nodes to publish to and to follow; see [`pubsub`].
 //! - [`Client::room`]: group chat; see [`rooms`].
+//! - [`things`]: a device with sensors and controls, and its owner.
 //! - Servers are found by service records, or are a list; [`Options::servers`].
 //! - Pings, disco and version requests are answered. Memory is bounded by [`Limits`]; a full queue makes its user wait.
 //!
@@ -64,6 +65,7 @@ pub mod rooms;
 mod roster;
 #[cfg(test)]
 mod testing;
+pub mod things;
 mod transport;
 mod trust;
 
@@ -94,4 +96,5 @@ pub use trust::{Trust, TrustError};
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guides/device-sdk.md")]
 #[doc = include_str!("../../docs/guides/bootstrap.md")]
+#[doc = include_str!("../../docs/guides/things-sdk.md")]
 struct Guides;

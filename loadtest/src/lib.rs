@@ -5,6 +5,7 @@
 //! - [`pubsub`]: one publisher and many subscribers, many publishers and few subscribers;
 //! - [`contacts`]: accounts that see each other's presence;
 //! - [`attack`]: what a server is to withstand;
+//! - [`bikes`]: a bike rental, built with the SDK's things;
 //! - [`history`]: what devices saw, and whether the server kept its promises;
 //! - [`steady`]: devices that come back when their connection is lost, and write down what they saw;
 //! - [`scenario`]: one file for each thing that is measured;
@@ -14,6 +15,7 @@
 //! was the limit.
 
 pub mod attack;
+pub mod bikes;
 pub mod contacts;
 pub mod fleet;
 pub mod history;

@@ -5,6 +5,7 @@ use std::{future::Future, io::Write, process::ExitCode};
 use anyhow::Context;
 use clap::Parser;
 use heronry_loadtest::{
+    bikes,
     measure::machine,
     options::{Options, OutputOptions, Scenario},
     report::{Report, Tabular},
@@ -39,6 +40,7 @@ fn run(scenario: Scenario) -> anyhow::Result<()> {
         Scenario::Steady(options) => measured(options.server.pin, &options.output, steady::run(&options)),
         Scenario::Storm(options) => measured(options.server.pin, &options.output, storm::run(&options)),
         Scenario::Hostile(options) => measured(options.server.pin, &options.output, hostile::run(&options)),
+        Scenario::Bikes(options) => on_one_event_loop(None, bikes::run(&options)),
         Scenario::Check(options) => check::run(&options),
         Scenario::Relay => floor::relay(),
     }

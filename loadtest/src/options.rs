@@ -35,6 +35,7 @@ pub enum Scenario {
     Steady(SteadyOptions),
     Storm(StormOptions),
     Hostile(HostileOptions),
+    Bikes(crate::bikes::BikesOptions),
     Check(CheckOptions),
     /// The relay that `floor` measures; not meant to be started by hand.
     #[command(hide = true)]

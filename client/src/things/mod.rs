@@ -1,0 +1,36 @@
+//! Things: a device with sensors and controls ([`Thing`]), and the party that claims, reads and controls it ([`Owner`]).
+//!
+//! Both use the service `things.DOMAIN` as registry (XEP-0347) and for access decisions (XEP-0324). `docs/guides/things-sdk.md` is the guide.
+
+mod access;
+mod device;
+mod duration;
+mod inbox;
+mod owner;
+mod remote;
+mod routes;
+mod subscriptions;
+mod thing;
+mod worker;
+
+pub use heronry_xmpp::xep::iot::{
+    Field, Selection, TagValue, Tags, Value,
+    provisioning::{Action, Question, Rule, Scope},
+    search::{Found, FoundThing, Search},
+    sensor_data::Readout,
+};
+
+pub use self::{
+    device::Parameter,
+    owner::Owner,
+    remote::{Order, Report, Reports, Trigger, Watch},
+    thing::{RunningThing, Thing, ThingError},
+};
+use crate::{ConnectError, Options, jid::BareJid};
+
+/// The element in which a thing reports on a published order.
+const REPORT: &str = "report";
+
+fn service_of(options: &Options) -> Result<BareJid, ConnectError> {
+    heronry_xmpp::xep::iot::twin::service_of(options.account.domain()).ok_or(ConnectError::NoService)
+}

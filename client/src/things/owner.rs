@@ -1,0 +1,183 @@
+//! Owner: claims, rules, questions and searches. Requests to things are in [`remote`](super::remote).
+
+use std::sync::Arc;
+
+use heronry_xmpp::{
+    jid::BareJid,
+    stanza::StanzaError,
+    xep::iot::{
+        Generation, Interface, NodeRef, Tags,
+        provisioning::{Question, Rule},
+        registry::{self, Notice},
+        search::{Found, Page, Search},
+    },
+    xml::Element,
+};
+use tokio::sync::Mutex;
+
+use super::routes::{Route, Routes, Topic};
+use crate::{Client, ConnectError, Options, Presence, Presences, Reconnect, Request, RequestError};
+
+/// A session that claims things, decides about them, and reads and controls those that allow it. Clones share the session.
+///
+/// All requests fail as [`RequestError`] says; `forbidden` means that no rule of the thing's owner allows it.
+#[derive(Clone, Debug)]
+pub struct Owner {
+    pub(super) client: Client,
+    pub(super) routes: Routes,
+    service: BareJid,
+    questions: Arc<Mutex<Route>>,
+    /// The client tracks presence while there is a reader.
+    _presences: Arc<Presences>,
+}
+
+impl Owner {
+    /// Connects and becomes available. The session always reconnects: as the options say, or by [`Reconnect::default`].
+    ///
+    /// # Errors
+    /// See [`ConnectError`].
+    pub async fn connect(mut options: Options) -> Result<Self, ConnectError> {
+        if options.reconnect == Reconnect::OnDemand {
+            options.reconnect = Reconnect::default();
+        }
+        let service = super::service_of(&options)?;
+        let routes = Routes::default();
+        let questions = routes.open(Topic::Questions(service.clone()), options.limits.events_max);
+        let (client, events) = Client::connect(options).await?;
+        tokio::spawn(routes.clone().distribute(events));
+        let presences = client.presence();
+        // RFC 6121 §3.2.3: only a resource that has asked for the roster hears that a subscription is denied.
+        client
+            .roster()
+            .await
+            .map_err(|_| ConnectError::Protocol("the server gives no roster"))?;
+        client
+            .set_presence(&Presence::available())
+            .await
+            .map_err(|_| ConnectError::Closed)?;
+        Ok(Self {
+            client,
+            routes,
+            service,
+            questions: Arc::new(Mutex::new(questions)),
+            _presences: Arc::new(presences),
+        })
+    }
+
+    /// The session, for pubsub and other requests.
+    pub const fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Claims the thing with this label and returns its address (XEP-0347 §3.9). Searches do not find it. `item-not-found`: no unclaimed thing has
+    /// exactly these tags.
+    pub async fn claim(&self, label: &str) -> Result<BareJid, RequestError> {
+        self.claim_as(label, false).await
+    }
+
+    /// As [`claim`](Self::claim), and all accounts can find it by its tags.
+    pub async fn claim_public(&self, label: &str) -> Result<BareJid, RequestError> {
+        self.claim_as(label, true).await
+    }
+
+    /// Gives a thing up, with its rules (XEP-0347 §3.17). `not-allowed`: it is offline.
+    pub async fn disown(&self, thing: &BareJid) -> Result<(), RequestError> {
+        self.change(registry::Request::Disown(thing.clone(), NodeRef::default()).to_element(Generation::Xep))
+            .await
+    }
+
+    /// Changes tags of a thing; an empty text deletes one (XEP-0347 §3.14).
+    pub async fn update(&self, thing: &BareJid, tags: Tags) -> Result<(), RequestError> {
+        self.change(
+            registry::Request::Update {
+                thing: Some(thing.clone()),
+                node: NodeRef::default(),
+                tags,
+            }
+            .to_element(Generation::Xep),
+        )
+        .await
+    }
+
+    /// A page of this account's things, after the first `offset`.
+    pub async fn things(&self, offset: usize) -> Result<Found, RequestError> {
+        self.query(list("getDevices", offset), Found::parse).await
+    }
+
+    /// A page of the public things that match (XEP-0347 §3.15).
+    pub async fn search(&self, search: &Search) -> Result<Found, RequestError> {
+        self.query(search.to_element(Generation::Xep), Found::parse).await
+    }
+
+    /// Sets a rule, such as the [answer](Question::answer) to a question.
+    pub async fn set_rule(&self, rule: &Rule) -> Result<(), RequestError> {
+        self.change(rule.to_element(Generation::Xep)).await
+    }
+
+    /// Deletes all rules and questions of a thing.
+    pub async fn delete_rules(&self, thing: &BareJid) -> Result<(), RequestError> {
+        self.change(
+            Generation::Xep
+                .element(Interface::Rules, "deleteRules")
+                .with_attr("jid", thing.as_str()),
+        )
+        .await
+    }
+
+    /// Waits for the next request that no rule decides; `None` when the session is over. Cancel safe.
+    pub async fn next_question(&self) -> Option<Question> {
+        let mut questions = self.questions.lock().await;
+        loop {
+            if let Ok(question) = Question::parse(&questions.next().await.ok()?.1) {
+                return Some(question);
+            }
+        }
+    }
+
+    /// A page of the questions that no rule has answered, after the first `offset`.
+    pub async fn open_questions(&self, offset: usize) -> Result<Vec<Question>, RequestError> {
+        self.query(list("getQuestions", offset), |page| {
+            page.children().map(Question::parse).collect()
+        })
+        .await
+    }
+
+    async fn claim_as(&self, label: &str, public: bool) -> Result<BareJid, RequestError> {
+        let (tags, registry) = Tags::from_uri(label).map_err(|error| RequestError::Refused(Box::new(error)))?;
+        let claim = Request::set(registry::Request::Claim { tags, public }.to_element(Generation::Xep));
+        let result = self
+            .client
+            .request(claim.to(registry.as_ref().unwrap_or(&self.service)))
+            .await?;
+        match result.as_ref().map(Notice::parse) {
+            Some(Ok(Notice::Claimed { jid, .. })) => Ok(jid),
+            _ => Err(RequestError::Malformed),
+        }
+    }
+
+    async fn change(&self, payload: Element) -> Result<(), RequestError> {
+        self.client
+            .request(Request::set(payload).to(&self.service))
+            .await
+            .map(drop)
+    }
+
+    async fn query<T>(
+        &self,
+        payload: Element,
+        parse: fn(&Element) -> Result<T, StanzaError>,
+    ) -> Result<T, RequestError> {
+        let result = self.client.request(Request::get(payload).to(&self.service)).await?;
+        result
+            .and_then(|result| parse(&result).ok())
+            .ok_or(RequestError::Malformed)
+    }
+}
+
+fn list(name: &'static str, offset: usize) -> Element {
+    Page {
+        offset,
+        max_count: None,
+    }
+    .onto(Generation::Xep.element(Interface::Rules, name))
+}

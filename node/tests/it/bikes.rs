@@ -1,0 +1,26 @@
+//! The bike rental of `make bikes`, which checks each of its steps, and its page.
+
+use heronry_loadtest::bikes::{self, BikesOptions};
+use serde_json::Value;
+
+use crate::{load::http, process::Place};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bikes_are_rented_controlled_and_on_the_map() {
+    let place = Place::new().with(&["--set=registration.signed=true", "--set=auth.mechanisms=SCRAM-SHA-256"]);
+    let _broker = place.start();
+    let secret = place.run(&["key", "add", "bikes", "--quota", "100"]).ok().stdout;
+    let options = BikesOptions {
+        server: (place.ip, 5222).into(),
+        ca: place.data().join("tls/self-signed.pem"),
+        secret: secret.trim().to_owned(),
+        bikes: 25,
+        report_seconds: 2,
+        listen: (place.ip, 8080).into(),
+        once: true,
+    };
+    bikes::run(&options).await.unwrap();
+    let state: Value = serde_json::from_str(&http(options.listen, "GET /state", "").await).unwrap();
+    assert_eq!(state["bikes"].as_array().unwrap().len(), 25);
+    assert_eq!(state["bikes"][0]["values"]["Assistance"], 3.0);
+}
