@@ -27,6 +27,8 @@ mod aggregator_tests;
 #[cfg(test)]
 mod archive_tests;
 #[cfg(test)]
+mod component_tests;
+#[cfg(test)]
 mod lost_sessions_tests;
 #[cfg(test)]
 mod presence_tests;

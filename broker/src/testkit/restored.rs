@@ -213,6 +213,7 @@ romeo/orchard < <iq type='result' id='2' from='pubsub.example.org' to='romeo@exa
 fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conversations");
     let mut conversations = conversation::read_all(directory.as_ref());
+    conversations.extend(super::component_tests::conversations());
     let lease = Conversation::read(LEASE).expect("a conversation");
     conversations.push(("lease".to_owned(), lease));
     let (mut seen, mut wrong) = (BTreeSet::new(), Vec::new());

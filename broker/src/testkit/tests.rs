@@ -421,11 +421,11 @@ fn conversations_come_true_wherever_edges_and_shards_are() {
 }
 
 /// The world, in which a shard gets another leader before one of the things that are said.
-struct Shaken {
-    world: World,
-    shard: usize,
+pub(super) struct Shaken {
+    pub(super) world: World,
+    pub(super) shard: usize,
     /// So many things are said before.
-    left: usize,
+    pub(super) left: usize,
 }
 
 impl conversation::Stage for Shaken {
