@@ -65,6 +65,8 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &bosh::SPEC_XMPP,
         &host_meta::SPEC,
         &http_upload::SPEC,
+        &crate::component::delegation::SPEC,
+        &crate::component::privilege::SPEC,
         &caps::SPEC,
         &caps::SPEC_2,
         &contact_addresses::SPEC_EXTENSIONS,

@@ -45,7 +45,7 @@ fn request_key(requester: Option<&Jid>, responder: Option<&Jid>, iq: &Stanza) ->
 
 impl Shard {
     /// A connection of a component sends a stanza: if it is a request, the response is for that connection.
-    pub(crate) fn note_request(&mut self, place: SessionIndex, stanza: &Stanza) {
+    pub(super) fn note_request(&mut self, place: SessionIndex, stanza: &Stanza) {
         if let Some(session) = self.sessions.get(place).filter(|_| stanza.kind.is_request())
             && self.sessions.of_account(session.full.bare_str()).len() > 1
         {
@@ -82,6 +82,7 @@ impl Shard {
         {
             connections = vec![chosen];
         }
+        io.out.push(Output::Count(Event::Component("to")));
         for place in connections {
             match durable {
                 true => self.enqueue_durably(transaction, place, Arc::clone(&stanza), io),

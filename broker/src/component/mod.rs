@@ -1,10 +1,19 @@
 //! Components (XEP-0114): programs that serve a domain of their own over one or more connections.
 //!
-//! Their addresses are foreign, and each connection is a domain session (`foreign`). `delivery` chooses the connection for a stanza.
+//! Their addresses are foreign, and each connection is a domain session (`foreign`). `delivery` chooses the connection for a stanza,
+//! `privilege` (XEP-0356) lets a component act for accounts, and `delegation` (XEP-0355) lets it answer in their place.
 
+pub(crate) mod delegation;
 mod delivery;
+mod presence;
+pub(crate) mod privilege;
+pub(crate) mod relay;
+mod session;
 
-use std::collections::HashMap;
+pub use delegation::Delegation;
+pub use privilege::Privileges;
+
+use std::collections::{BTreeMap, HashMap};
 
 use crate::shard::Config;
 use heronry_xmpp::jid::BareJid;
@@ -18,6 +27,30 @@ pub struct Component {
     pub host: BareJid,
     /// How stanzas are spread over its connections.
     pub balance: Balance,
+    /// What it may do for the accounts of its host.
+    pub privileges: Privileges,
+    /// The requests that it answers for its host and the accounts there.
+    pub delegations: Vec<Delegation>,
+    secret: relay::Secret,
+}
+
+impl Component {
+    /// A component without privileges and delegations.
+    pub fn new(domain: BareJid, host: BareJid, secret: &str) -> Self {
+        Self {
+            domain,
+            host,
+            balance: Balance::default(),
+            privileges: Privileges::default(),
+            delegations: Vec::new(),
+            secret: relay::Secret(secret.into()),
+        }
+    }
+
+    /// The secret that it connects with.
+    pub fn secret(&self) -> &str {
+        &self.secret.0
+    }
 }
 
 /// Which of a component's connections gets a stanza. The response to an iq goes to the connection that sent the request in any case.
@@ -64,6 +97,8 @@ pub(crate) struct Components {
     requests: delivery::OpenRequests,
     /// The next connection of each component with [`Balance::RoundRobin`].
     turns: HashMap<Box<str>, usize>,
+    /// Components that have connected, and the number of the next session whose presence they get.
+    presence_cursors: BTreeMap<BareJid, u32>,
 }
 
 impl Config {

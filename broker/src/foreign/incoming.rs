@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::FEATURE_LEVEL;
+use super::{FEATURE_LEVEL, Outgoing};
 use crate::account::subscription::states::Verb;
 use crate::account::{amp, disco, entity_time, last_activity, multicast, ping, vcard4, version};
 use crate::feature::Target;
-use crate::link::Forward;
+use crate::link::{Forward, Origin};
 use crate::services;
 use crate::session::Receipt;
 use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
@@ -60,22 +60,32 @@ impl Shard {
         let Some(domain) = self.sessions.get(place).map(|session| session.full.bare()) else {
             return;
         };
-        let is_component = self.config.component(domain.as_str()).is_some();
+        let config = Arc::clone(&self.config);
+        let component = config.component(domain.as_str());
+        let is_component = component.is_some();
         // One stream of a server may carry several of its domains (XEP-0220 §2.6).
         let speaks_for = |from: &Jid| match is_component {
             true => from.domain() == domain.as_str(),
             false => self.config.is_remote(from),
         };
-        let Some((from, to)) = stanza.from.clone().filter(speaks_for).zip(stanza.to.clone()) else {
-            io.out.push(Output::Count(Event::Refused("improper-addressing")));
+        if !stanza.from.as_ref().is_some_and(speaks_for) {
+            io.out.push(Output::Count(Event::Refused("invalid-from")));
             return self.settle(place, frame, None, io);
+        }
+        let stanza = match component.map(|component| self.component_sent(component, place, Arc::clone(&stanza), io)) {
+            None => stanza,
+            Some(Ok(stanza)) => stanza,
+            Some(Err(error)) => return self.bounce(place, frame, &stanza, error, io),
         };
         if self.config.bars(&stanza) {
             io.out.push(Output::Count(Event::Refused("access-list")));
             return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
         }
-        if is_component {
-            self.note_request(place, &stanza);
+        let Some((from, to)) = stanza.from.clone().zip(stanza.to.clone()) else {
+            return self.bounce(place, frame, &stanza, StanzaError::bad_request(), io);
+        };
+        if let Some(relayed) = self.relayed(&stanza) {
+            return self.forward_to_address(place, frame, repeat, relayed, io);
         }
         let stanza = match amp::accepted(stanza) {
             Ok(stanza) => stanza,
@@ -99,6 +109,28 @@ impl Shard {
             // Nothing is relayed from one remote domain to another.
             self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io);
         }
+    }
+
+    /// Gives a domain session the answer to its own frame.
+    pub(crate) fn answer_domain(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        frame: u64,
+        mut reply: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        if self.config.component(session.full.domain()).is_none() {
+            return self.send_foreign(transaction, Outgoing::answer(reply, session.id, frame), io);
+        }
+        if reply.to.as_ref().is_none_or(|to| to.domain() != session.full.domain()) {
+            // The error for a message in the name of an account (XEP-0356 §5.3).
+            Arc::make_mut(&mut reply).to = Some(session.full.bare().into());
+        }
+        self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
     }
 
     /// What the host answers to a foreign sender (RFC 6120 §10.5.1).

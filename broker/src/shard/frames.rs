@@ -8,8 +8,8 @@ use crate::account::registration::by_owner;
 use crate::account::roster;
 use crate::account::subscription::states::Verb;
 use crate::account::{amp, blocking, commands, multicast};
+use crate::component::relay;
 use crate::feature::{self, Consequence, Target};
-use crate::foreign::Outgoing;
 use crate::link::{Forward, Origin, SessionId, ShardId};
 use crate::services::{self, Service};
 use crate::session::{Numbered, Receipt};
@@ -91,6 +91,9 @@ impl Shard {
             && self.blocks(&session.full.bare(), to, io)
         {
             return self.bounce(place, frame, &stanza, blocking::blocked(), io);
+        }
+        if let Some(relayed) = self.relayed(&stanza) {
+            return self.forward_to_address(place, frame, repeat, relayed, io);
         }
         let stanza = match amp::accepted(stanza) {
             Ok(stanza) => self.with_avatar(stanza, io),
@@ -458,10 +461,9 @@ impl Shard {
         reply: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        if let Some(session) = self.sessions.get(place).filter(|session| session.is_domain())
-            && self.config.component(session.full.domain()).is_none()
-        {
-            return self.send_foreign(transaction, Outgoing::answer(reply, session.id, frame), io);
+        let reply = relay::resolve(&self.config, &reply).unwrap_or(reply);
+        if self.sessions.get(place).is_some_and(|session| session.is_domain()) {
+            return self.answer_domain(transaction, place, frame, reply, io);
         }
         self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
     }

@@ -6,7 +6,8 @@ use super::{Event, Io, IqFromStrangers, Output, SessionIndex, Shard, Transaction
 use crate::account::delivery::{self, Disposition, Resource};
 use crate::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
 use crate::account::subscription::states::Verb;
-use crate::account::{blocking, disco, last_activity};
+use crate::account::{blocking, disco, last_activity, roster};
+use crate::component::{delegation, privilege};
 use crate::feature::Target;
 use crate::link::{Forward, Origin, ShardId};
 use crate::services;
@@ -50,6 +51,13 @@ impl Shard {
         {
             let replies = self.to_unwelcome(&mut transaction, from, &to, &forward.stanza, io);
             transaction.answer(receipt, replies);
+            return self.finish(transaction, io);
+        }
+        if let Some(delegated) = delegation::wrap(&self.config, &forward.stanza) {
+            self.durably(&mut transaction, delegated, io);
+            let (session, frame) = (forward.session, forward.frame);
+            self.note_executed(&mut transaction, &account, session, frame, forward.settled, &[], io);
+            transaction.answer(receipt, Vec::new());
             return self.finish(transaction, io);
         }
         if to.is_bare() && self.is_for_nodes(&forward.stanza) {
@@ -220,6 +228,9 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let foreign = forward.stanza.from.as_ref().filter(|from| self.config.is_foreign(from));
+        if foreign.is_some() {
+            self.copy_contact_presence(&to.to_bare(), &forward.stanza, io);
+        }
         let places = match kind {
             PresenceType::Available | PresenceType::Unavailable => self.shown_to(to),
             // RFC 6121 §3.1.2: another server returns a subscription request to the bare JID.
@@ -325,8 +336,13 @@ impl Shard {
             let refused = self.answer_of_nobody(&sender, account, &forward.stanza, io);
             return transaction.answer(receipt, vec![Arc::new(refused)]);
         }
-        let (reply, writes, consequences) = self.evaluate(&sender, account, Target::Other, &forward.stanza, io);
-        if reply.kind.is_error() && !self.is_seen_by(account, Some(&sender), io) {
+        // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
+        let is_privileged = sender.as_str() == account.as_str()
+            || (roster::is_request(&forward.stanza)
+                && privilege::manages_roster(&self.config, &sender, account, forward.stanza.kind));
+        let target = if is_privileged { Target::Own } else { Target::Other };
+        let (reply, writes, consequences) = self.evaluate(&sender, account, target, &forward.stanza, io);
+        if reply.kind.is_error() && !is_privileged && !self.is_seen_by(account, Some(&sender), io) {
             let refused = refusal(&forward.stanza, reply);
             return transaction.answer(receipt, vec![Arc::new(refused)]);
         }

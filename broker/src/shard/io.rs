@@ -136,6 +136,8 @@ pub enum Event {
     Refused(&'static str),
     /// A stanza for another server was given up with this error condition.
     FederationBounce(&'static str),
+    /// A stanza went `to` a component, or came `from` one.
+    Component(&'static str),
     /// A session ended.
     SessionEnded(&'static str),
     /// The owner of an account did this to it (XEP-0077).
@@ -171,6 +173,10 @@ pub struct Stats {
     pub attached: usize,
     /// Sessions without one, waiting to be resumed.
     pub detached: usize,
+    /// Connections of components, which count as attached sessions too.
+    pub component_connections: usize,
+    /// Components that are configured and have no connection.
+    pub components_disconnected: usize,
     /// Stanzas waiting for other shards.
     pub forwards: usize,
     /// A backup is being restored: nobody logs in.

@@ -245,6 +245,8 @@ impl Shard {
         Stats {
             attached: self.sessions.len() - detached,
             detached,
+            component_connections: self.component_connections().sum(),
+            components_disconnected: self.component_connections().filter(|count| *count == 0).count(),
             forwards: self.peers.forwards(),
             restoring: self.restoring && self.is_leading(),
             notifications: self.notifications(),
@@ -537,6 +539,7 @@ impl Shard {
                 self.tick_things(io);
                 self.tick_capabilities(io);
                 self.tick_rooms(io);
+                self.tick_components(io);
                 self.tick_pubsub(io);
                 self.tick_commands(io);
                 self.answer_late(io);

@@ -114,6 +114,9 @@ impl Shard {
         transaction.to_edge(edge, ToEdge::Bound { conn, result });
         transaction.effects.extend(id.map(super::Effect::Read));
         self.finish(transaction, io);
+        if let Some(id) = id.filter(|_| account.local().is_none()) {
+            self.greet_component(id, account.as_str(), io);
+        }
     }
 
     /// A session that was bound for this connection in a former term; the connection hears of it only now.

@@ -163,6 +163,7 @@ impl Table {
             | Self::Executed
             | Self::Deadline
             | Self::Farewell
+            | Self::DelegatedInfo
             | Self::ForeignResource
             | Self::Command
             | Self::PubsubDirectedPresence => OnRestore::LeftOut(LeftOut::Sessions),
@@ -250,6 +251,7 @@ impl Table {
             | Self::OutboxLast
             | Self::InboxLast
             | Self::FederationQueue
+            | Self::DelegatedInfo
             | Self::Deadline
             | Self::Restored
             | Self::AccessList

@@ -185,6 +185,8 @@ pub enum Table {
     PushDeadline = 162,
     /// Which backup the shard restores or has restored, and how far that is. Written by the shard.
     Restored = 132,
+    /// (component, disco node): what it offers for a namespace that is delegated to it (XEP-0355 §7.2). Written by the shard.
+    DelegatedInfo = 185,
     /// (service, node): the shard's nodes, as a list shows them. Written by the pubsub node.
     PubsubNodeOfShard = 133,
     /// (service): how many they are. Written by the pubsub node.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::conversation::DOMAIN;
-use crate::component::{Balance, Component};
+use crate::component::{Balance, Component, Delegation, Privileges};
 use crate::edge;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::UnknownUsers;
@@ -14,15 +14,35 @@ pub(super) const SECRET: &str = "wherefore";
 
 /// The component of a domain, whose first label says how it is configured.
 pub(super) fn named(domain: &BareJid) -> Component {
-    let mut component = Component {
-        domain: domain.clone(),
-        host: BareJid::new(None, DOMAIN).expect("a proper domain"),
-        balance: Balance::default(),
-    };
+    let mut component = Component::new(
+        domain.clone(),
+        BareJid::new(None, DOMAIN).expect("a proper domain"),
+        SECRET,
+    );
     match domain.as_str().split('.').next() {
         Some("round-robin") => component.balance = Balance::RoundRobin,
         Some("recipient") => component.balance = Balance::Recipient,
         Some("standby") => component.balance = Balance::Standby,
+        Some("privileged") => {
+            let permissions = [
+                "roster:both",
+                "message:outgoing",
+                "iq:get:urn:xmpp:ping",
+                "iq:set:http://jabber.org/protocol/pubsub",
+                "presence:roster",
+            ];
+            component.privileges = Privileges::parse(permissions).expect("proper permissions");
+        }
+        Some("delegate") => {
+            let namespaces = [
+                "http://jabber.org/protocol/pubsub",
+                "urn:example node",
+                "urn:xmpp:delegation:2:bare:disco#items:*",
+            ];
+            component.delegations = namespaces
+                .map(|text| Delegation::parse(text).expect("a proper namespace"))
+                .into();
+        }
         _ => {}
     }
     component

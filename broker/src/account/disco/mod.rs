@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::account::stored_retrieval::StoredRetrieval;
 use crate::account::{amp, avatars, blocking_reports, commands, multicast};
+use crate::component::delegation;
 use crate::extensions::MESSAGES;
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::pubsub::features;
@@ -76,12 +77,16 @@ impl Feature for Disco {
                 Target::Host | Target::Own => commands::discovered(context, request, &query, node).map(Some),
             };
         }
+        let host = request.to.as_ref().unwrap_or(context.origin).domain();
         Ok(Some(if query.ns() == NS_ITEMS {
             items(context, target, request, node)
         } else if target == Target::Host {
-            with_node(host_info(context.config), node)
+            with_node(
+                delegation::nested(context, host, target, host_info(context.config)),
+                node,
+            )
         } else {
-            with_node(account_info(context), node)
+            with_node(delegation::nested(context, host, target, account_info(context)), node)
         }))
     }
 }

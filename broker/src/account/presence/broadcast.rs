@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::account::last_activity;
 use crate::account::roster::row::{ContactRow, contacts, state_of};
 use crate::account::{delivery, presence};
+use crate::component::privilege::PresenceAccess;
 use crate::feature::Audience;
 use crate::foreign::Outgoing;
 use crate::link::{Origin, PresenceBroadcast, ShardId, ToPeer};
@@ -154,7 +155,11 @@ impl Shard {
         } else {
             Vec::new()
         };
-        let mut to = self.those_who_see(account, &contacts, io);
+        let mut to = if was_available {
+            self.those_who_see(account, &contacts, io)
+        } else {
+            Vec::new()
+        };
         to.extend(directed.into_iter().filter(|jid| {
             !contacts
                 .iter()
@@ -190,13 +195,17 @@ impl Shard {
         self.tell(transaction, Arc::clone(stanza), to, probes, Some(teller), io)
     }
 
-    /// The contacts with a subscription to the account.
+    /// The contacts with a subscription to the account, and the components that need none (XEP-0356 §7.1).
     fn those_who_see(&self, account: &BareJid, contacts: &[(Jid, ContactRow)], io: &Io<'_>) -> Vec<Jid> {
         let sees = contacts
             .iter()
             .filter(|(_, row)| row.state().discloses())
             .filter(|(contact, _)| !self.blocks(account, contact, io));
-        sees.map(|(contact, _)| contact.clone()).collect()
+        let mut to: Vec<Jid> = sees.map(|(contact, _)| contact.clone()).collect();
+        let mut watchers = self.config.presence_watchers(account, PresenceAccess::ManagedEntity);
+        watchers.retain(|watcher| !to.contains(watcher));
+        to.extend(watchers);
+        to
     }
 
     /// An account sees its own resources (§4.2.2); `also` gets it whether it is available or not.
@@ -327,6 +336,7 @@ impl Shard {
                 continue;
             }
             let account = to.to_bare();
+            self.copy_contact_presence(&account, &presence, io);
             if presence.kind == Kind::Presence(PresenceType::Unavailable) {
                 self.stops_sharing(&account, &sender, io);
                 self.forget_who_leaves(&to, &sender, io);

@@ -5,6 +5,7 @@ use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, decode, roster_
 use super::{item, payload};
 use crate::account::foreign_interests;
 use crate::account::subscription::states::State;
+use crate::component::privilege;
 use crate::feature::{Audience, Context};
 use crate::pubsub::RosterRelation;
 use heronry_xmpp::jid::Jid;
@@ -66,6 +67,7 @@ pub(crate) fn change(
             roster.forgotten = roster.removed.remove(0).version;
         }
         let pushed = payload::query([&item(jid, &after)], roster.version);
+        privilege::push_roster(context, &pushed);
         context.push(Audience::Interested, pushed);
     }
     let key = contact_key(context.account, jid.as_str());

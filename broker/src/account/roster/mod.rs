@@ -71,6 +71,9 @@ impl Feature for Roster {
 /// §2.2: whoever gets the roster hears of its changes from then on.
 fn get(context: &mut Context<'_>, version: Option<&str>) -> Result<Option<Element>, StanzaError> {
     context.remember(Said::Roster);
+    // A privileged component (XEP-0356) has no session here that could get changes or a late answer.
+    let is_device = !context.origin.is_bare();
+    let version = version.filter(|_| is_device);
     let roster = change::roster(context)?;
     if version.is_some_and(|version| roster.version > 0 && version.parse() == Ok(roster.version)) {
         // §2.6.3: nothing has changed, and nothing need be read.
@@ -78,7 +81,7 @@ fn get(context: &mut Context<'_>, version: Option<&str>) -> Result<Option<Elemen
     }
     let limits = &context.config.limits;
     let max = limits.roster_items_max + limits.subscription_requests_max;
-    if (roster.items + roster.requests) as usize > AT_ONCE_MAX {
+    if is_device && (roster.items + roster.requests) as usize > AT_ONCE_MAX {
         let reading = RosterReading::new(context.account.clone(), version.map(str::to_owned), max);
         context.read_roster(reading);
         return Ok(None);

@@ -106,6 +106,9 @@ impl Shard {
         if self.take_push(transaction, &stanza, io) {
             return;
         }
+        if self.component_tells_host(transaction, &stanza) {
+            return;
+        }
         let Some(to) = &stanza.to.clone() else { return };
         if self.config.is_foreign(to) {
             return self.send_foreign(transaction, Outgoing::durable(stanza), io);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::super::{Effect, Io, Shard, Transaction};
 use super::{LastRow, UNNOTED_LEVEL, last_number};
+use crate::component::relay;
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::pubsub::Pressure;
 use crate::tables::{Table, shard_key};
@@ -64,6 +65,7 @@ impl Shard {
         if self.route_push_answer(transaction, &stanza, io) {
             return;
         }
+        let stanza = relay::resolve(&self.config, &stanza).unwrap_or(stanza);
         let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
         let Some(to) = stanza.to.as_ref().filter(is_routable) else {
             return;
