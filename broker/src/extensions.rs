@@ -89,6 +89,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &pubsub::SPEC,
         &pep::SPEC,
         &collection_nodes::SPEC,
+        &pubsub::chaining::SPEC,
         &node_search::SPEC,
         &since::SPEC,
         &form_discovery::SPEC,

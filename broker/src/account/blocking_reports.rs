@@ -1,15 +1,21 @@
 //! XEP-0377: Blocking Command Reports. Whoever blocks an address may say why.
 //!
 //! A report changes nothing about the block. It becomes a line of the audit log, with who reports whom for which reason, and is counted. Its
-//! text and the messages that it names are not kept, and it is given to nobody (§5).
+//! text and the messages that it names are not kept, and it is passed on only to the domain of the reported address, with `<report-origin/>` (§5).
 
-use crate::shard::Act;
+use crate::feature::Context;
+use crate::foreign::domain_of;
+use crate::shard::{Act, Audit, Config};
 use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::blocking;
 use heronry_xmpp::xml::Element;
 
 /// The namespace of XEP-0377.
 pub const NS: &str = "urn:xmpp:reporting:1";
+
+/// The namespace of the element that names the reported address in a forwarded report (XEP-0268).
+const NS_JID: &str = "urn:xmpp:jid:0";
 
 /// Its line among the extensions.
 pub static SPEC: heronry_xmpp::spec::Spec = heronry_xmpp::spec::Spec {
@@ -24,14 +30,54 @@ pub static SPEC: heronry_xmpp::spec::Spec = heronry_xmpp::spec::Spec {
 /// none: it is blocked all the same (§6).
 pub(crate) fn reports(command: &Element) -> impl Iterator<Item = (Jid, Act)> {
     let items = command.children().filter(|item| item.is("item", blocking::NS));
-    items.filter_map(|item| {
-        let reason = item.child("report", NS)?.attr("reason")?;
-        let act = match reason {
-            "urn:xmpp:reporting:spam" => Act::ReportSpam,
-            "urn:xmpp:reporting:abuse" => Act::ReportAbuse,
-            _ => return None,
-        };
-        Some((Jid::parse(item.attr("jid")?).ok()?, act))
+    items.filter_map(|item| Some((Jid::parse(item.attr("jid")?).ok()?, act(item.child("report", NS)?)?)))
+}
+
+fn act(report: &Element) -> Option<Act> {
+    match report.attr("reason")? {
+        "urn:xmpp:reporting:spam" => Some(Act::ReportSpam),
+        "urn:xmpp:reporting:abuse" => Some(Act::ReportAbuse),
+        _ => None,
+    }
+}
+
+/// Sends the reports that ask for it to the foreign domain that they are about (§5). They come from the host, and do not name the account.
+pub(crate) fn forward(context: &mut Context<'_>, command: &Element) {
+    for item in command.children() {
+        if let Some(report) = item
+            .child("report", NS)
+            .filter(|report| report.child("report-origin", NS).is_some())
+            && let Some(about) = item.attr("jid").and_then(|jid| Jid::parse(jid).ok())
+            && context.config.reaches(&about)
+        {
+            let forwarded = Element::new("report", NS)
+                .with_attr("reason", report.attr("reason").unwrap_or_default())
+                .with_child(Element::new("jid", NS_JID).with_text(about.as_str()))
+                .with_children(report.child("text", NS).cloned());
+            let message = Stanza::message(MessageType::Normal, [&forwarded]);
+            context.send(
+                message
+                    .with_from(context.account.to_domain())
+                    .with_to(domain_of(&about)),
+            );
+        }
+    }
+}
+
+/// The line of the audit log for a message in which a foreign domain reports an address of this broker.
+pub(crate) fn received(config: &Config, message: &Stanza) -> Option<Audit> {
+    if !message.kind.is_message() || message.kind.is_error() {
+        return None;
+    }
+    let root = message.root_element().ok()?;
+    let report = root.child("report", NS)?;
+    let about = Jid::parse(report.child("jid", NS_JID)?.text().trim())
+        .ok()
+        .filter(|about| !config.is_remote(about))?;
+    Some(Audit {
+        actor: message.from.clone()?,
+        act: act(report)?,
+        subject: about.as_str().into(),
     })
 }
 

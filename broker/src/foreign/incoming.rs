@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{FEATURE_LEVEL, Outgoing};
 use crate::account::subscription::states::Verb;
-use crate::account::{amp, disco, entity_time, last_activity, multicast, ping, vcard4, version};
+use crate::account::{amp, blocking_reports, disco, entity_time, last_activity, multicast, ping, vcard4, version};
 use crate::feature::Target;
 use crate::link::{Forward, Origin};
 use crate::services;
@@ -141,6 +141,10 @@ impl Shard {
         if stanza.kind.is_request() && is_public {
             let (reply, ..) = self.evaluate(from, domain, Target::Host, stanza, io);
             return Some(reply);
+        }
+        if let Some(report) = blocking_reports::received(&self.config, stanza) {
+            io.out.push(Output::Audit(Box::new(report)));
+            return None;
         }
         let error = stanza.error(&StanzaError::service_unavailable());
         error.filter(|_| !stanza.kind.is_presence())

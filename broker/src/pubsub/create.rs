@@ -128,6 +128,7 @@ impl Evaluation<'_> {
         );
         Ok(Node {
             row: NodeRow {
+                chain: None,
                 config: None,
                 creator: creator.to_string(),
                 incarnation,

@@ -43,6 +43,8 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) effects: Vec<NodeEffect>,
     /// What who asks gets before the answer.
     pub(crate) replies: Vec<Stanza>,
+    /// The addresses that its notifications carry when they repeat those of a remote node (XEP-0253 §3).
+    pub(super) provenance: Option<Element>,
     /// Messages made so far: their ids differ.
     messages: u64,
     /// How the shards of subscribers keep up.
@@ -164,6 +166,7 @@ impl<'a> Evaluation<'a> {
             writes: Vec::new(),
             effects: Vec::new(),
             replies: Vec::new(),
+            provenance: None,
             messages: 0,
             pressure: &|_| Pressure::default(),
             strained: None,

@@ -27,7 +27,7 @@ impl Evaluation<'_> {
             .with_attr("epoch", format!("{:x}", node.incarnation()));
         let event = Element::new("event", NS_EVENT).with_child(content);
         let type_ = message_type(&node.config);
-        Stanza::message(type_, [&event, &sequence])
+        Stanza::message(type_, [&event, &sequence].into_iter().chain(&self.provenance))
             .with_from(&self.address.service)
             .with_id(notification_id(node.state.sequence, &self.address.node))
     }

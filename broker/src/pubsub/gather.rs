@@ -153,7 +153,10 @@ pub(crate) fn described_command(query: &Element, service: &BareJid) -> Option<El
     let node = query
         .attr("node")
         .filter(|_| is_discovery && service.local().is_none())?;
-    let commands = [(GET_PENDING.to_owned(), "Subscriptions that wait for approval")];
+    let commands = [
+        (GET_PENDING.to_owned(), "Subscriptions that wait for approval"),
+        (super::chaining::COMMAND.to_owned(), "Repeat a node of another domain"),
+    ];
     commands::described(query, node, service.as_str(), &commands)
 }
 

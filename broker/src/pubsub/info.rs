@@ -96,6 +96,7 @@ impl Evaluation<'_> {
             .config
             .metadata()
             .chain(own)
+            .chain(node.row.chain.iter().flat_map(|chain| chain.metadata()))
             .fold(Form::new(Kind::Result, METADATA_FORM_TYPE), Form::with);
         let query = Element::new("query", NS_INFO)
             .with_attr("node", self.address.node.as_str())

@@ -1,5 +1,7 @@
 //! Bounds of pubsub, each with what happens when it is reached.
 
+use std::time::Duration;
+
 /// Bounds on what pubsub nodes keep and do.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -50,6 +52,8 @@ pub struct Limits {
     pub outbox_max: u64,
     /// Requests to all shards that wait for their answers, in one shard. Beyond: `resource-constraint`.
     pub gatherings_max: usize,
+    /// How long a search waits for partners. Then its result names those that have not answered.
+    pub partner_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -76,6 +80,7 @@ impl Default for Limits {
             followers_at_once: 16,
             notifications_max: 4096,
             outbox_max: 16_384,
+            partner_timeout: Duration::from_secs(5),
             gatherings_max: 256,
         }
     }

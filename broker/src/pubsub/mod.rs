@@ -20,6 +20,7 @@ pub mod archive;
 pub mod attachments;
 mod body;
 mod bounces;
+pub mod chaining;
 pub mod collection_nodes;
 pub mod compare_and_publish;
 pub(crate) mod config;

@@ -50,9 +50,26 @@ impl Evaluation<'_> {
                 self.attachments_changed(&node, target, &before, after);
             }
         }
-        self.keeps_up(&node)?;
+        let published = self.put_items(&mut node, affiliation, items)?;
+        self.keep_state(&node);
+        let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
+        // §7.1.2 wants them of items that came without one; there are clients that look for them always.
+        let ids = published
+            .iter()
+            .map(|(id, _)| Element::new("item", NS).with_attr("id", &**id));
+        Ok(Some(Element::new("pubsub", NS).with_child(publish.with_children(ids))))
+    }
+
+    /// Keeps items and notifies of them. Returns them with their ids.
+    pub(super) fn put_items(
+        &mut self,
+        node: &mut Node,
+        affiliation: Affiliation,
+        items: &[NewItem],
+    ) -> Result<Vec<(String, ItemRow)>, StanzaError> {
+        self.keeps_up(node)?;
         if node.config.persist_items && items.len() as u64 > node.config.items_max(self.limits()) {
-            return Err(errors::max_items_exceeded().into());
+            return Err(errors::max_items_exceeded());
         }
         // §7.1.2.3: the service says who published.
         let publisher = self.origin.to_bare().to_string();
@@ -72,33 +89,27 @@ impl Evaluation<'_> {
                 place: place(number, position),
             };
             if row.payload.len() > node.config.payload_bytes_max(self.limits()) {
-                return Err(errors::payload_too_big().into());
+                return Err(errors::payload_too_big());
             }
             let id = match &item.id {
                 Some(id) => id.clone(),
-                None => self.unused_id(&node, position)?,
+                None => self.unused_id(node, position)?,
             };
             if items.len() - position <= kept {
-                self.keep_item(&mut node, affiliation, &id, &row)?;
+                self.keep_item(node, affiliation, &id, &row)?;
             }
             published.push((id, row));
         }
-        let retracted = self.make_room(&mut node, &published)?;
-        self.await_end_of_publisher(&mut node)?;
-        self.tell_published(&mut node, &published);
-        self.tell_retracted(&mut node, &retracted);
+        let retracted = self.make_room(node, &published)?;
+        self.await_end_of_publisher(node)?;
+        self.tell_published(node, &published);
+        self.tell_retracted(node, &retracted);
         // Earlier items end earlier, but a subscription may be what the node is looked at for, in a year.
         let next = node.state.next_deadline;
         if end_of_item(&node.config, self.now.0).is_some_and(|end| next == 0 || end < next) {
-            self.expire_later(&mut node)?;
+            self.expire_later(node)?;
         }
-        self.keep_state(&node);
-        let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
-        // §7.1.2 wants them of items that came without one; there are clients that look for them always.
-        let ids = published
-            .iter()
-            .map(|(id, _)| Element::new("item", NS).with_attr("id", &**id));
-        Ok(Some(Element::new("pubsub", NS).with_child(publish.with_children(ids))))
+        Ok(published)
     }
 
     /// The node, made if there is none (§7.1.4, §7.1.5), and what who asks is to it.
@@ -139,7 +150,7 @@ impl Evaluation<'_> {
     }
 
     /// Whether the request is one for such a node (§4.3, §7.1.3.6, §7.1.3.7).
-    fn fits(&self, node: &Node, items: &[NewItem]) -> Result<(), StanzaError> {
+    pub(super) fn fits(&self, node: &Node, items: &[NewItem]) -> Result<(), StanzaError> {
         let config = &node.config;
         if config.takes_children() {
             // XEP-0248 §4.1. An aggregator makes its items itself.

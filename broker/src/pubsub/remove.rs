@@ -140,6 +140,7 @@ impl Evaluation<'_> {
         } else {
             self.end_silently(node, message);
         }
+        self.unchain(node);
         self.leave_collections(node);
         self.attachments_gone(node);
         let (incarnation, generation) = (node.incarnation(), node.state.generation);

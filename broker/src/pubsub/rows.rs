@@ -1,6 +1,7 @@
 //! The rows of a pubsub node (`docs/decisions/0011-publish-subscribe.md`), and how their keys are made.
 
 use super::address::NodeAddress;
+use super::chaining::ChainRow;
 use super::config::Config;
 use super::options::Options;
 use crate::pubsub::collection_nodes::rows::ParentRow;
@@ -28,6 +29,9 @@ pub(crate) struct NodeRow {
     /// The collections it is in (XEP-0248).
     #[prost(message, repeated, tag = "6")]
     pub(crate) parents: Vec<ParentRow>,
+    /// The remote node that it repeats (XEP-0253).
+    #[prost(message, optional, tag = "60")]
+    pub(crate) chain: Option<ChainRow>,
 }
 
 /// What changes with nearly every request that changes anything.

@@ -62,6 +62,10 @@ pub struct Config {
     pub pubsub_services: Vec<Box<str>>,
     /// Who may make pubsub nodes.
     pub pubsub_creators: pubsub::Creators,
+    /// Pubsub services of other domains that a search reaches on to.
+    pub pubsub_partners: Vec<jid::Jid>,
+    /// Whether owners may chain their nodes (XEP-0253), or only administrators.
+    pub owners_chain: bool,
     /// Accounts that administer the broker, as bare JIDs.
     pub admins: Vec<Box<str>>,
     /// The components that may connect (XEP-0114).
@@ -120,6 +124,8 @@ impl Config {
             muc: muc::Settings::of_domain(domain),
             pubsub_services: vec![format!("pubsub.{domain}").into()],
             pubsub_creators: pubsub::Creators::default(),
+            pubsub_partners: Vec::new(),
+            owners_chain: true,
             admins: Vec::new(),
             components: Vec::new(),
             map: ShardMap::even(shards),

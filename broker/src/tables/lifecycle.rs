@@ -91,6 +91,7 @@ impl Table {
     pub const fn on_restore(self) -> OnRestore {
         match self {
             Self::Account => OnRestore::Account,
+            Self::ForeignMulticast => OnRestore::BeginsAnew,
             Self::Archive | Self::ArchiveMessage | Self::ArchiveWith => OnRestore::Belonging,
             Self::ArchiveExpiry => OnRestore::MadeAnew,
             Self::ArchivePreferences | Self::PushRegistrations => OnRestore::Belonging,
@@ -251,6 +252,7 @@ impl Table {
             | Self::OutboxLast
             | Self::InboxLast
             | Self::FederationQueue
+            | Self::ForeignMulticast
             | Self::DelegatedInfo
             | Self::Deadline
             | Self::Restored

@@ -68,6 +68,8 @@ pub enum Table {
     Contact = 8,
     /// (account, contact, resource): what an available resource of a foreign contact wants to be notified of. Written by the account.
     ForeignResource = 70,
+    /// (foreign domain): whether it offers multicast (XEP-0033). Written by the domain.
+    ForeignMulticast = 71,
     /// (account): the roster as a whole. Written by the account.
     Roster = 9,
     /// (account, address): whom it blocks. Written by the account.

@@ -32,8 +32,12 @@ fn conversations_with_components_come_true() {
 #[test]
 fn conversations_with_components_survive_leader_changes() {
     let mut failed = Vec::new();
-    // A new leader does not know whose turn it was, nor which connection has asked.
-    for (name, conversation) in conversations().iter().filter(|(name, _)| name != "xep0114_round_robin") {
+    // A new leader does not know whose turn it was, nor which connection has asked, and it searches again.
+    let differ = ["xep0114_round_robin", "xep0055_partners"];
+    for (name, conversation) in conversations()
+        .iter()
+        .filter(|(name, _)| !differ.contains(&name.as_str()))
+    {
         let play = |(left, shard)| {
             let world = World::stage(Topology::Apart, 1, conversation);
             let problem = conversation::play(conversation, &mut Shaken { world, shard, left }).err()?;

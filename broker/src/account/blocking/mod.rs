@@ -69,6 +69,7 @@ impl Feature for Blocking {
             context.push(Audience::Blocklist, push);
         }
         if matches!(command, Command::Block(_)) {
+            blocking_reports::forward(context, &element);
             for (about, act) in blocking_reports::reports(&element) {
                 context.audit(act, about.as_str());
             }

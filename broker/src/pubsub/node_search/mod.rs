@@ -32,6 +32,9 @@ pub(crate) static SERVICE_FEATURES: &[&str] = &[NS];
 
 const AREA: &str = "heronry#area";
 
+/// The field that has the services of partners searched too.
+pub(crate) const PARTNERS: &str = "heronry#partners";
+
 /// A field to search by: its name, the letter of its terms, and what it means.
 const FORM: [(&str, char, &str); 4] = [
     ("heronry#tags", 't', "Tags that nodes must have, a line each"),
@@ -60,7 +63,7 @@ impl Search {
         let form = query.child("x", data_forms::NS).ok_or_else(StanzaError::bad_request)?;
         let form = Form::parse(form).map_err(|_| StanzaError::bad_request())?;
         let mut search = Self::default();
-        for field in form.own_fields() {
+        for field in form.own_fields().filter(|field| field.var != PARTNERS) {
             let mut values = field.values.iter().filter(|value| !value.is_empty());
             if field.var == AREA {
                 let area = values
@@ -99,7 +102,7 @@ pub(crate) fn form() -> Element {
         "Where they are: a place and a distance in metres, such as geo:48.2010,16.3695;u=500",
     );
     let form = fields
-        .chain([area])
+        .chain([area, (PARTNERS, FieldType::Boolean, "Search at partners too")])
         .fold(Form::new(Kind::Form, NS), |form, (var, type_, label)| {
             form.with(Field {
                 label: Some(label),
@@ -151,12 +154,17 @@ pub(crate) fn found(node: &str, title: &str, location: &str) -> Element {
 
 /// XEP-0055 §3: the result.
 pub(crate) fn results(items: impl IntoIterator<Item = Element>) -> Element {
+    results_with(&[], items)
+}
+
+/// The result with more columns, by their names and labels.
+pub(crate) fn results_with(columns: &[(&str, &str)], items: impl IntoIterator<Item = Element>) -> Element {
     let reported = [
         ("node", "The node"),
         ("pubsub#title", "Its name"),
         ("heronry#location", "Where it is"),
     ];
-    let reported = reported.map(|(var, label)| {
+    let reported = reported.iter().chain(columns).map(|&(var, label)| {
         Element::new("field", data_forms::NS)
             .with_attr("var", var)
             .with_attr("type", "text-single")

@@ -11,7 +11,7 @@ use crate::pubsub::{
     self, Evaluation, NodeAddress, NodeId, Question, Verdict, is_get_pending, keeps_payload, node_of,
     node_of_notification, pending_node,
 };
-use crate::pubsub::{archive, node_search};
+use crate::pubsub::{archive, chaining, node_search};
 use crate::shard::Shard;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -46,7 +46,10 @@ impl Shard {
         }
         match stanza.kind {
             Kind::Presence(_) | Kind::Iq(IqType::Result | IqType::Error) => Ok(Asked::Nothing),
-            Kind::Message(_) => message(&service, stanza),
+            Kind::Message(_) => match chaining::subscriber(&self.config, stanza) {
+                Some(node) => Ok(Asked::Node(node)),
+                None => message(&service, stanza),
+            },
             Kind::Iq(type_) => self.request(&service, type_, forward),
         }
     }
@@ -59,6 +62,12 @@ impl Shard {
                 (IqType::Set, None) => Ok(Asked::All(Question::Pending)),
                 _ => Err(StanzaError::bad_request()),
             };
+        }
+        if type_ == IqType::Set && chaining::is_command(&query) {
+            return Ok(match chaining::step(&query)? {
+                chaining::Step::Answered(answer) => Asked::Service(Some(answer)),
+                chaining::Step::Submitted(node) => Asked::Node(NodeAddress::new(service.clone(), node)),
+            });
         }
         let known = [
             NS,

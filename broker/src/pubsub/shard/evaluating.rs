@@ -10,6 +10,7 @@ use super::evicting::Evicting;
 use super::relations::{Known, Whom};
 use crate::account::disco;
 use crate::link::{Durable, Forward};
+use crate::pubsub::chaining;
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::order_by::InOrder;
 use crate::pubsub::types::Types;
@@ -415,6 +416,9 @@ pub(super) fn evaluate(
             if is_get_pending(query) {
                 return evaluation.ask_again().map(|_| Some(pending_asked()));
             }
+            if chaining::is_command(query) {
+                return evaluation.chain(query);
+            }
             let action = Action::parse(type_, query, evaluation.limits())?;
             evaluation.request(action)
         }
@@ -423,6 +427,7 @@ pub(super) fn evaluate(
             evaluation.came_back(&error)?;
             Ok(None)
         }
+        Kind::Message(_) if chaining::subscriber(evaluation.config, stanza).is_some() => evaluation.repeat(stanza),
         Kind::Message(_) => match Verdict::of(stanza) {
             Some(verdict) => evaluation.judge(&verdict),
             None => Ok(None),

@@ -34,6 +34,8 @@ pub(super) struct Page<'a> {
     later: Vec<u64>,
     /// Who gets it at once, by edge: numbered, and not sent yet.
     recipients: Vec<(EdgeId, Vec<Recipient>)>,
+    /// Foreign subscribers that get it as it is.
+    foreign: Vec<Jid>,
     /// What waits for digests.
     digests: Transaction,
     /// The notification with a text for people, once somebody has wanted that; `None` inside: there is none.
@@ -47,6 +49,7 @@ impl<'a> Page<'a> {
             stamp,
             later,
             recipients: Vec::new(),
+            foreign: Vec::new(),
             digests: Transaction::of_shard(),
             with_body: None,
         }
@@ -105,6 +108,7 @@ impl Shard {
             }
         }
         self.send_page(&mut page, io);
+        self.notify_foreign(notify, stamp, page.foreign, io);
         if !page.digests.writes.is_empty() {
             self.finish(page.digests, io);
         }
@@ -170,10 +174,14 @@ impl Shard {
             own = self.last_of_digest(&mut transaction, subscriptions, &notify.stanza, io);
         }
         if is_foreign {
-            let stanza = own
-                .unwrap_or_else(|| Stanza::clone(&notify.stanza))
-                .with_to(jid.clone());
-            self.send_foreign(&mut transaction, Outgoing::replayed(stanza, page.stamp), io);
+            match own {
+                Some(own) => self.send_foreign(
+                    &mut transaction,
+                    Outgoing::replayed(own.with_to(jid.clone()), page.stamp),
+                    io,
+                ),
+                None => page.foreign.push(jid.clone()),
+            }
         } else if anyway {
             self.bring(&mut transaction, page, jid, own.as_ref(), io);
         } else {

@@ -138,8 +138,19 @@ impl Shard {
                 .get(*other)
                 .is_some_and(|session| session.priority.is_some())
         });
-        for (address, incarnation, jid, subid, row) in self.followed(&account, io) {
-            let is_its = jid == resource || (is_last && jid.is_bare());
+        self.end_temporary(transaction, &resource, is_last, io);
+    }
+
+    /// Ends the temporary subscriptions of a resource, and those of its bare JID if it `is_last`.
+    pub(super) fn end_temporary(
+        &mut self,
+        transaction: &mut Transaction,
+        resource: &Jid,
+        is_last: bool,
+        io: &mut Io<'_>,
+    ) {
+        for (address, incarnation, jid, subid, row) in self.followed(&resource.to_bare(), io) {
+            let is_its = jid == *resource || (is_last && jid.is_bare());
             if row.options.unwrap_or_default().temporary && is_its {
                 self.report(transaction, address, incarnation, jid, &subid, Finding::Unavailable, io);
             }

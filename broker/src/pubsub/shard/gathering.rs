@@ -66,7 +66,7 @@ impl Shard {
             ..
         } = self.pubsub.gatherings.remove(&(session, frame))?;
         let reply = match failure {
-            None => Some(request.stanza.result(Some(&merging.answer()))),
+            None => Some(self.reply_or_ask_partners(request, merging.answer(), io)?),
             Some(error) => request.stanza.error(&error),
         };
         Some(reply.map(Arc::new).into_iter().collect())

@@ -37,6 +37,7 @@ impl Shard {
         self.pubsub.behind = self.behind(io.now);
         self.meet_deadlines(io);
         self.send_digests(io);
+        self.end_partner_searches(io);
         self.remove_leftovers(io);
         self.forget_departed(io);
         let mut transaction = Transaction::of_shard();

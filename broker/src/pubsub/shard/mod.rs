@@ -20,11 +20,14 @@ mod evaluating;
 mod evicting;
 mod fanout;
 mod followers;
+mod foreign;
 mod gathering;
 mod grants;
 mod housekeeping;
+mod multicast;
 mod notifying;
 mod push_service;
+mod partner_search;
 mod relations;
 mod restoring;
 mod rooted;
@@ -69,6 +72,8 @@ pub(crate) struct Pubsub {
     slowest: Slowest,
     /// Requests to all shards, by the frame that asks.
     gatherings: HashMap<(SessionId, u64), Gathering>,
+    /// Searches that wait for partners, by the id of what those are asked. They count as gatherings.
+    partner_searches: BTreeMap<String, partner_search::PartnerSearch>,
     /// Requests that wait for what an account thinks of who asks, by the number of the question.
     parked: HashMap<u64, Parked>,
     /// Services with somebody who is subscribed to their root collection, and which root that is.
@@ -116,7 +121,11 @@ impl Shard {
         let Some(session) = self.sessions.get(place) else {
             return;
         };
+        let domain = session.is_domain().then(|| session.full.bare());
         let (session, settled) = (session.id, session.inbound.settled);
+        if let Some(domain) = domain {
+            self.foreign_sent_to_service(&domain, &stanza, io);
+        }
         let mut forward = Forward {
             session,
             frame,
@@ -136,7 +145,9 @@ impl Shard {
                 }
             }
             Ok(Asked::All(question)) => {
-                if self.pubsub.gatherings.len() >= self.config.limits.pubsub.gatherings_max {
+                if self.pubsub.gatherings.len() + self.pubsub.partner_searches.len()
+                    >= self.config.limits.pubsub.gatherings_max
+                {
                     io.out.push(Output::Count(Event::Refused("gatherings-full")));
                     return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
                 }

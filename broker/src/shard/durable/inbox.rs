@@ -106,6 +106,9 @@ impl Shard {
         if self.take_push(transaction, &stanza, io) {
             return;
         }
+        if self.shard_awaiting(&stanza).is_some() {
+            return self.awaited_response_arrives(transaction, &stanza, io);
+        }
         if self.component_tells_host(transaction, &stanza) {
             return;
         }

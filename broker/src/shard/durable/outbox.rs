@@ -66,6 +66,10 @@ impl Shard {
             return;
         }
         let stanza = relay::resolve(&self.config, &stanza).unwrap_or(stanza);
+        if let Some(to) = self.shard_awaiting(&stanza) {
+            let row = stanza.encode();
+            return self.enqueue_durable(transaction, to, Durable::Stanza(stanza), row, io);
+        }
         let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
         let Some(to) = stanza.to.as_ref().filter(is_routable) else {
             return;

@@ -101,6 +101,11 @@ impl World {
             alone,
             features: features.as_slice(),
             admins: vec![super::conversation::ADMIN.into()],
+            pubsub_partners: names
+                .iter()
+                .filter(|name| name.as_str().starts_with("pubsub."))
+                .map(|name| (*name).into())
+                .collect(),
             components: names.into_iter().map(super::components::named).collect(),
             things: crate::things::Settings {
                 generations: heronry_xmpp::xep::iot::Generation::ALL.into(),
