@@ -14,6 +14,8 @@ as_root() {
 
 # clang and libclang compile and bind RocksDB.
 needed=(g++ make curl ca-certificates clang libclang-dev)
+# A gateway that connects as a component.
+[ "${1:-}" != tests ] || needed+=(biboumi)
 # For the interoperability tests, and for those that cut wires and freeze disks.
 [ "${1:-}" != tests ] || needed+=(python3-venv chromium iproute2 nftables e2fsprogs)
 # For the image, and for linting scripts.
@@ -29,6 +31,8 @@ if command -v dpkg-query >/dev/null; then
     say "installing ${missing[*]}"
     as_root apt-get update -qq
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
+    # Tests start their own.
+    if [[ " ${missing[*]} " = *" biboumi "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now biboumi; fi
   fi
   # Other servers and a signed DNS, for the tests of federation.
   [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl

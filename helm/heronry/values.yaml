@@ -135,6 +135,14 @@ peer:
   existingSecret: ""
   certManager: false
 
+# Components (XEP-0114), at port 5347 of the Service NAME-components. Their other settings are in config.component.
+components:
+  # A secret whose key `secrets` holds DOMAIN=SECRET,DOMAIN=SECRET. Empty: no component connects.
+  existingSecret: ""
+  # Who may connect. As in `from` of a NetworkPolicy.
+  from:
+    - podSelector: {}
+
 # The token of the Admin service: of a secret with the key token. Empty: the chart makes one.
 admin:
   existingSecret: ""

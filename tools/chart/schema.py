@@ -16,6 +16,8 @@ OURS = {
     "domains",
     "roles",
     "admin.listen",
+    "component.listen",
+    "component.secrets",
     "edge.c2s",
     "edge.c2s_tls",
     "federation.enabled",

@@ -86,10 +86,10 @@ impl Privileges {
                 ["roster", "no-push"] => granted.no_pushes = true,
                 ["message", "outgoing"] => granted.message = true,
                 ["iq", type_ @ ("get" | "set" | "both"), ns] => {
-                    granted.iq.entry(ns.to_owned()).or_default().grant(type_)
+                    granted.iq.entry(ns.to_owned()).or_default().grant(type_);
                 }
                 ["presence", "managed_entity"] => {
-                    granted.presence = granted.presence.or(Some(PresenceAccess::ManagedEntity))
+                    granted.presence = granted.presence.or(Some(PresenceAccess::ManagedEntity));
                 }
                 ["presence", "roster"] => granted.presence = Some(PresenceAccess::Roster),
                 _ => {

@@ -122,7 +122,8 @@ fn an_address_keeps_its_connection_and_all_connections_are_used() {
 
 /// A broker with the components `standby.example.org` and `things.example.org`, and small limits for them.
 fn lone() -> Lone {
-    Lone::new(|responder, config, _| {
+    Lone::new(|responder, config, edge| {
+        edge.progress_bytes = 1;
         let names = ["standby.example.org", "things.example.org"];
         config.components = names
             .map(|name| components::named(&BareJid::parse(name).unwrap()))
@@ -173,7 +174,7 @@ fn a_full_queue_refuses_senders_and_passes_to_the_next_connection() {
     let [sender, first, second] = names.map(|name| connect(&mut lone, name, components::SECRET).0);
     lone.stall(first, true);
     let message = |id| format!("<message to='standby.example.org' from='things.example.org' id='{id}'/>");
-    let errors = lone.say(sender, &(0..100).map(message).collect::<String>());
+    let errors: String = (0..100).map(|id| lone.say(sender, &message(id))).collect();
     let refused = errors.matches("<resource-constraint").count();
     assert!((40..70).contains(&refused), "{refused}");
     assert!(lone.is_open(first));

@@ -43,6 +43,12 @@ spec:
       env:
         - name: HERONRY_CONFIG
           value: /etc/heronry/heronry.toml
+        {{- with .root.Values.components.existingSecret }}
+        - name: HERONRY_COMPONENT__LISTEN
+          value: "{{ include "heronry.any" $.root }}:5347"
+        - name: HERONRY_COMPONENT__SECRETS
+          valueFrom: {secretKeyRef: {name: {{ . }}, key: secrets}}
+        {{- end }}
         {{- include "heronry.tokenVariable" .root | nindent 8 }}
         {{- if ne .role "single" }}
         {{- $field := eq .role "core" | ternary "metadata.name" "status.podIP" }}

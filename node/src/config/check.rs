@@ -104,6 +104,18 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
     if let Err((key, problem)) = config.stated_data_policy() {
         return refuse(key, problem);
     }
+    if let Err((key, problem)) = config.checked_components() {
+        return refuse(key, problem);
+    }
+    if let Some(partner) = config
+        .pubsub
+        .partners
+        .iter()
+        .flatten()
+        .find(|partner| BareJid::new(None, partner).is_err())
+    {
+        return refuse("pubsub.partners", format!("names `{partner}`, which is not a domain"));
+    }
     if config.roles.is_empty() {
         return refuse("roles", "is empty: a cluster node is `edge`, `core` or both".to_owned());
     }

@@ -7,6 +7,7 @@
 
 mod archive;
 mod check;
+mod component;
 mod contact;
 mod data_policy;
 mod external_services;
@@ -37,7 +38,7 @@ use heronry_broker::{
     shard::{self, Conflict},
 };
 use heronry_xmpp::{
-    jid::BareJid,
+    jid::{BareJid, Jid},
     sasl::{self, ScramHash, UnknownUsers},
     stream::{ResponderConfig, TlsPolicy},
 };
@@ -49,6 +50,7 @@ use crate::{edge::Network, telemetry::LogFormat};
 pub(crate) use self::show::without_secrets;
 pub use self::{
     archive::Archive,
+    component::{ByDomain, Component},
     contact::Contact,
     data_policy::DataPolicy,
     external_services::ExternalServices,
@@ -77,6 +79,8 @@ pub struct Config {
     pub edge: Edge,
     /// `[core]`
     pub core: Core,
+    /// `[component]`
+    pub component: Component,
     /// `[tls]`
     pub tls: Tls,
     /// `[auth]`
@@ -337,8 +341,15 @@ pub struct Pubsub {
     /// The label that makes a domain's pubsub service of the domain: `pubsub.example.org` is that of `example.org`. When empty there
     /// are none. Nodes of a service belong to its address, so another label finds none of them.
     pub service: String,
-    /// Who may make nodes: `everybody`, accounts of the service's own `domain`, or `admins` alone. Accounts in `auth.admins` always may.
+    /// Who may make nodes: `everybody` at this broker, accounts of the service's own `domain`, or `admins` alone. Accounts in `auth.admins` always may.
     pub create: Creators,
+    /// Whether owners may have their nodes repeat nodes of other domains (XEP-0253), or only `auth.admins`. A chain subscribes in the name of the
+    /// service, so it reads whatever a partner has opened to that address.
+    pub owners_chain: bool,
+    /// Pubsub services of other domains that a search with `heronry#partners` reaches on to. When not set: `pubsub.DOMAIN` for each domain
+    /// that `federation.allow` names at start.
+    #[schemars(with = "Option<Vec<units::Domain>>")]
+    pub partners: Option<Vec<String>>,
 }
 
 /// Who may make pubsub nodes, or rooms.
@@ -346,7 +357,7 @@ pub struct Pubsub {
 #[schemars(inline)]
 #[serde(rename_all = "kebab-case")]
 pub enum Creators {
-    /// Whoever may speak to the service.
+    /// Accounts and components of this broker.
     Everybody,
     /// Accounts of the domain that the service is of.
     Domain,
@@ -462,6 +473,7 @@ impl Default for Config {
             roles: vec![Role::Edge, Role::Core],
             edge: Edge::default(),
             core: Core::default(),
+            component: Component::default(),
             tls: Tls::default(),
             auth: Auth::default(),
             registration: Registration::default(),
@@ -491,6 +503,8 @@ impl Default for Pubsub {
         Self {
             service: "pubsub".to_owned(),
             create: Creators::Everybody,
+            owners_chain: true,
+            partners: None,
         }
     }
 }
@@ -752,6 +766,18 @@ impl Config {
             data_policy: self.stated_data_policy().unwrap_or_default(),
             ..shard::Config::alone("localhost", 1)
         }
+    }
+
+    /// The pubsub services that a search reaches on to.
+    pub(crate) fn pubsub_partners(&self) -> Vec<Jid> {
+        let allowed = self.federation.allow.iter().filter(|domain| !domain.contains('*'));
+        let by_default = || allowed.map(|domain| format!("pubsub.{domain}")).collect();
+        let partners: Vec<String> = self.pubsub.partners.clone().unwrap_or_else(by_default);
+        partners
+            .iter()
+            .filter_map(|partner| domain_of(Some(partner)))
+            .map(Jid::from)
+            .collect()
     }
 
     /// The data directory.

@@ -22,7 +22,7 @@ pub(crate) struct Doors {
 impl Doors {
     fn of(&self, begins: Begins) -> Option<&str> {
         match begins {
-            Begins::Server { .. } => None,
+            Begins::Server { .. } | Begins::Component { .. } => None,
             Begins::Clear => self.clear.as_deref(),
             Begins::Tls => self.tls.as_deref(),
             Begins::Http { .. } => None,

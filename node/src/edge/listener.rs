@@ -36,12 +36,21 @@ const BACK_OFF: Duration = Duration::from_millis(100);
 pub(crate) enum Begins {
     /// With a stream of another server, or with TLS for one.
     Server { tls: bool },
+    /// With the stream of a component (XEP-0114).
+    Component { tls: bool },
     /// In the clear, with STARTTLS on offer (RFC 6120 §5).
     Clear,
     /// With TLS (XEP-0368).
     Tls,
     /// With an HTTP request.
     Http { site: Site, tls: bool },
+}
+
+impl Begins {
+    /// Whether an XML stream follows a TLS handshake.
+    fn is_direct_tls(self) -> bool {
+        matches!(self, Self::Tls | Self::Component { tls: true })
+    }
 }
 
 /// An address that is taken for a listener: no other process gets it, and whoever connects is refused until it is opened.
@@ -167,7 +176,7 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
             if let Some(after) = refusal.over_after(edge.admission.behind())
                 && let Some(place) = edge.admission.place()
             {
-                let tls = (begins == Begins::Tls).then(|| Arc::clone(&edge.tls.current().direct));
+                let tls = begins.is_direct_tls().then(|| Arc::clone(&edge.tls.current().direct));
                 edge.putting_off.tell(stream, place, tls, after, edge.clock.elapsed());
             }
             return;
@@ -177,10 +186,10 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
         return tracing::debug!(%error, "a connection was gone at once");
     }
     let edge = Arc::clone(edge);
-    if begins == Begins::Tls {
-        tokio::spawn(begin_tls(edge, place, stranger, stream));
+    if begins.is_direct_tls() {
+        tokio::spawn(begin_tls(edge, place, stranger, stream, begins));
     } else {
-        tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None));
+        tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None).of_listener(begins));
     }
 }
 
@@ -209,7 +218,13 @@ pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn socket::Simulated
 }
 
 /// The handshake comes first; its memory is given back when the connection begins.
-async fn begin_tls(edge: Arc<Edge>, place: ConnectionPermit, stranger: UnauthenticatedPermit, stream: TcpStream) {
+async fn begin_tls(
+    edge: Arc<Edge>,
+    place: ConnectionPermit,
+    stranger: UnauthenticatedPermit,
+    stream: TcpStream,
+    begins: Begins,
+) {
     let tls = edge.tls.current();
     let Some((stream, unique)) = handshake(&edge, Arc::clone(&tls.direct), stream).await else {
         return;
@@ -217,7 +232,7 @@ async fn begin_tls(edge: Arc<Edge>, place: ConnectionPermit, stranger: Unauthent
     let shown = tls.shown(stream.get_ref().1.server_name());
     let bindings = socket::bindings(&stream, unique, shown.server_end_point());
     let socket = Socket::Tls(Box::new(stream));
-    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings)));
+    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings)).of_listener(begins));
 }
 
 /// The TLS handshake with which a connection begins, and its `tls-unique`. `None`: it has failed or taken too long.

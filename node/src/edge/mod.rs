@@ -5,6 +5,7 @@
 mod admission;
 mod attaching;
 mod bans;
+mod component;
 mod connection;
 mod connections;
 mod deferral;
@@ -106,6 +107,8 @@ pub(crate) struct Edge {
     limits: EdgeLimits,
     admission: Arc<Admission>,
     traffic: Traffic,
+    /// Set once, before there are listeners.
+    components: OnceLock<component::Components>,
     putting_off: PuttingOff,
     passwords: Passwords,
     stanzas: Stanzas,
@@ -156,6 +159,7 @@ impl Edge {
             limits,
             admission: Admission::new(limits.strangers),
             traffic: Traffic::new(limits.traffic),
+            components: OnceLock::new(),
             putting_off,
             passwords: Passwords::start(password_threads, limits.passwords_waiting_max)?,
             stanzas: Stanzas::new(),

@@ -38,7 +38,9 @@ impl CorePart {
             pubsub_services: config.pubsub_services(),
             pubsub_creators: config.pubsub.creators(),
             admins: config.auth.admins.iter().map(|admin| admin.as_str().into()).collect(),
-            components: Vec::new(),
+            components: config.components(),
+            pubsub_partners: config.pubsub_partners(),
+            owners_chain: config.pubsub.owners_chain,
             map: middle.map.clone(),
             node: middle.hub.id().node,
             alone: middle.router.is_alone(),
@@ -62,6 +64,12 @@ impl CorePart {
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,
         });
+        let mut names = shard_config.components.iter().map(|component| &component.domain);
+        if let Some(name) = names.find(|name| !shard_config.is_foreign(&(*name).into())) {
+            return Err(StartError::Failed(format!(
+                "`component.secrets` names `{name}`, which is a service of the broker: rename one of the two"
+            )));
+        }
         let starting = Shards::start(
             groups,
             Arc::clone(&shard_config),

@@ -43,7 +43,12 @@ impl EdgePart {
         }
         let cores = available_parallelism().map_or(1, usize::from);
         let threads = Threads::of_edge(middle.threads, config.edge.threads.map_or(cores, usize::from))?;
-        let responder = Arc::new(config.responder(unknown_users, middle.router.shared_feature_level()));
+        let mut responder = config.responder(unknown_users, middle.router.shared_feature_level());
+        if !config.component.delegations.0.is_empty() {
+            // The host's features depend on what components offer (XEP-0355 §7.2), so no hash stands for them.
+            responder.capabilities = Box::default();
+        }
+        let responder = Arc::new(responder);
         let edge_config = heronry_broker::edge::Config {
             responder: Arc::clone(&responder),
             limits: config.limits.edge_limits(),
@@ -69,6 +74,7 @@ impl EdgePart {
             cores,
         )
         .map_err(|error| StartError::Failed(format!("threads for passwords cannot be started: {error}")))?;
+        edge.serve_components(config);
         edge.trust_proxies(config.edge.proxies());
         threads.handle()?.spawn(Arc::clone(&edge).ticks());
         threads.handle()?.spawn(Arc::clone(&edge).carry());
@@ -144,6 +150,7 @@ impl Addresses {
             .flat_map(|(key, begins, addresses)| addresses.iter().map(move |address| (key, begins, *address)));
         let taken = addresses
             .chain(config.federation.listeners())
+            .chain(config.component.listeners())
             .map(|(key, begins, address)| {
                 let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });
                 reserved.map(|reserved| Taken {

@@ -14,6 +14,11 @@ use metrics::{Counter, Histogram};
 const REFUSALS: &[&str] = &[
     "session-queue-full",
     "sessions-per-account",
+    "sessions-per-domain",
+    "invalid-from",
+    "component-unavailable",
+    "component-queue-full",
+    "component-forbidden",
     "store-full",
     "results-full",
     "forwards-full",
@@ -114,6 +119,11 @@ pub(crate) const METRICS: &[Metric] = &[
         "state",
         "`attached` (has a socket), `detached` (waits to be resumed)",
     )]),
+    Metric::gauge("heronry_component_connections", "Connections of the components whose shards this node leads"),
+    Metric::gauge("heronry_component_disconnected", "Those components that have no connection"),
+    Metric::counter("heronry_component_stanzas_total", "Stanzas routed to and from components")
+        .with(&[("direction", "`to`, `from`")])
+        .each(&[&["to", "from"]]),
     Metric::gauge("heronry_shard_forwards", "Stanzas that wait for other shards"),
     Metric::histogram(
         "heronry_fanout_lag_seconds",
@@ -264,6 +274,9 @@ pub(super) fn event(event: Event) {
             metrics::counter!("heronry_shard_stanzas_refused_total", "reason" => reason).increment(1);
         }
         Event::FederationBounce(condition) => crate::edge::federation::metrics::bounced(condition),
+        Event::Component(direction) => {
+            metrics::counter!("heronry_component_stanzas_total", "direction" => direction).increment(1);
+        }
         Event::SessionEnded(reason) => {
             metrics::counter!("heronry_shard_sessions_ended_total", "reason" => reason).increment(1);
         }
@@ -290,6 +303,8 @@ pub(super) fn event(event: Event) {
 pub(super) fn sums(sums: &Stats) {
     metrics::gauge!("heronry_shard_sessions", "state" => "attached").set(sums.attached as f64);
     metrics::gauge!("heronry_shard_sessions", "state" => "detached").set(sums.detached as f64);
+    metrics::gauge!("heronry_component_connections").set(sums.component_connections as f64);
+    metrics::gauge!("heronry_component_disconnected").set(sums.components_disconnected as f64);
     metrics::gauge!("heronry_shard_forwards").set(sums.forwards as f64);
     metrics::gauge!("heronry_fanout_notifications").set(sums.notifications as f64);
     metrics::gauge!("heronry_fanout_behind_seconds").set(sums.behind.as_secs_f64());

@@ -163,6 +163,8 @@ impl Statuses {
             let stats = *status.stats.lock().unwrap_or_else(PoisonError::into_inner);
             sums.attached += stats.attached;
             sums.detached += stats.detached;
+            sums.component_connections += stats.component_connections;
+            sums.components_disconnected += stats.components_disconnected;
             sums.forwards += stats.forwards;
             sums.notifications += stats.notifications;
             sums.behind = sums.behind.max(stats.behind);

@@ -10,6 +10,7 @@ mod bikes;
 mod broker;
 mod certified;
 mod commands;
+mod components;
 mod confined;
 mod conversations;
 mod dashboard;

@@ -2,6 +2,7 @@
 
 mod archive;
 mod before_auth;
+mod component;
 mod edge;
 mod federation;
 mod group;
@@ -81,6 +82,8 @@ pub struct Limits {
     pub shutdown_timeout: Duration,
     /// `[limits.before_auth]`
     pub before_auth: BeforeAuth,
+    /// `[limits.component]`
+    pub component: component::Component,
     /// `[limits.edge]`
     pub edge: Edge,
     /// `[limits.federation]`
@@ -163,6 +166,7 @@ impl Default for Limits {
             log_bytes_waiting_max: 1 << 20,
             shutdown_timeout: Duration::from_secs(8),
             before_auth: BeforeAuth::default(),
+            component: component::Component::default(),
             edge: Edge::default(),
             federation: Federation::default(),
             http: http::Http::default(),

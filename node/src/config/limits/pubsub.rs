@@ -1,5 +1,7 @@
 //! `[limits.pubsub]`: pubsub nodes.
 
+use std::time::Duration;
+
 use heronry_broker::pubsub;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -60,6 +62,10 @@ pub struct Pubsub {
     /// Notifications and other effects that one shard keeps for one other; beyond it pubsub nodes with subscribers there take no
     /// items: the publisher gets `resource-constraint`, to try again.
     pub outbox_max: u32,
+    /// How long a search waits for partners. Then its result names those that have not answered.
+    #[serde(with = "units::duration")]
+    #[schemars(with = "units::Time")]
+    pub partner_timeout: Duration,
     /// Requests of one shard's devices that ask all shards and have not been answered; the next gets `resource-constraint`.
     pub gatherings_max: u32,
 }
@@ -88,6 +94,7 @@ impl Pubsub {
             followers_at_once: pubsub::Limits::default().followers_at_once,
             notifications_max: count(self.notifications_max),
             outbox_max: self.outbox_max.into(),
+            partner_timeout: self.partner_timeout,
             gatherings_max: count(self.gatherings_max),
         }
     }
@@ -119,6 +126,7 @@ impl Default for Pubsub {
             follower_rows: number(limits.follower_rows),
             notifications_max: number(limits.notifications_max),
             outbox_max: many(limits.outbox_max),
+            partner_timeout: limits.partner_timeout,
             gatherings_max: number(limits.gatherings_max),
         }
     }

@@ -132,7 +132,7 @@ impl Limits {
             tokens_per_account_max: count(shard.tokens_per_account_max),
             session_credit_bytes: shard.session_credit_bytes,
             session_queue_bytes_max: shard.session_queue_bytes_max,
-            component: heronry_broker::component::Limits::default(),
+            component: self.component.limits(),
             stored_messages_max: shard.stored_messages_max,
             stored_bytes_max: shard.stored_bytes_max,
             archive: self.archive.limits(self.stanza_bytes_max),

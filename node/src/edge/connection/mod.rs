@@ -288,6 +288,15 @@ impl Task {
         self.rest(context, scratch)
     }
 
+    /// Makes a new task one for a component, if its listener is for those.
+    pub(super) fn of_listener(mut self, begins: Begins) -> Self {
+        if let Some(components) = self.edge.components_at(begins) {
+            self.connection = Connection::new(self.port.conn(), Arc::clone(&components.config), None);
+            self.begins = begins;
+        }
+        self
+    }
+
     /// What was traced has been given to the socket, as far as that took it.
     fn end_deliveries(&self, scratch: &mut Scratch) {
         let written = scratch.bytes.is_empty();
@@ -396,7 +405,9 @@ impl Task {
                 Output::AtFault(condition) => {
                     metrics::at_fault(condition);
                     if let Some(established) = &self.established {
-                        self.edge.traffic.is_at_fault(&established.allowance, scratch.elapsed);
+                        self.edge
+                            .traffic_at(self.begins)
+                            .is_at_fault(&established.allowance, scratch.elapsed);
                     }
                 }
                 Output::Close => self.closing = Some(scratch.elapsed + self.edge.limits.close_timeout),

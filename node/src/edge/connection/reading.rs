@@ -132,7 +132,10 @@ impl Task {
         let Some(established) = &mut self.established else {
             return traffic::Taken::More;
         };
-        let taken = self.edge.traffic.take(&mut established.allowance, bytes.len(), now);
+        let taken = self
+            .edge
+            .traffic_at(self.begins)
+            .take(&mut established.allowance, bytes.len(), now);
         match taken {
             traffic::Taken::More => {}
             traffic::Taken::Empty(whose) => {
