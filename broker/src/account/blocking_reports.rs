@@ -17,6 +17,9 @@ pub const NS: &str = "urn:xmpp:reporting:1";
 /// The namespace of the element that names the reported address in a forwarded report (XEP-0268).
 const NS_JID: &str = "urn:xmpp:jid:0";
 
+/// Bytes of the reports that one command has forwarded. Beyond: the others are only logged.
+const FORWARDED_BYTES_MAX: usize = 64 << 10;
+
 /// Its line among the extensions.
 pub static SPEC: heronry_xmpp::spec::Spec = heronry_xmpp::spec::Spec {
     document: "XEP-0377",
@@ -43,6 +46,7 @@ fn act(report: &Element) -> Option<Act> {
 
 /// Sends the reports that ask for it to the foreign domain that they are about (§5). They come from the host, and do not name the account.
 pub(crate) fn forward(context: &mut Context<'_>, command: &Element) {
+    let mut bytes = 0;
     for item in command.children() {
         if let Some(report) = item
             .child("report", NS)
@@ -55,6 +59,10 @@ pub(crate) fn forward(context: &mut Context<'_>, command: &Element) {
                 .with_child(Element::new("jid", NS_JID).with_text(about.as_str()))
                 .with_children(report.child("text", NS).cloned());
             let message = Stanza::message(MessageType::Normal, [&forwarded]);
+            bytes += message.size();
+            if bytes > FORWARDED_BYTES_MAX {
+                return;
+            }
             context.send(
                 message
                     .with_from(context.account.to_domain())

@@ -177,31 +177,25 @@ impl Shard {
         row.asked = false;
         transaction.put(key(account, resource), &row);
         row.nodes.retain(|node| !known.contains(node));
-        self.send_last_items(transaction, account, resource, &row.nodes, io);
+        self.send_last_items(account, resource, &row.nodes, io);
     }
 
     /// A foreign contact sees the account from now on: its resources get the last items that they want.
     pub(crate) fn welcome_foreign(&mut self, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of(account);
         for (resource, row) in self.foreign_resources(account, contact, io) {
             if !self.blocks(account, &resource, io) {
-                self.send_last_items(&mut transaction, account, &resource, &row.nodes, io);
+                self.send_last_items(account, &resource, &row.nodes, io);
             }
         }
-        self.finish(transaction, io);
     }
 
-    fn send_last_items(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        resource: &Jid,
-        nodes: &[String],
-        io: &mut Io<'_>,
-    ) {
+    /// Each in a transaction of its own: together they may be more than one batch holds.
+    fn send_last_items(&mut self, account: &BareJid, resource: &Jid, nodes: &[String], io: &mut Io<'_>) {
         for node in nodes.iter().filter_map(|node| NodeId::new(node)) {
             if let Some(item) = self.last_item(&NodeAddress::new(account.clone(), node), resource, io) {
-                self.durably(transaction, Arc::new(item), io);
+                let mut transaction = Transaction::of(account);
+                self.durably(&mut transaction, Arc::new(item), io);
+                self.finish(transaction, io);
             }
         }
     }

@@ -26,6 +26,9 @@ const PREFIX: &str = "relay-";
 /// Bytes of a ticket's signature.
 const SIGNATURE_BYTES: usize = 16;
 
+/// Bytes of an id that a ticket holds. A request with a longer one gets `service-unavailable`, without an id.
+const ID_BYTES_MAX: usize = 16 << 10;
+
 /// The secret of a component, which `Debug` does not show.
 #[derive(Clone)]
 pub(super) struct Secret(pub(super) Box<str>);
@@ -93,6 +96,7 @@ impl Shard {
 pub(super) fn id(component: &Component, request: &Stanza, inner_id: Option<&str>) -> String {
     let mut head = Stanza::new(request.kind, []);
     (head.from, head.to, head.id) = (request.from.clone(), request.to.clone(), request.id.clone());
+    head.id.take_if(|id| id.len() > ID_BYTES_MAX);
     let ticket = Ticket {
         component: component.domain.to_string(),
         request: head.encode(),

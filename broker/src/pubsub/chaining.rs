@@ -28,6 +28,9 @@ const SESSION: &str = "chaining";
 /// Nodes that an item may have passed. Beyond: it is not repeated.
 const HOPS_MAX: usize = 8;
 
+/// Bytes of their addresses. Beyond: likewise.
+const PROVENANCE_BYTES_MAX: usize = 16 << 10;
+
 /// The document.
 pub static SPEC: Spec = Spec {
     document: "XEP-0253",
@@ -261,7 +264,9 @@ impl Evaluation<'_> {
         let Some((event, source)) = event.and_then(|event| Some((event, event.attr("node")?))) else {
             return Ok(None);
         };
-        self.provenance = self.provenance_after(&message, source);
+        self.provenance = self
+            .provenance_after(&message, source)
+            .filter(|addresses| addresses.to_bytes().len() <= PROVENANCE_BYTES_MAX);
         match (event.name(), source == chain.node) {
             _ if self.provenance.is_none() => return Ok(None),
             ("items", true) => self.repeat_items(&mut node, event, "")?,

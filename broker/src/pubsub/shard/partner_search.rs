@@ -23,6 +23,9 @@ const NS: &str = "urn:heronry:search:0";
 /// What the id of a request to a partner begins with. The number of the shard that waits follows.
 const PREFIX: &str = "search-";
 
+/// Bytes of a request that partners are asked. Beyond: it is answered without them.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
+
 /// A search that waits for partners.
 #[derive(Debug)]
 pub(super) struct PartnerSearch {
@@ -46,7 +49,7 @@ pub(super) fn waiting_shard(config: &Config, response: &Stanza) -> Option<ShardI
 
 /// What partners are asked, if an account asks for them on a first page. It lacks that wish, so it goes no further.
 fn query_for_partners(config: &Config, request: &Stanza) -> Option<Element> {
-    let from = request.from.as_ref()?;
+    let from = request.from.as_ref().filter(|_| request.size() <= REQUEST_BYTES_MAX)?;
     if !request.is_payload("query", node_search::NS) || config.is_remote(from) || is_anonymous(&from.to_bare()) {
         return None;
     }
