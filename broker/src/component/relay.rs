@@ -18,6 +18,7 @@ use crate::foreign::FEATURE_LEVEL;
 use crate::shard::{Config, Shard};
 use heronry_xmpp::stanza::{Parsed, Stanza};
 use heronry_xmpp::xep::carbons::NS_FORWARD;
+use heronry_xmpp::xep::component::NS as NS_COMPONENT;
 use heronry_xmpp::xml::{CLIENT, Element, Limits, Node, StreamPrefixes, Verbatim};
 
 /// What the id of a relayed request begins with.
@@ -147,11 +148,14 @@ pub(super) fn enclosed(outer: &Stanza) -> Option<Stanza> {
     let parent = payload.child("forwarded", NS_FORWARD).unwrap_or(&payload);
     parent.nodes().iter().find_map(|node| {
         let Node::Verbatim(child) = node else { return None };
-        match Stanza::parse(
-            child.xml().to_owned().into(),
-            &Limits::trusted(),
-            &StreamPrefixes::client(),
-        ) {
+        let xml = match child.xml().split_once('>') {
+            // slixmpp leaves a forwarded stanza in the namespace of its stream.
+            Some((tag, rest)) if parent.name() == "forwarded" => {
+                format!("{}>{rest}", tag.replace(NS_COMPONENT, CLIENT))
+            }
+            _ => child.xml().to_owned(),
+        };
+        match Stanza::parse(xml.into(), &Limits::trusted(), &StreamPrefixes::client()) {
             Ok(Parsed::Stanza(stanza)) => Some(stanza),
             _ => None,
         }
