@@ -47,6 +47,16 @@ fn no_server_passes_for_another_by_certificate_or_dialback() {
 }
 
 #[test]
+fn a_contact_at_prosody_shares_presence_pep_and_a_room() {
+    check("contacts");
+}
+
+#[test]
+fn a_node_of_a_partner_is_found_chained_and_subscribed_to() {
+    check("partners");
+}
+
+#[test]
 fn signed_tlsa_records_prove_a_domain() {
     check("dane");
 }

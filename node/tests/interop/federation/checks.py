@@ -6,6 +6,7 @@ import socket
 import ssl
 import sys
 
+import across
 from network import PATIENCE, black_hole, certificate, run_isolated, serve_names, shell, until
 from servers import Ejabberd, Heronry, Prosody, cluster, start
 from streams import SASL, expect, pose_as
@@ -366,4 +367,4 @@ async def failover(messages: str) -> None:
 
 
 if __name__ == "__main__":
-    run_isolated(lambda: globals()[sys.argv[2]](*sys.argv[3:]))
+    run_isolated(lambda: (vars(across) | globals())[sys.argv[2]](*sys.argv[3:]))
