@@ -6,7 +6,7 @@
 use super::address::ID_BYTES_MAX;
 use super::errors;
 use super::payload::NewItem;
-use super::{Affiliation, Answer, Evaluation, Node, NodeAddress, NodeId, NodeType};
+use super::{Affiliation, Answer, Evaluation, Node, NodeAddress, NodeId};
 use crate::foreign::FEATURE_LEVEL;
 use crate::shard::Config;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -174,7 +174,7 @@ impl Evaluation<'_> {
     }
 
     fn may_chain(&self, node: &Node, service: &Jid) -> Result<(), StanzaError> {
-        let problem = if node.config.node_type() == NodeType::Collection {
+        let problem = if node.config.takes_children() {
             "the local node must be a leaf"
         } else if self.subscriber_address().is_none() {
             "the id of the local node cannot be a resource"
