@@ -115,3 +115,4 @@ async def partners() -> None:
         expect(await there.ask(publish(theirs, "OHR", item)), "result")
         notifications = [await gets(device, f".//{{*}}item[@id='{item}']") for device in [here, *direct]]
     assert notifications[0].find(".//{*}address[@type='ofrom']").get("jid") == theirs
+    assert notifications[1].find(".//{*}address[@type='bcc']") is not None, "the notification was not multicast"
