@@ -1,6 +1,6 @@
 """History and sleep: slixmpp pages through archives, retrieves offline messages, and is woken by an app server.
 
-Accounts juliet@localhost and romeo@localhost with the password "wherefore" must exist, and a component push.localhost with that secret at port 5347.
+The accounts of services.py must exist, and a component push.localhost with the secret "wherefore" at port 5347.
 """
 
 import asyncio
@@ -10,13 +10,14 @@ from xml.etree import ElementTree
 
 from app_server import AppServer
 from client import PATIENCE, Client, run
+from services import ADMIN, execute, refused
 
 DOCS = pathlib.Path(__file__).resolve().parents[3] / "docs"
 
 
 async def session(options, name, available=True):
     client = Client(options, name)
-    for plugin in ("xep_0013", "xep_0060", "xep_0313", "xep_0441"):
+    for plugin in ("xep_0013", "xep_0050", "xep_0060", "xep_0313", "xep_0441"):
         client.register_plugin(plugin)
     if not available:
         client.send_presence = lambda: None
@@ -115,6 +116,19 @@ async def an_aggregator_publishes_its_window(options):
     await romeo.leave()
 
 
+async def a_new_account_inherits_no_archived_message(options):
+    juliet, admin = await session(options, "juliet"), await session(options, "admin")
+    known = (await juliet.plugin["xep_0313"].get_archive_metadata(timeout=PATIENCE))["mam_metadata"]["start"]["id"]
+    await juliet.plugin["xep_0313"].retrieve(rsm={"after": known}, timeout=PATIENCE)
+    await juliet.leave()
+    await execute(admin, ADMIN + "delete-user", {"accountjids": ["juliet@localhost"]})
+    account = {"accountjid": "juliet@localhost", "password": "wherefore", "password-verify": "wherefore"}
+    await execute(admin, ADMIN + "add-user", account)
+    juliet = await session(options, "juliet")
+    await refused("item-not-found", juliet.plugin["xep_0313"].retrieve(rsm={"after": known}, timeout=PATIENCE))
+    await asyncio.gather(juliet.leave(), admin.leave())
+
+
 CHECKS = [
     both_archives_are_paged_in_both_directions,
     preferences_are_kept,
@@ -122,6 +136,7 @@ CHECKS = [
     an_app_server_is_notified_of_each_message,
     the_data_policy_states_the_retention,
     an_aggregator_publishes_its_window,
+    a_new_account_inherits_no_archived_message,
 ]
 
 if __name__ == "__main__":

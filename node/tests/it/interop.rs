@@ -25,7 +25,11 @@ pub(crate) fn modules() -> String {
 
 /// Runs a script of checks against a broker with juliet, romeo and who administers it, and counts those that hold.
 fn checks(interpreter: &str, script: &str, arguments: &[&str], expected: usize) {
-    let place = Place::new().with(&[
+    let place = Place::new();
+    let components = format!("--set=component.listen={}:5347", place.ip);
+    let place = place.with(&[
+        &components,
+        "--set=component.secrets=push.localhost=wherefore",
         "--set=auth.registration=true",
         "--set=things.generations=xep,nfi",
         "--set=auth.admins=admin@localhost",
@@ -92,6 +96,11 @@ fn slixmpp_devices_share_what_they_do() {
 #[test]
 fn slixmpp_uses_the_services_of_the_domain() {
     checks(&python(), "domain.py", &[], 6);
+}
+
+#[test]
+fn slixmpp_reads_archives_and_is_woken_by_an_app_server() {
+    checks(&python(), "archive.py", &[], 7);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod admin;
+mod archive;
 mod backup;
 mod bans;
 mod bikes;
