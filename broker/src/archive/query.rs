@@ -93,7 +93,10 @@ impl Archive<'_> {
                     .map(|count| count.saturating_sub(before) as usize)
             };
             page.set.count = Some(count(all.end)?);
-            if let (Some((_, index)), Some(first)) = (&mut page.set.first, page.entries.first()) {
+            // slixmpp stops at the page whose index and length add up to the count, also when it pages backward.
+            if direction == Direction::Forward
+                && let (Some((_, index)), Some(first)) = (&mut page.set.first, page.entries.first())
+            {
                 *index = Some(count(first.id.at.0)?);
             }
         }

@@ -124,8 +124,9 @@ fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&
 /// What the broker's domain is: the same for every domain.
 pub(crate) fn host_info(config: &Config) -> Element {
     info(specs(config, |_| true).flat_map(|spec| spec.host_features))
-        .with_children(config.contact_addresses.form())
         .with_children(config.data_policy.as_ref().map(DataPolicy::form))
+        // Last: slixmpp shows only the last form as `info["form"]`.
+        .with_children(config.contact_addresses.form())
 }
 
 /// The broker with these features.
