@@ -392,7 +392,8 @@ proptest! {
 }
 
 fn batch() -> impl Strategy<Value = Batch> {
-    let write = any::<(Vec<u8>, Option<Vec<u8>>)>().prop_map(|(key, value)| match value {
+    let write = any::<(Vec<u8>, Option<Vec<u8>>, bool)>().prop_map(|(key, value, is_range)| match value {
+        Some(end) if is_range => Write::DeleteRange(key.into(), end.into()),
         Some(value) => Write::Put(key.into(), value.into()),
         None => Write::Delete(key.into()),
     });

@@ -165,6 +165,23 @@ fn later_writes_win_within_a_batch_and_between_batches() {
 }
 
 #[test]
+fn a_range_deletion_spares_its_end_and_later_writes() {
+    on_both(
+        |store| {
+            let first = batch(["a", "b", "c", "d", "e"].map(|key| put(1, key, "1")));
+            let second = batch([Write::DeleteRange(row_key(1, "b"), row_key(1, "e")), put(1, "c", "2")]);
+            store.apply(A, &[first, second], text("two")).unwrap();
+        },
+        |store| {
+            assert_eq!(
+                ["a", "b", "c", "d", "e"].map(|key| row(store, A, 1, key)),
+                [Some(text("1")), None, Some(text("2")), None, Some(text("1"))]
+            );
+        },
+    );
+}
+
+#[test]
 fn a_position_moves_without_rows_and_an_empty_value_is_a_value() {
     on_both(
         |store| {
