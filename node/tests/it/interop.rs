@@ -84,6 +84,9 @@ fn slixmpp_devices_publish_and_subscribe() {
 #[test]
 fn slixmpp_reads_and_controls_things_of_another_generation() {
     checks(&python(), "things.py", &[], 2);
+}
+
+#[test]
 fn slixmpp_and_profanity_meet_in_rooms() {
     checks(&python(), "rooms.py", &[], 4);
 }
