@@ -11,6 +11,7 @@ use heronry_client::{
     stanza::Condition,
 };
 use heronry_loadtest::{options::Scenario, scenario::room};
+use heronry_xmpp::sasl::{ClientKeys, Mechanism, ScramHash, Secret};
 use tokio::time::timeout;
 
 use crate::{
@@ -18,6 +19,11 @@ use crate::{
     fleet::{CORES, EDGES, Fleet},
     process::Place,
 };
+
+/// The keys of the password "wherefore" with [`SALT`], as `user import` reads them: a thousand logins derive none.
+const KEYS: &str = "SCRAM-SHA-256,4096,b25lIHNhbHQgZm9yIGFsbA==,\
+    5P9eHuwsBxiQY7Mc1qFIh9YpF/J6uAah1+QUIKkuEBU=,EGCYKC78EYNuZ3+ZRWjib5cTG0ytjOVedvwJ6u1zoK0=";
+const SALT: &[u8] = b"one salt for all";
 
 fn hall() -> BareJid {
     BareJid::parse("hall@conference.localhost").unwrap()
@@ -125,7 +131,6 @@ async fn sdk_enters_again_in_a_new_session_and_misses_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cores_are_killed_under_a_thousand_occupants_and_all_hear_one_order() {
     const OCCUPANTS: usize = 1000;
-    const ACCOUNTS: usize = 100;
     const SPEAKERS: usize = 3;
     const ROUNDS: usize = 4;
     let flags = [
@@ -135,18 +140,26 @@ async fn cores_are_killed_under_a_thousand_occupants_and_all_hear_one_order() {
     ];
     let mut fleet = Fleet::start_at((0..CORES + EDGES).map(|_| Place::new().with(&flags)).collect());
     let accounts = tempfile::NamedTempFile::new().unwrap();
-    let lines: String = (0..ACCOUNTS)
-        .map(|number| format!("d{number}@localhost,wherefore\n"))
+    let lines: String = (0..OCCUPANTS)
+        .map(|number| format!("d{number}@localhost,{KEYS}\n"))
         .collect();
-    std::fs::write(&accounts, format!("jid,password\n{lines}")).unwrap();
+    std::fs::write(
+        &accounts,
+        format!("jid,mechanism,iterations,salt,stored_key,server_key\n{lines}"),
+    )
+    .unwrap();
     fleet.run(&["user", "import", accounts.path().to_str().unwrap()]);
+    let password = || Password::new("wherefore").unwrap();
+    let keys = ClientKeys::derive(ScramHash::Sha256, &password(), SALT, 4096).unwrap();
     let enter = async |number: usize| {
-        let account = BareJid::parse(&format!("d{}@localhost", number % ACCOUNTS)).unwrap();
+        let account = BareJid::parse(&format!("d{number}@localhost")).unwrap();
         let edge = Server::Address((fleet.nodes[CORES + number % EDGES].place.ip, 5222).into());
         // A message that comes twice is to be seen.
         let mut limits = Limits::default();
         limits.remembered_max = 0;
-        let options = Options::new(account, Password::new("wherefore").unwrap()).limits(limits);
+        let options = Options::with_secret(account, Secret::new(password()).with_keys(keys.clone()))
+            .mechanism(Mechanism::from_name("SCRAM-SHA-256").unwrap())
+            .limits(limits);
         let device = Device::connect(options.server(edge).tls(Tls::None)).await;
         device
             .client
