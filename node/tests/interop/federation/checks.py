@@ -84,6 +84,8 @@ async def things() -> None:
     owner.send(f"<iq type='set' id='3' to='{twin}'><set xmlns='urn:xmpp:iot:control'><int name='Level' value='7'/></set></iq>")
     lamp.send(f"<iq type='result' id='{(await lamp.next()).get('id')}' to='things.b.example'/>")
     expect(await owner.next(), "setResponse")
+
+
 async def rooms() -> None:
     """A user of Prosody visits a room here, and is removed when its server has lost it."""
     certificate("a.example", "DNS:a.example,DNS:*.a.example")
