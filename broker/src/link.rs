@@ -326,7 +326,7 @@ pub struct Attachment {
     /// The device's last presence without a `to`, while it is available (RFC 6121 §4.2).
     pub presence: Option<Arc<Stanza>>,
     /// What else the device has said, as the shard last put it.
-    pub memory: Option<Arc<SessionFlags>>,
+    pub flags: Option<Arc<SessionFlags>>,
 }
 
 /// What a device has said in this session besides its presence. Not replicated: the edge keeps what the shard tells it
@@ -374,7 +374,7 @@ pub struct Binding {
     /// The last presence without a `to`, while available.
     pub presence: Option<Arc<Stanza>>,
     /// What else the device has said, on a resumed session or together with its authentication.
-    pub memory: Option<Arc<SessionFlags>>,
+    pub flags: Option<Arc<SessionFlags>>,
     /// What the device was given lately at its former edges.
     pub given: Vec<Origin>,
 }
@@ -473,7 +473,7 @@ pub enum ToEdge {
         /// Its connection.
         conn: Conn,
         /// In place of what was to be remembered before; `None` for nothing.
-        memory: Option<Arc<SessionFlags>>,
+        flags: Option<Arc<SessionFlags>>,
     },
     /// Asks for a stream to another server; answered by [`ToShard::Federation`]. Not below feature level 8.
     Dial(Box<Pair>),
@@ -586,7 +586,7 @@ pub enum ToPeer {
         /// Which one.
         number: u64,
         /// What that is.
-        standing: RosterRelation,
+        roster_relation: RosterRelation,
         /// What a pubsub node says that was asked.
         relative: Box<[u8]>,
     },

@@ -138,7 +138,7 @@ impl Shard {
         if before.and_then(Caps::of).as_ref() == Some(&caps) {
             return;
         }
-        let known = session.memory.as_ref().and_then(|memory| memory.interests.clone());
+        let known = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         match known.filter(|_| repeat) {
             // A former leader has heard this very presence, and may have had no time for the rest.
             Some(interests) => self.want_last_items(transaction, place, &interests.nodes, io),
@@ -240,12 +240,12 @@ impl Shard {
         let Some(session) = self.sessions.get(place) else {
             return;
         };
-        let before = session.memory.as_ref().and_then(|memory| memory.interests.clone());
+        let before = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         let (known, since) = before.map_or_else(|| (Nodes::default(), now), |before| (before.nodes, before.since));
         let new = nodes.iter().filter(|node| !known.contains(node));
         let new: Nodes = new.cloned().collect();
-        self.remember(transaction, place, |memory| {
-            memory.interests = Some(Interests { nodes, since });
+        self.remember(transaction, place, |flags| {
+            flags.interests = Some(Interests { nodes, since });
         });
         self.want_last_items(transaction, place, &new, io);
     }
@@ -262,7 +262,7 @@ impl Shard {
         if began.is_some_and(|began| io.elapsed.saturating_sub(began) > PATIENCE) {
             self.capabilities.began = None;
             let unanswered = self.sessions.iter().filter(|(_, session)| {
-                let interests = session.memory.as_ref().and_then(|memory| memory.interests.as_ref());
+                let interests = session.flags.as_ref().and_then(|flags| flags.interests.as_ref());
                 interests.is_none() && session.presence.as_ref().is_some_and(|said| said.payload().is_some())
             });
             let unanswered = unanswered.map(|(_, session)| session.id);
@@ -280,7 +280,7 @@ impl Shard {
             let Some(session) = self.sessions.get(place) else {
                 continue;
             };
-            let is_known = session.memory.as_ref().is_some_and(|memory| memory.interests.is_some());
+            let is_known = session.flags.as_ref().is_some_and(|flags| flags.interests.is_some());
             let caps = session.presence.as_deref().and_then(Caps::of);
             let Some(caps) = caps.filter(|_| !is_known) else {
                 continue;
@@ -297,7 +297,7 @@ impl Shard {
         let interested = places.filter_map(|place| {
             let session = self.sessions.get(*place)?;
             session.presence.as_ref()?;
-            let interests = session.memory.as_ref()?.interests.as_ref()?;
+            let interests = session.flags.as_ref()?.interests.as_ref()?;
             let wants = interests.nodes.binary_search_by(|known| (**known).cmp(node)).is_ok();
             (wants && interests.since.0 < stamp).then(|| (*place, Jid::from(&session.full)))
         });

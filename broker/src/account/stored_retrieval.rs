@@ -88,7 +88,7 @@ impl Shard {
         };
         let places = self.sessions.of_account(session.full.bare_str()).iter();
         places
-            .filter_map(|place| self.sessions.get(*place)?.memory.as_ref())
+            .filter_map(|place| self.sessions.get(*place)?.flags.as_ref())
             .any(|flags| flags.retrieves_stored)
     }
 }

@@ -8,7 +8,7 @@ use super::changing::{self, Change};
 use super::component;
 use super::forged::without_forged;
 use super::inactive::can_wait;
-use super::outgoing::{Outgoing, Told};
+use super::outgoing::{Outgoing, Progress};
 use super::silence::{Silence, Verdict};
 use super::{Config, EdgeLimits, End, Io, Output};
 use crate::account::ping;
@@ -47,7 +47,7 @@ pub(super) struct Bound {
     /// The last presence without a `to`, while available.
     presence: Option<Arc<Stanza>>,
     /// What else the device has said, as the shard puts it.
-    memory: Option<Arc<SessionFlags>>,
+    flags: Option<Arc<SessionFlags>>,
     repeats: Option<Box<Repeats>>,
     /// When something was sent to the shard that it has not answered.
     waits_since: Option<Duration>,
@@ -103,7 +103,7 @@ impl Bound {
             changing: None,
             enabling: None,
             presence: binding.presence,
-            memory: binding.memory,
+            flags: binding.flags,
             repeats: Repeats::of(binding.given, io.elapsed),
             waits_since: None,
             silence: Silence::since(io.elapsed),
@@ -333,7 +333,7 @@ impl Bound {
             }
             ToEdge::Deliver { delivery, .. } => self.deliver(delivery, config, io),
             ToEdge::Managed { managed, .. } => self.managed(&managed, config, io),
-            ToEdge::Remember { memory, .. } => self.memory = memory,
+            ToEdge::Remember { flags, .. } => self.flags = flags,
             // Answers to what was asked before there was a session, or after there is none.
             _ => {}
         }
@@ -347,7 +347,7 @@ impl Bound {
     pub(super) fn note(&mut self, message: &ToEdge) {
         match message {
             ToEdge::Accepted(accepted) => accepted.iter().for_each(|(_, up_to)| self.note_accepted(*up_to)),
-            ToEdge::Remember { memory, .. } => self.memory.clone_from(memory),
+            ToEdge::Remember { flags, .. } => self.flags.clone_from(flags),
             _ => {}
         }
     }
@@ -573,7 +573,7 @@ impl Bound {
         if io.shards.leading(self.shard).is_none() {
             return;
         }
-        let Told {
+        let Progress {
             received,
             released,
             voided,
@@ -595,7 +595,7 @@ impl Bound {
     pub(super) fn say_detached(&mut self, conn: Conn, clean: bool, io: &mut Io<'_>) {
         self.waits_since.get_or_insert(io.elapsed);
         if io.shards.leading(self.shard).is_some() {
-            let Told { released, voided, .. } = self.outgoing.tell();
+            let Progress { released, voided, .. } = self.outgoing.tell();
             self.send(
                 ToShard::Detach {
                     conn,
@@ -628,7 +628,7 @@ impl Bound {
             seen,
             unreleased: self.unreleased(),
             presence: self.presence.clone(),
-            memory: self.memory.clone(),
+            flags: self.flags.clone(),
         }
     }
 
@@ -644,7 +644,7 @@ impl Bound {
 
     /// A new leader has caught up.
     pub(super) fn submit_again(&mut self, conn: Conn, io: &mut Io<'_>) {
-        if self.outgoing.is_inactive() != self.memory.as_ref().is_some_and(|flags| flags.inactive) {
+        if self.outgoing.is_inactive() != self.flags.as_ref().is_some_and(|flags| flags.inactive) {
             self.tell(conn, io);
         }
         let frames: Vec<UnacceptedFrame> = self.frames.iter().cloned().collect();

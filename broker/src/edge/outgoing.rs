@@ -21,8 +21,8 @@ pub(super) struct Outgoing {
     /// XEP-0198, once enabled.
     counters: Option<Counters>,
     /// What the shard has been told.
-    told_received: u64,
-    told_released: u64,
+    reported_received: u64,
+    reported_released: u64,
     /// Bytes released since.
     untold_bytes: usize,
     voided: Vec<u64>,
@@ -47,7 +47,7 @@ struct Counters {
 }
 
 /// What the shard is to be told.
-pub(super) struct Told {
+pub(super) struct Progress {
     pub(super) received: u64,
     pub(super) released: u64,
     pub(super) voided: Vec<u64>,
@@ -67,8 +67,8 @@ impl Outgoing {
             held: None,
             written: 0,
             counters,
-            told_received: released,
-            told_released: released,
+            reported_received: released,
+            reported_released: released,
             untold_bytes: 0,
             voided: Vec::new(),
         }
@@ -229,18 +229,18 @@ impl Outgoing {
 
     /// Whether the shard does not know how far deliveries have come.
     pub(super) fn has_news(&self) -> bool {
-        self.told_released != self.released || self.told_received != self.received || !self.voided.is_empty()
+        self.reported_released != self.released || self.reported_received != self.received || !self.voided.is_empty()
     }
 
     /// Whether a sender may be waiting to hear that its stanza has come here.
     pub(super) fn has_received_news(&self) -> bool {
-        self.told_received != self.received || !self.voided.is_empty()
+        self.reported_received != self.received || !self.voided.is_empty()
     }
 
     /// What the shard is told now.
-    pub(super) fn tell(&mut self) -> Told {
-        (self.told_received, self.told_released, self.untold_bytes) = (self.received, self.released, 0);
-        Told {
+    pub(super) fn tell(&mut self) -> Progress {
+        (self.reported_received, self.reported_released, self.untold_bytes) = (self.received, self.released, 0);
+        Progress {
             received: self.received,
             released: self.released,
             voided: std::mem::take(&mut self.voided),

@@ -107,8 +107,9 @@ impl Context<'_> {
     }
 
     /// Lets pubsub nodes know what the roster says about a contact from now on.
-    pub fn relation_changed(&mut self, contact: BareJid, standing: RosterRelation) {
-        self.consequences.push(Consequence::RelationChanged(contact, standing));
+    pub fn relation_changed(&mut self, contact: BareJid, roster_relation: RosterRelation) {
+        self.consequences
+            .push(Consequence::RelationChanged(contact, roster_relation));
     }
 
     /// Brings the last items of an account whose presence is seen from now on.

@@ -79,8 +79,8 @@ impl Evaluation<'_> {
             AccessModel::Authorize => Ok(Entry::Pending),
             AccessModel::Whitelist => Err(errors::closed_node().into()),
             AccessModel::Presence | AccessModel::Roster => {
-                let (owner, standing) = self.let_in_by(node)?;
-                Ok(Entry::Granted(owner, standing))
+                let (owner, roster_relation) = self.let_in_by(node)?;
+                Ok(Entry::Granted(owner, roster_relation))
             }
         }
     }
@@ -152,9 +152,9 @@ impl Evaluation<'_> {
     fn let_in_by(&self, node: &Node) -> Result<(BareJid, RosterRelation), Refusal> {
         let owners = node.row.owners.iter().filter_map(|owner| BareJid::parse(owner).ok());
         for owner in owners.filter(|owner| self.config.is_account(&Jid::from(owner))) {
-            let standing = self.standing(&owner)?;
-            if node.config.lets_in(&standing) {
-                return Ok((owner, standing));
+            let roster_relation = self.roster_relation(&owner)?;
+            if node.config.lets_in(&roster_relation) {
+                return Ok((owner, roster_relation));
             }
         }
         Err(if node.config.access_model() == AccessModel::Roster {
@@ -169,12 +169,12 @@ impl Evaluation<'_> {
     ///
     /// # Errors
     /// It has to be asked first, unless the node is its own.
-    pub(crate) fn standing(&self, owner: &BareJid) -> Result<RosterRelation, Refusal> {
+    pub(crate) fn roster_relation(&self, owner: &BareJid) -> Result<RosterRelation, Refusal> {
         if self.address.is_of_account() && *owner == self.address.service {
-            return Ok(self.standing_here(&self.origin.to_bare())?);
+            return Ok(self.relation_here(&self.origin.to_bare())?);
         }
-        let standing = self.standings.get(owner).cloned();
-        standing.ok_or_else(|| Refusal::Ask(owner.clone()))
+        let roster_relation = self.relations.get(owner).cloned();
+        roster_relation.ok_or_else(|| Refusal::Ask(owner.clone()))
     }
 
     /// The subscriptions of an account and of its resources, pending ones too.
@@ -245,10 +245,10 @@ impl Evaluation<'_> {
 impl Config {
     /// Whether `presence` or `roster` access lets somebody in. For `presence` it must be subscribed to an owner's presence; for `roster` it
     /// must be in one of the groups besides.
-    pub(crate) fn lets_in(&self, standing: &RosterRelation) -> bool {
+    pub(crate) fn lets_in(&self, roster_relation: &RosterRelation) -> bool {
         let groups = &self.roster_groups_allowed;
-        let in_group = || standing.groups.iter().any(|group| groups.contains(group));
-        standing.subscribed && (self.access_model() != AccessModel::Roster || in_group())
+        let in_group = || roster_relation.groups.iter().any(|group| groups.contains(group));
+        roster_relation.subscribed && (self.access_model() != AccessModel::Roster || in_group())
     }
 }
 

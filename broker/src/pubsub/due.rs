@@ -148,17 +148,17 @@ impl Evaluation<'_> {
 
     /// An owner's roster says something else about somebody who is subscribed, perhaps because of that (XEP-0163 §7.1). Who is not let in any
     /// more is not subscribed any more; another owner may let it in again.
-    pub(crate) fn hear_standing(
+    pub(crate) fn relation_changed(
         &mut self,
         incarnation: u64,
         contact: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
     ) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
         let asks_rosters = matches!(node.config.access_model(), AccessModel::Presence | AccessModel::Roster);
         if incarnation != node.incarnation()
             || !asks_rosters
-            || node.config.lets_in(standing)
+            || node.config.lets_in(roster_relation)
             || self.affiliation(&node, contact)? != Affiliation::None
         {
             return Ok(());

@@ -36,7 +36,7 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) now: Timestamp,
     pub(crate) config: &'a Config,
     /// What owners' accounts have said about who asks.
-    pub(crate) standings: &'a HashMap<BareJid, RosterRelation>,
+    pub(crate) relations: &'a HashMap<BareJid, RosterRelation>,
     rows: View<'a>,
     written: Overlay,
     pub(crate) writes: Vec<Write>,
@@ -56,7 +56,7 @@ pub(crate) struct Evaluation<'a> {
     /// Which root collection the service has, if anybody is subscribed to it.
     pub(crate) rooted: Option<u64>,
     /// Devices that show themselves to the account whose node it is without having a subscription (§9.1.3).
-    pub(crate) sharers: Option<&'a BTreeSet<Jid>>,
+    pub(crate) directed_presence: Option<&'a BTreeSet<Jid>>,
     /// What other nodes have said about becoming this one's child or collection.
     pub(crate) relatives: Relatives,
     /// The order of the items, once that has been read.
@@ -104,7 +104,7 @@ pub(crate) enum NodeEffect {
     /// These are notified as far as they are interested: all devices of an account, or one; `true`: some of them may be subscribed, too.
     NotifyContacts(Notify, Vec<Jid>, bool),
     /// A subscriber's shard does its part.
-    Owe(ShardId, PubsubEffect),
+    Durable(ShardId, PubsubEffect),
 }
 
 /// Why a request is not simply carried out.
@@ -152,7 +152,7 @@ impl<'a> Evaluation<'a> {
         address: &'a NodeAddress,
         now: Timestamp,
         config: &'a Config,
-        standings: &'a HashMap<BareJid, RosterRelation>,
+        relations: &'a HashMap<BareJid, RosterRelation>,
         rows: View<'a>,
     ) -> Self {
         Self {
@@ -160,7 +160,7 @@ impl<'a> Evaluation<'a> {
             address,
             now,
             config,
-            standings,
+            relations,
             rows,
             written: Overlay::default(),
             writes: Vec::new(),
@@ -172,7 +172,7 @@ impl<'a> Evaluation<'a> {
             strained: None,
             feature_level: config.feature_level,
             rooted: None,
-            sharers: None,
+            directed_presence: None,
             relatives: Relatives::default(),
             order: None,
             has_surplus: false,

@@ -203,14 +203,14 @@ pub(crate) fn leftover_key(shard: ShardId, stamp: u64) -> Key {
 }
 
 /// What the keys of a node's followers begin with.
-pub(crate) fn followers_prefix(shard: ShardId, address: &NodeAddress, incarnation: u64) -> Key {
+pub(crate) fn subscribers_prefix(shard: ShardId, address: &NodeAddress, incarnation: u64) -> Key {
     let rest = [address.entity().as_bytes(), &[0], &incarnation.to_be_bytes()].concat();
-    shard_key(Table::PubsubFollower, shard.0, &rest)
+    shard_key(Table::PubsubSubscriber, shard.0, &rest)
 }
 
 /// The key of a follower: what follows the prefix is as in a subscription's key.
-pub(crate) fn follower_key(shard: ShardId, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
-    let prefix = followers_prefix(shard, address, incarnation);
+pub(crate) fn subscriber_key(shard: ShardId, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
+    let prefix = subscribers_prefix(shard, address, incarnation);
     [&prefix[..], jid.as_str().as_bytes(), &[0], subid.as_bytes()]
         .concat()
         .into()

@@ -277,8 +277,8 @@ impl Reading<'_> {
     fn account_shows(&self, node: &str) -> Result<bool, StanzaError> {
         let node = NodeId::new(node).ok_or_else(StanzaError::internal_server_error)?;
         let address = NodeAddress::new(self.asked.service.clone(), node);
-        let standings = HashMap::new();
-        let evaluation = self.evaluation(&address, &standings);
+        let relations = HashMap::new();
+        let evaluation = self.evaluation(&address, &relations);
         let node = evaluation.node();
         node.map_or(Ok(false), |node| evaluation.shows(&node))
     }
@@ -312,8 +312,8 @@ impl Reading<'_> {
         incarnation: u64,
         look: impl FnOnce(&Evaluation<'_>, &Node) -> Result<T, StanzaError>,
     ) -> Result<T, StanzaError> {
-        let standings = HashMap::new();
-        let evaluation = self.evaluation(address, &standings);
+        let relations = HashMap::new();
+        let evaluation = self.evaluation(address, &relations);
         match evaluation.node() {
             Ok(found) if found.incarnation() == incarnation => look(&evaluation, &found),
             _ => Ok(T::default()),
@@ -323,12 +323,12 @@ impl Reading<'_> {
     fn evaluation<'a>(
         &'a self,
         address: &'a NodeAddress,
-        standings: &'a HashMap<BareJid, super::RosterRelation>,
+        relations: &'a HashMap<BareJid, super::RosterRelation>,
     ) -> Evaluation<'a> {
         let Asked {
             origin, now, config, ..
         } = self.asked;
-        Evaluation::new(origin, address, *now, config, standings, self.rows)
+        Evaluation::new(origin, address, *now, config, relations, self.rows)
     }
 
     fn subscriptions(&self, address: &NodeAddress, incarnation: u64) -> Result<Vec<Element>, StanzaError> {

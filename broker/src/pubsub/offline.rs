@@ -2,7 +2,7 @@
 //!
 //! The publisher's shard knows when that is. To it, the publisher has a temporary subscription (§12.5) that gets nothing.
 
-use super::effect::{FollowerRow, PubsubEffect};
+use super::effect::{PubsubEffect, SubscriberRow};
 use super::evaluation::{Evaluation, Node, NodeEffect};
 use super::options::Options;
 use heronry_xmpp::jid::Jid;
@@ -27,7 +27,7 @@ impl Evaluation<'_> {
             return Err(StanzaError::resource_constraint().with_text(text));
         }
         node.state.publishers.push(publisher.to_owned());
-        let row = FollowerRow {
+        let row = SubscriberRow {
             options: Some(Options {
                 deliver: false,
                 temporary: true,
@@ -44,7 +44,7 @@ impl Evaluation<'_> {
             row,
         };
         let shard = self.config.shard_of_jid(self.origin);
-        self.effects.push(NodeEffect::Owe(shard, follow));
+        self.effects.push(NodeEffect::Durable(shard, follow));
         Ok(())
     }
 
@@ -57,7 +57,7 @@ impl Evaluation<'_> {
             subid: PUBLISHER.to_owned(),
         };
         let shard = self.config.shard_of_jid(publisher);
-        self.effects.push(NodeEffect::Owe(shard, unfollow));
+        self.effects.push(NodeEffect::Durable(shard, unfollow));
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.incarnation() != incarnation {
             return Ok(());

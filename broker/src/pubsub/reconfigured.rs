@@ -95,10 +95,10 @@ impl Evaluation<'_> {
             return Ok(false);
         }
         let owner = self.address.service.clone();
-        let standing = self.standing_here(subscriber)?;
-        let is_let_in = node.config.lets_in(&standing);
+        let roster_relation = self.relation_here(subscriber)?;
+        let is_let_in = node.config.lets_in(&roster_relation);
         if is_let_in {
-            self.granted(node, owner, subscriber.clone(), standing);
+            self.granted(node, owner, subscriber.clone(), roster_relation);
         }
         Ok(is_let_in)
     }

@@ -54,7 +54,7 @@ pub(crate) struct StateRow {
     pub(crate) affiliations: u64,
     /// Where those are who are notified; no shard twice, none without.
     #[prost(message, repeated, tag = "7")]
-    pub(crate) followers: Vec<FollowersRow>,
+    pub(crate) followers: Vec<SubscribersRow>,
     /// The deadline row of the next thing that ends by itself; 0: there is none.
     #[prost(uint64, tag = "8")]
     pub(crate) next_deadline: u64,
@@ -80,7 +80,7 @@ pub(crate) struct StateRow {
 
 /// How many subscriptions of a node are of accounts in one shard.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct FollowersRow {
+pub(crate) struct SubscribersRow {
     #[prost(uint32, tag = "1")]
     pub(crate) shard: u32,
     #[prost(uint64, tag = "2")]
@@ -94,7 +94,7 @@ impl StateRow {
         let shard = u32::from(shard);
         match self.followers.iter_mut().find(|followers| followers.shard == shard) {
             Some(followers) => followers.count += 1,
-            None => self.followers.push(FollowersRow { shard, count: 1 }),
+            None => self.followers.push(SubscribersRow { shard, count: 1 }),
         }
     }
 
@@ -317,7 +317,7 @@ mod tests {
         }
         assert_eq!((state.subscriptions, state.followers.len()), (3, 2));
         state.unfollow(5);
-        assert_eq!(state.followers, [FollowersRow { shard: 3, count: 2 }]);
+        assert_eq!(state.followers, [SubscribersRow { shard: 3, count: 2 }]);
         state.unfollow(3);
         state.unfollow(3);
         assert_eq!((state.subscriptions, state.followers.len()), (0, 0));

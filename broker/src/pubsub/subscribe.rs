@@ -3,7 +3,7 @@
 use super::access::{Entry, Found};
 use super::address::NodeAddress;
 use super::config::{Config, NodeType, SendLast};
-use super::effect::{FollowerRow, PubsubEffect};
+use super::effect::{PubsubEffect, SubscriberRow};
 use super::errors;
 use super::evaluation::{Answer, Evaluation, Node, NodeEffect, RosterRelation};
 use super::index::entity_key;
@@ -86,8 +86,8 @@ impl Evaluation<'_> {
         } else {
             self.begin_subscription(&mut node, &found)?;
         }
-        if let Entry::Granted(owner, standing) = entry {
-            self.granted(&node, owner, jid.to_bare(), standing);
+        if let Entry::Granted(owner, roster_relation) = entry {
+            self.granted(&node, owner, jid.to_bare(), roster_relation);
         }
         if options.expire > 0 {
             self.expire_later(&mut node)?;
@@ -116,8 +116,8 @@ impl Evaluation<'_> {
     /// Who asks has asked before, when that needed an approval.
     fn need_not_wait(&mut self, mut node: Node, found: Found, entry: Entry) -> Answer {
         self.approve(&mut node, found.clone())?;
-        if let Entry::Granted(owner, standing) = entry {
-            self.granted(&node, owner, found.jid.to_bare(), standing);
+        if let Entry::Granted(owner, roster_relation) = entry {
+            self.granted(&node, owner, found.jid.to_bare(), roster_relation);
         }
         self.keep_state(&node);
         let subscription =
@@ -126,16 +126,16 @@ impl Evaluation<'_> {
     }
 
     /// Somebody is subscribed because this owner's roster says such a thing: the owner's account says when that changes.
-    pub(crate) fn granted(&mut self, node: &Node, owner: BareJid, contact: BareJid, standing: RosterRelation) {
+    pub(crate) fn granted(&mut self, node: &Node, owner: BareJid, contact: BareJid, roster_relation: RosterRelation) {
         let shard = self.config.shard_of(owner.as_str());
         let grant = PubsubEffect::Grant {
             address: self.address.clone(),
             incarnation: node.incarnation(),
             owner,
             contact,
-            standing,
+            roster_relation,
         };
-        self.effects.push(NodeEffect::Owe(shard, grant));
+        self.effects.push(NodeEffect::Durable(shard, grant));
     }
 
     /// A subscription comes into force: it is kept and counted, its shard notifies it, it gets the last item, owners hear of it.
@@ -171,7 +171,7 @@ impl Evaluation<'_> {
 
     /// The subscriber's shard notifies this subscription from now on.
     pub(crate) fn follow_anyway(&mut self, node: &Node, found: &Found) {
-        let row = FollowerRow::of(&node.config, &found.row);
+        let row = SubscriberRow::of(&node.config, &found.row);
         let shard = self.config.shard_of_jid(&found.jid);
         let follow = PubsubEffect::Follow {
             address: self.address.clone(),
@@ -180,7 +180,7 @@ impl Evaluation<'_> {
             subid: found.subid.clone(),
             row,
         };
-        self.effects.push(NodeEffect::Owe(shard, follow));
+        self.effects.push(NodeEffect::Durable(shard, follow));
     }
 
     /// Keeps a subscription's row, and when it ends.
@@ -217,7 +217,7 @@ impl Evaluation<'_> {
                 jid: found.jid.clone(),
                 subid: found.subid.clone(),
             };
-            self.effects.push(NodeEffect::Owe(shard, unfollow));
+            self.effects.push(NodeEffect::Durable(shard, unfollow));
             self.tell_owners(node, &found.jid, &found.subid, SubscriptionState::None);
         }
         self.forget_entity(node, &found.jid)

@@ -48,7 +48,7 @@ pub(crate) struct Session {
     /// The last presence without a `to`, while available.
     pub(crate) presence: Option<Arc<Stanza>>,
     /// What else the device has said; most say nothing.
-    pub(crate) memory: Option<Arc<SessionFlags>>,
+    pub(crate) flags: Option<Arc<SessionFlags>>,
     /// Whether the account blocks anybody (XEP-0191): else there is no row to look for.
     pub(crate) blocks: bool,
     /// When the session was bound, in seconds since the Unix epoch; 0: below feature level 8.
@@ -147,7 +147,7 @@ impl Session {
             managed,
             priority: attachment.presence.as_deref().map(presence::priority),
             presence: attachment.presence,
-            memory: attachment.memory,
+            flags: attachment.flags,
             blocks: false,
             bound_at: 0,
             uses: Uses::default(),
@@ -175,7 +175,7 @@ impl Session {
             seen: self.given(),
             unreleased: unreleased.into_iter().map(addressed).collect(),
             presence: self.presence.clone(),
-            memory: self.memory.clone(),
+            flags: self.flags.clone(),
         }
     }
 
@@ -240,20 +240,20 @@ impl Session {
 
     /// Whether it asked to hear of changes of that kind.
     pub(crate) fn is_in(&self, audience: Audience) -> bool {
-        let memory = self.memory.as_deref();
+        let flags = self.flags.as_deref();
         match audience {
             // Only who asks knows which one that is.
             Audience::Origin => false,
             Audience::Available => self.priority.is_some(),
-            Audience::Interested => memory.is_some_and(|memory| memory.roster),
-            Audience::Blocklist => memory.is_some_and(|memory| memory.blocklist),
-            Audience::Carbons => memory.is_some_and(|memory| memory.carbons),
+            Audience::Interested => flags.is_some_and(|flags| flags.roster),
+            Audience::Blocklist => flags.is_some_and(|flags| flags.blocklist),
+            Audience::Carbons => flags.is_some_and(|flags| flags.carbons),
         }
     }
 
     /// Whether it has sent presence of its own accord to `other`, or to the account of `other` (RFC 6121 §4.6).
     pub(crate) fn shows_itself_to(&self, other: &Jid) -> bool {
-        let directed = self.memory.as_ref().map_or(&[][..], |memory| &memory.directed);
+        let directed = self.flags.as_ref().map_or(&[][..], |flags| &flags.directed);
         directed.iter().any(|to| to == other || to.as_str() == other.bare_str())
     }
 
@@ -299,7 +299,7 @@ impl Session {
             released: self.outbound.released(),
             acknowledged: self.outbound.acknowledged(),
             presence: self.presence.as_ref().map(|presence| presence.encode()),
-            memory: self.memory.as_deref().map(SessionFlagsRow::from),
+            flags: self.flags.as_deref().map(SessionFlagsRow::from),
             given: self.given().into_iter().filter_map(OriginRow::new).collect(),
             handed_over: self.handed_over,
             bound_at: self.bound_at,

@@ -40,7 +40,7 @@ pub(crate) struct SessionRow {
     pub(crate) presence: Option<Bytes>,
     /// As of the last detach.
     #[prost(message, optional, tag = "12")]
-    pub(crate) memory: Option<SessionFlagsRow>,
+    pub(crate) flags: Option<SessionFlagsRow>,
     /// What the device had been given lately, as of then.
     #[prost(message, repeated, tag = "13")]
     pub(crate) given: Vec<OriginRow>,
@@ -118,20 +118,20 @@ pub(crate) struct SessionFlagsRow {
 }
 
 impl From<&SessionFlags> for SessionFlagsRow {
-    fn from(memory: &SessionFlags) -> Self {
+    fn from(flags: &SessionFlags) -> Self {
         Self {
-            roster: memory.roster,
-            blocklist: memory.blocklist,
-            retrieves_stored: memory.retrieves_stored,
-            carbons: memory.carbons,
-            directed: memory.directed.iter().map(|jid| jid.as_str().to_owned()).collect(),
-            interests: memory
+            roster: flags.roster,
+            blocklist: flags.blocklist,
+            retrieves_stored: flags.retrieves_stored,
+            carbons: flags.carbons,
+            directed: flags.directed.iter().map(|jid| jid.as_str().to_owned()).collect(),
+            interests: flags
                 .interests
                 .iter()
                 .flat_map(|interests| interests.nodes.iter())
                 .map(|node| node.to_string())
                 .collect(),
-            interested_since: memory.interests.as_ref().map_or(0, |interests| interests.since.0),
+            interested_since: flags.interests.as_ref().map_or(0, |interests| interests.since.0),
         }
     }
 }

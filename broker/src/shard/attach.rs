@@ -34,7 +34,7 @@ pub(super) struct CatchingUp {
     /// Sessions that have rows in their queue.
     queued: BTreeSet<SessionId>,
     /// Sessions that ended, and of which not everybody may have heard that.
-    farewells: Vec<(BareJid, SessionId)>,
+    unavailables: Vec<(BareJid, SessionId)>,
     /// Connections that will ask for their bind or resume again.
     asking: BTreeSet<(EdgeId, Conn)>,
     /// What edges hold for sessions that have ended.
@@ -113,7 +113,7 @@ impl Shard {
         self.read_federation_queues(io)?;
         let mut rows = BTreeMap::new();
         let mut queued = BTreeSet::new();
-        let mut farewells = Vec::new();
+        let mut unavailables = Vec::new();
         for slot in self.config.map.slots_of(self.id) {
             for_each_session(io.rows, slot, |session, found| {
                 rows.insert(session, found);
@@ -121,7 +121,7 @@ impl Shard {
             for_each_queue(io.rows, slot, |session| {
                 queued.insert(session);
             })?;
-            for_each_farewell(io.rows, slot, |account, session| farewells.push((account, session)))?;
+            for_each_unavailable(io.rows, slot, |account, session| unavailables.push((account, session)))?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
         let waiting: BTreeSet<EdgeId> = attached.map(Found::edge).collect();
@@ -133,7 +133,7 @@ impl Shard {
             waiting: waiting.clone(),
             rows,
             queued,
-            farewells,
+            unavailables,
             asking: BTreeSet::new(),
             left: Vec::new(),
             former: Vec::new(),
@@ -262,7 +262,7 @@ impl Shard {
         let CatchingUp {
             rows,
             asking,
-            farewells,
+            unavailables,
             left,
             former,
             mut former_leaders,
@@ -275,7 +275,7 @@ impl Shard {
                 waiting: BTreeSet::new(),
                 rows: BTreeMap::new(),
                 queued: BTreeSet::new(),
-                farewells: Vec::new(),
+                unavailables: Vec::new(),
                 asking: BTreeSet::new(),
                 left: Vec::new(),
                 former: Vec::new(),
@@ -352,8 +352,8 @@ impl Shard {
         for replica in former {
             self.say_safe(replica, io);
         }
-        for (account, session) in farewells {
-            self.say_farewell_again(&account, session, io);
+        for (account, session) in unavailables {
+            self.repeat_unavailable(&account, session, io);
         }
         self.capabilities.begin(io.elapsed);
         self.resume_rooms(io);
@@ -417,7 +417,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
         managed: row.managed.map(Box::new),
         priority: presence.as_deref().map(presence::priority),
         presence,
-        memory: row.memory.map(|memory| Arc::new(memory.into())),
+        flags: row.flags.map(|flags| Arc::new(flags.into())),
         blocks: false,
         uses: Default::default(),
         handed_over: row.handed_over,
@@ -451,8 +451,8 @@ fn for_each_session(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId, 
     }
 }
 
-fn for_each_farewell(rows: &dyn Rows, slot: u16, mut each: impl FnMut(BareJid, SessionId)) -> Result<(), RowsError> {
-    let prefix = table_prefix(slot, Table::Farewell);
+fn for_each_unavailable(rows: &dyn Rows, slot: u16, mut each: impl FnMut(BareJid, SessionId)) -> Result<(), RowsError> {
+    let prefix = table_prefix(slot, Table::Unavailable);
     let mut from = prefix.clone();
     loop {
         let page = rows.scan(&prefix, &from, PAGE)?;

@@ -29,11 +29,11 @@ impl Shard {
                 Consequence::Deliver(to, stanza) => self.address(transaction, account, asking, to, &stanza, io),
                 Consequence::Remember(said) => {
                     if let Some(place) = asking {
-                        self.remember(transaction, place, |memory| match said {
-                            Said::Roster => memory.roster = true,
-                            Said::Blocklist => memory.blocklist = true,
-                            Said::Carbons(wanted) => memory.carbons = wanted,
-                            Said::RetrievesStored => memory.retrieves_stored = true,
+                        self.remember(transaction, place, |flags| match said {
+                            Said::Roster => flags.roster = true,
+                            Said::Blocklist => flags.blocklist = true,
+                            Said::Carbons(wanted) => flags.carbons = wanted,
+                            Said::RetrievesStored => flags.retrieves_stored = true,
                         });
                     }
                 }
@@ -55,8 +55,8 @@ impl Shard {
                         self.tell(transaction, presence, Vec::new(), vec![contact.clone()], None, io);
                     }
                 }
-                Consequence::RelationChanged(contact, standing) => {
-                    self.tell_standing(transaction, account, &contact, &standing, io);
+                Consequence::RelationChanged(contact, roster_relation) => {
+                    self.send_relation(transaction, account, &contact, &roster_relation, io);
                 }
                 Consequence::Blocked(address, blocked) => {
                     self.tell_nodes_of_block(transaction, account, &address, blocked, io);
@@ -128,16 +128,16 @@ impl Shard {
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
-        let before = session.memory.as_deref().cloned().unwrap_or_default();
+        let before = session.flags.as_deref().cloned().unwrap_or_default();
         let mut after = before.clone();
         change(&mut after);
         if after == before {
             return;
         }
-        session.memory = (after != SessionFlags::default()).then(|| Arc::new(after));
+        session.flags = (after != SessionFlags::default()).then(|| Arc::new(after));
         if session.is_attached() {
-            let (conn, memory) = (session.conn, session.memory.clone());
-            transaction.to_edge(session.edge, ToEdge::Remember { conn, memory });
+            let (conn, flags) = (session.conn, session.flags.clone());
+            transaction.to_edge(session.edge, ToEdge::Remember { conn, flags });
         }
     }
 

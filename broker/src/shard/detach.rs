@@ -236,7 +236,7 @@ impl Shard {
         // Who has never been available has no use for what waits for it, nor has its successor.
         let heir = if took { heir } else { Heir::Account };
         let is_succeeded = heir == Heir::Account && self.is_succeeded(place);
-        self.bid_farewell(transaction, place, io);
+        self.broadcast_unavailable(transaction, place, io);
         self.exit_rooms(transaction, place, None, io);
         let Some(mut session) = self.sessions.remove(place) else {
             return;

@@ -107,7 +107,7 @@ impl Shard {
         io: &Io<'_>,
     ) {
         let shards = (0..self.config.map.shards()).map(ShardId);
-        let after = shards.map(|shard| (shard, self.owed(shard, io))).collect();
+        let after = shards.map(|shard| (shard, self.last_durable(shard, io))).collect();
         transaction
             .effects
             .push(Effect::WhenHeard(after, Box::new((answer, late))));
@@ -140,7 +140,7 @@ impl Shard {
             if waiting.after.is_empty()
                 && let Some(shards) = waiting.again.take()
             {
-                let owed = shards.into_iter().map(|shard| (shard, self.owed(shard, io)));
+                let owed = shards.into_iter().map(|shard| (shard, self.last_durable(shard, io)));
                 waiting.after = owed.filter(|(shard, number)| !self.has_done(*shard, *number)).collect();
             }
             if waiting.after.is_empty() {

@@ -127,7 +127,7 @@ pub struct Shard {
     /// What waits until presence has been told.
     pub(crate) telling: HashMap<PendingBroadcast, usize>,
     /// Farewells that some shard had no leader for.
-    pub(crate) late_farewells: BTreeSet<(BareJid, SessionId)>,
+    pub(crate) late_unavailable: BTreeSet<(BareJid, SessionId)>,
     /// Stanzas for other servers.
     pub(crate) federation: Queues,
     /// How far sessions had come that are over.
@@ -177,7 +177,7 @@ impl Shard {
             alone,
             restoring: false,
             telling: HashMap::new(),
-            late_farewells: BTreeSet::new(),
+            late_unavailable: BTreeSet::new(),
             federation: Queues::default(),
             gone: Gone::default(),
             heard: Heard::default(),
@@ -445,8 +445,8 @@ impl Shard {
             ToPeer::LastItemsRequest(want) => self.want_arrives(peer, *want, io),
             ToPeer::LastItem(item) => self.last_item_arrives(item, io),
             ToPeer::Acknowledged { number } => {
-                if let Some(teller) = self.peers.told(peer, number) {
-                    self.has_told(teller, io);
+                if let Some(broadcast) = self.peers.told(peer, number) {
+                    self.broadcast_done(broadcast, io);
                 }
             }
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
@@ -454,9 +454,9 @@ impl Shard {
             ToPeer::RelationQuery(ask) => self.ask_arrives(peer, &ask, io),
             ToPeer::RelationReply {
                 number,
-                standing,
+                roster_relation,
                 relative,
-            } => self.relation_answered(number, standing, relative.into(), io),
+            } => self.relation_answered(number, roster_relation, relative.into(), io),
         }
     }
 
@@ -597,7 +597,7 @@ impl Shard {
         self.sessions = Sessions::default();
         self.peers.forget();
         self.telling.clear();
-        self.late_farewells.clear();
+        self.late_unavailable.clear();
         self.federation = Queues::default();
         self.gone = Gone::default();
         self.heard = Heard::default();

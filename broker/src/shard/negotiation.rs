@@ -211,7 +211,7 @@ impl Shard {
             managed: None,
             priority: None,
             presence: None,
-            memory: wanted.carbons.then(|| Arc::new(carbons())),
+            flags: wanted.carbons.then(|| Arc::new(carbons())),
             blocks,
             uses: uses.unwrap_or_default(),
             handed_over: 0,
@@ -517,7 +517,7 @@ fn binding(session: &Session, managed: Option<Managed>) -> Binding {
         released: session.outbound.released(),
         managed,
         presence: session.presence.clone(),
-        memory: session.memory.clone(),
+        flags: session.flags.clone(),
         given: session.given(),
     }
 }

@@ -101,7 +101,7 @@ impl Peers {
         };
         let place = peer.forwards.iter().position(is_it)?;
         match peer.forwards.remove(place)?.what {
-            Ephemeral::PresenceBroadcast(_, teller) => teller,
+            Ephemeral::PresenceBroadcast(_, broadcast) => broadcast,
             Ephemeral::Forward(_) | Ephemeral::RelationQuery(_) | Ephemeral::LastItemsRequest(_) => None,
         }
     }
@@ -179,20 +179,20 @@ impl Shard {
         &mut self,
         to: ShardId,
         tell: PresenceBroadcast,
-        teller: Option<PendingBroadcast>,
+        broadcast: Option<PendingBroadcast>,
         io: &mut Io<'_>,
     ) {
         if self.peers.forwards() >= self.config.limits.forwards_max {
             io.out.push(Output::Count(Event::Refused("forwards-full")));
-            if let Some(teller) = teller {
-                self.has_told(teller, io);
+            if let Some(broadcast) = broadcast {
+                self.broadcast_done(broadcast, io);
             }
             return;
         }
         let peer = self.peers.known.entry(to).or_default();
         let message = peer.leads.then(|| ToPeer::PresenceBroadcast(tell.clone()));
         peer.forwards.push_back(Pending {
-            what: Ephemeral::PresenceBroadcast(tell, teller),
+            what: Ephemeral::PresenceBroadcast(tell, broadcast),
             since: io.elapsed,
         });
         if let Some(message) = message {
@@ -239,7 +239,7 @@ impl Shard {
         for message in again {
             self.to_peer(to, message, io);
         }
-        self.say_late_farewells(io);
+        self.broadcast_late_unavailable(io);
     }
 
     /// Another shard has taken responsibility for a stanza.
@@ -272,9 +272,9 @@ impl Shard {
             io.out.push(Output::Count(Event::Refused("forward-timeout")));
             let forward = match what {
                 Ephemeral::Forward(forward) => forward,
-                Ephemeral::PresenceBroadcast(_, teller) => {
-                    if let Some(teller) = teller {
-                        self.tells_in_vain(teller, io);
+                Ephemeral::PresenceBroadcast(_, broadcast) => {
+                    if let Some(broadcast) = broadcast {
+                        self.tells_in_vain(broadcast, io);
                     }
                     continue;
                 }

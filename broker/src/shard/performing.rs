@@ -64,13 +64,13 @@ impl Shard {
             Effect::Forward(to, forward) => self.forward(to, forward, io),
             Effect::Foreign(outgoing) => self.send_foreign_now(*outgoing, io),
             Effect::WelcomeForeign(account, contact) => self.welcome_foreign(&account, &contact.into(), io),
-            Effect::PresenceBroadcast(to, tell, teller) if to == self.id => {
+            Effect::PresenceBroadcast(to, tell, broadcast) if to == self.id => {
                 self.tell_arrives(to, tell, io);
-                if let Some(teller) = teller {
-                    self.has_told(teller, io);
+                if let Some(broadcast) = broadcast {
+                    self.broadcast_done(broadcast, io);
                 }
             }
-            Effect::PresenceBroadcast(to, tell, teller) => self.tell_peer(to, tell, teller, io),
+            Effect::PresenceBroadcast(to, tell, broadcast) => self.tell_peer(to, tell, broadcast, io),
             Effect::LastItemsRequest(to, want) if to == self.id => self.want_arrives(to, want, io),
             Effect::LastItemsRequest(to, want) => self.want_of_peer(to, want, io),
             Effect::LastItem(to, item) if to == self.id => self.last_item_arrives(item, io),
@@ -104,13 +104,13 @@ impl Shard {
             Effect::Forget => self.forget_departed(io),
             Effect::RelationQuery(to, ask) if to == self.id => self.ask_arrives(to, &ask, io),
             Effect::RelationQuery(to, ask) => self.ask(to, ask, io),
-            Effect::RelationReply(to, number, standing, relative) if to == self.id => {
-                self.relation_answered(number, standing, relative, io);
+            Effect::RelationReply(to, number, roster_relation, relative) if to == self.id => {
+                self.relation_answered(number, roster_relation, relative, io);
             }
-            Effect::RelationReply(to, number, standing, relative) => {
+            Effect::RelationReply(to, number, roster_relation, relative) => {
                 let message = ToPeer::RelationReply {
                     number,
-                    standing,
+                    roster_relation,
                     relative: relative.to_vec().into(),
                 };
                 self.to_peer(to, message, io);

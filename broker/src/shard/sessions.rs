@@ -18,7 +18,7 @@ pub(crate) struct Sessions {
     free: Vec<SessionIndex>,
     by_id: HashMap<SessionId, SessionIndex>,
     /// The sessions of each account that has any, oldest first.
-    by_account: HashMap<Box<str>, Places>,
+    by_account: HashMap<Box<str>, SessionIndexes>,
     /// When detached sessions end.
     until: BTreeSet<(u64, SessionIndex)>,
     /// Sessions that remember what their devices were given, and when that is looked at next.
@@ -33,12 +33,12 @@ const LOOKED_AT: usize = 1024;
 
 /// Nearly always one.
 #[derive(Debug)]
-enum Places {
+enum SessionIndexes {
     One(SessionIndex),
     Many(Vec<SessionIndex>),
 }
 
-impl Places {
+impl SessionIndexes {
     fn as_slice(&self) -> &[SessionIndex] {
         match self {
             Self::One(place) => std::slice::from_ref(place),
@@ -98,7 +98,7 @@ impl Sessions {
 
     /// The sessions of an account, oldest first.
     pub(crate) fn of_account(&self, bare: &str) -> &[SessionIndex] {
-        self.by_account.get(bare).map_or(&[], Places::as_slice)
+        self.by_account.get(bare).map_or(&[], SessionIndexes::as_slice)
     }
 
     /// The session of an account with this resource.
@@ -163,7 +163,7 @@ impl Sessions {
         let mut places = match self.by_account.get(&bare) {
             Some(places) => places.as_slice().to_vec(),
             None => {
-                self.by_account.insert(bare, Places::One(place));
+                self.by_account.insert(bare, SessionIndexes::One(place));
                 return place;
             }
         };
@@ -171,7 +171,7 @@ impl Sessions {
         let is_younger = |other: &SessionIndex| self.get(*other).is_some_and(|other| other.id > id);
         let position = places.iter().position(is_younger).unwrap_or(places.len());
         places.insert(position, place);
-        self.by_account.insert(bare, Places::Many(places));
+        self.by_account.insert(bare, SessionIndexes::Many(places));
         place
     }
 
@@ -191,10 +191,10 @@ impl Sessions {
                 self.by_account.remove(bare);
             }
             [one] => {
-                self.by_account.insert(bare.into(), Places::One(*one));
+                self.by_account.insert(bare.into(), SessionIndexes::One(*one));
             }
             _ => {
-                self.by_account.insert(bare.into(), Places::Many(left));
+                self.by_account.insert(bare.into(), SessionIndexes::Many(left));
             }
         }
         if let Some(until) = session.detached_until() {

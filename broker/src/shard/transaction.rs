@@ -56,7 +56,7 @@ pub(crate) enum PendingBroadcast {
     /// The frame that said it: it is accepted then.
     Frame(SessionId, u64),
     /// The farewell of a session that has ended: its row is removed then.
-    Farewell(BareJid, SessionId),
+    Unavailable(BareJid, SessionId),
 }
 
 /// What an evaluation causes.

@@ -139,7 +139,7 @@ impl Table {
             | Self::PubsubNodeCount
             | Self::PubsubNodeOfEntity
             | Self::PubsubTerm
-            | Self::PubsubFollower
+            | Self::PubsubSubscriber
             | Self::PubsubFollowed => OnRestore::MadeAnew,
             Self::OutboxLast | Self::InboxLast | Self::Restored | Self::PubsubDeadline => OnRestore::BeginsAnew,
             Self::ThingDevice
@@ -163,7 +163,7 @@ impl Table {
             Self::Session
             | Self::Executed
             | Self::Deadline
-            | Self::Farewell
+            | Self::Unavailable
             | Self::DelegatedInfo
             | Self::ForeignResource
             | Self::Command
@@ -241,13 +241,13 @@ impl Table {
             | Self::PubsubNodeOfEntity
             | Self::PubsubTerm
             | Self::PubsubDeadline
-            | Self::PubsubFollower
+            | Self::PubsubSubscriber
             | Self::PubsubFollowed
             | Self::PubsubDigest
             | Self::PubsubDirectedPresence
             // Its sessions; a farewell stays until whoever saw one knows that it is gone.
             | Self::Session
-            | Self::Farewell => OnRemoval::Forgotten,
+            | Self::Unavailable => OnRemoval::Forgotten,
             Self::Outbox
             | Self::OutboxLast
             | Self::InboxLast

@@ -75,7 +75,7 @@ pub enum Table {
     /// (account, address): whom it blocks. Written by the account.
     Blocked = 10,
     /// (account, session): a resource that is gone, and not everybody who saw it knows. Written by the account.
-    Farewell = 11,
+    Unavailable = 11,
     /// (node): its configuration, or where it has moved. Written by the pubsub node.
     PubsubNode = 12,
     /// (node): what changes with every publish. Written by the pubsub node.
@@ -200,7 +200,7 @@ pub enum Table {
     /// (stamp): what remains to be done about a node, in slices. Written by the pubsub node.
     PubsubLeftover = 137,
     /// (node of any shard, incarnation, address, SubID): whom of this shard to notify. Written by the shard.
-    PubsubFollower = 138,
+    PubsubSubscriber = 138,
     /// (stamp): a notification that is being delivered. Written by the shard.
     PubsubNotifying = 139,
     /// (stamp): a message that durable effects refer to. Written by the shard.

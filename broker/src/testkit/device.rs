@@ -110,12 +110,12 @@ pub(super) struct Device {
     /// What it asks for together with its authentication, over TLS (XEP-0388).
     at_once: Option<AtOnce>,
     /// Of one that does as it is told and nothing else.
-    told: Option<Told>,
+    told: Option<ScriptedDevice>,
 }
 
 /// A device of a conversation.
 #[derive(Debug, Default)]
-struct Told {
+struct ScriptedDevice {
     /// It is to be connected.
     comes: bool,
     /// What it has heard and nobody has taken.
@@ -203,7 +203,7 @@ impl Device {
     /// A device that does as it is told.
     pub(super) fn told(jid: &FullJid) -> Self {
         Self {
-            told: Some(Told::default()),
+            told: Some(ScriptedDevice::default()),
             ..Self::new(jid.as_str(), false, Vec::new())
         }
     }

@@ -25,7 +25,7 @@ pub struct Lone {
     shard: Shard,
     shard_config: Arc<Config>,
     edge_config: Arc<edge::Config>,
-    standing: LoggedIn,
+    roster_relation: LoggedIn,
     /// How often the process has been started.
     starts: u64,
     /// Edges of former starts that the shard has not been told of.
@@ -119,7 +119,7 @@ impl Lone {
                 limits,
                 location: None,
             }),
-            standing: LoggedIn::default(),
+            roster_relation: LoggedIn::default(),
             starts: 1,
             dead: Vec::new(),
             strangers: BTreeMap::new(),
@@ -147,7 +147,7 @@ impl Lone {
     }
 
     fn lead(&mut self) {
-        let term = self.standing.term.term + 1;
+        let term = self.roster_relation.term.term + 1;
         self.with_shard(|shard, io| shard.lead(term, io).expect("readable"));
         self.run();
     }
@@ -167,7 +167,7 @@ impl Lone {
     pub fn report(&mut self, conn: Conn, report: Report) {
         let report = Box::new(report);
         self.to_shard
-            .push_back((self.standing.term, ToShard::Federation { conn, report }));
+            .push_back((self.roster_relation.term, ToShard::Federation { conn, report }));
         self.run();
     }
 
@@ -438,7 +438,7 @@ impl Lone {
     fn from_shard(&mut self, term: Term, message: ToEdge) {
         match &message {
             ToEdge::Lead => {
-                self.standing = LoggedIn { term, leads: false };
+                self.roster_relation = LoggedIn { term, leads: false };
                 let (mut sessions, mut asking) = (Vec::new(), Vec::new());
                 for stranger in self.strangers.values_mut() {
                     match stranger.connection.attach(ShardId(0)) {
@@ -452,14 +452,14 @@ impl Lone {
                 return self.to_shard.push_back((term, attach));
             }
             ToEdge::Leading => {
-                self.standing = LoggedIn { term, leads: true };
+                self.roster_relation = LoggedIn { term, leads: true };
                 for conn in self.strangers.keys().copied().collect::<Vec<_>>() {
                     self.with_connection(conn, |connection, io| connection.leading(ShardId(0), io));
                     self.feed(conn);
                 }
                 return;
             }
-            _ if term != self.standing.term => return,
+            _ if term != self.roster_relation.term => return,
             _ => {}
         }
         let conn = match &message {
@@ -522,7 +522,7 @@ impl Lone {
         };
         let (mut bytes, mut out) = (Vec::new(), Vec::new());
         let mut io = edge::Io {
-            shards: &self.standing,
+            shards: &self.roster_relation,
             elapsed: self.elapsed,
             random: &mut self.seed,
             bytes: &mut bytes,

@@ -100,11 +100,11 @@ fn what_has_been_said_to_everybody_is_not_kept() {
     world.hang_up(&full(ROMEO));
     let heard = world.quiet();
     assert_eq!(seen(&heard, NURSE, ROMEO).len(), 1);
-    let farewells = world
+    let unavailables = world
         .disks()
         .flat_map(super::disk::Disk::keys)
-        .filter(|key| key.get(2) == Some(&(crate::tables::Table::Farewell as u8)));
-    assert_eq!(farewells.count(), 0);
+        .filter(|key| key.get(2) == Some(&(crate::tables::Table::Unavailable as u8)));
+    assert_eq!(unavailables.count(), 0);
 }
 
 #[test]

@@ -180,22 +180,22 @@ fn a_socket_is_lost_at_every_step() {
 /// Nothing is lost but the stream, also when its shard starts over meanwhile.
 #[test]
 fn an_edge_ends_its_streams_at_every_step() {
-    let farewells = [Fault::Farewell { edge: 0 }, Fault::Farewell { edge: 1 }];
+    let unavailables = [Fault::Unavailable { edge: 0 }, Fault::Unavailable { edge: 1 }];
     for topology in [Topology::Apart, Topology::Together] {
-        at_every_step(topology, 11, Leniency::default(), &farewells);
+        at_every_step(topology, 11, Leniency::default(), &unavailables);
     }
     at_every_step_of(
         balcony_at_once,
         Topology::Alone,
         12,
         Leniency::default(),
-        &farewells[..1],
+        &unavailables[..1],
     );
     for (edge, shard) in [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)] {
         for step in 0..steps_of(balcony, Topology::Apart, 13) {
             let mut world = balcony(Topology::Apart, 13);
             world.run(step);
-            world.fault(Fault::Farewell { edge });
+            world.fault(Fault::Unavailable { edge });
             world.run(step % 4);
             world.fault(Fault::Commit { shard });
             check(world, Leniency::default(), &(edge, shard, step));

@@ -165,7 +165,7 @@ impl World {
                 Table::Stored,
                 Table::StoredCount,
                 Table::Outbox,
-                Table::Farewell,
+                Table::Unavailable,
             ];
             if left.iter().any(|left| *left as u8 == table) {
                 broken.push(format!("a row is left: {}", key.escape_ascii()));

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::{
     Change, Missed, Node, Notification, Position, Refusal, SubscribeOptions,
-    following::Told,
+    following::PositionedEvent,
     readers::Heard,
     since::{Recovered, since},
 };
@@ -23,7 +23,7 @@ pub(super) struct Follower {
     node: Node,
     options: SubscribeOptions,
     heard: mpsc::Receiver<Heard>,
-    tell: mpsc::Sender<Told>,
+    tell: mpsc::Sender<PositionedEvent>,
     at: At,
     /// The node has others in it (XEP-0248). It counts what it passes on of them, so its own numbers tell of no gaps.
     is_collection: bool,
@@ -87,7 +87,7 @@ impl Follower {
         node: Node,
         options: SubscribeOptions,
         heard: mpsc::Receiver<Heard>,
-        tell: mpsc::Sender<Told>,
+        tell: mpsc::Sender<PositionedEvent>,
         before: Option<Position>,
     ) -> Self {
         Self {
@@ -280,7 +280,7 @@ impl Follower {
     async fn tell_all(&self, mut changes: Vec<Change>, position: Option<Position>) -> Result<(), Over> {
         let last = changes.pop();
         for change in changes {
-            let told = Told {
+            let told = PositionedEvent {
                 change: Some(change),
                 position: None,
             };
@@ -288,7 +288,7 @@ impl Follower {
         }
         // After these nothing follows.
         let is_end = matches!(last, Some(Change::Deleted { .. } | Change::Unsubscribed));
-        let told = Told { change: last, position };
+        let told = PositionedEvent { change: last, position };
         self.tell.send(told).await.map_err(|_| Over)?;
         if is_end { Err(Over) } else { Ok(()) }
     }

@@ -67,12 +67,12 @@ pub struct Following {
     node: Node,
     subscription: Subscribed,
     position: Option<Position>,
-    changes: mpsc::Receiver<Told>,
+    changes: mpsc::Receiver<PositionedEvent>,
 }
 
 /// What the task tells the application: what has happened, and how far it is when it has taken that.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct PositionedEvent {
     pub(super) change: Option<Change>,
     pub(super) position: Option<Position>,
 }

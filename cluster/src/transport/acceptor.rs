@@ -45,12 +45,12 @@ const HEADERS_MAX: u32 = 8 << 10;
 
 /// Connections that have not yet said who they are, or are being refused; oldest first. Full: the oldest is closed. To refuse the newest
 /// would let whoever fills the table keep members out.
-pub(super) struct Strangers {
+pub(super) struct Handshakes {
     max: usize,
     table: Mutex<VecDeque<Arc<Connection>>>,
 }
 
-impl Strangers {
+impl Handshakes {
     pub(super) fn new(max: usize) -> Self {
         Self {
             max: max.max(1),
@@ -96,7 +96,9 @@ pub(super) fn open<N: Net>(inner: &Arc<Inner>, listener: N::Listener) {
         .http2_keepalive_timeout(Some(inner.limits.keep_alive_timeout))
         .http2_max_header_list_size(HEADERS_MAX)
         .max_concurrent_streams(1)
-        .add_service(PeerServer::new(Door(Arc::clone(inner))).max_decoding_message_size(inner.limits.wire_bytes_max()))
+        .add_service(
+            PeerServer::new(LaneService(Arc::clone(inner))).max_decoding_message_size(inner.limits.wire_bytes_max()),
+        )
         .serve_with_incoming_shutdown(
             futures::stream::unfold(incoming, |mut incoming: mpsc::Receiver<_>| async {
                 incoming.recv().await.map(|next| (next, incoming))
@@ -216,10 +218,10 @@ fn note(inner: &Inner, connection: &Connection, who: &str, refusal: &Refusal) {
 }
 
 /// tonic's service: one call per connection.
-struct Door(Arc<Inner>);
+struct LaneService(Arc<Inner>);
 
 #[tonic::async_trait]
-impl PeerService for Door {
+impl PeerService for LaneService {
     type LinkStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
 
     async fn link(&self, request: Request<Streaming<Frame>>) -> Result<Response<Self::LinkStream>, Status> {

@@ -20,7 +20,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Handler, Identity, PeerId, Refusal, TransportLimits,
-    acceptor::Strangers,
+    acceptor::Handshakes,
     bulk::Pace,
     connection::Broken,
     control,
@@ -42,7 +42,7 @@ pub(super) struct Inner {
     pub(super) feature_level_in_use: AtomicU32,
     pub(super) limits: TransportLimits,
     pub(super) handler: Arc<dyn Handler>,
-    pub(super) strangers: Strangers,
+    pub(super) strangers: Handshakes,
     pub(super) asks: Arc<Semaphore>,
     pub(super) refusals: Refusals,
     pub(super) pace: Pace,
@@ -76,7 +76,7 @@ impl Inner {
             cluster,
             feature_level_in_use: AtomicU32::new(0),
             handler,
-            strangers: Strangers::new(limits.strangers_max),
+            strangers: Handshakes::new(limits.strangers_max),
             asks: Arc::new(Semaphore::new(limits.asks_max)),
             refusals: Refusals::default(),
             pace: Pace::new(limits.bulk_bytes_per_second),

@@ -5,8 +5,8 @@
 //! every login gets the presence of all of its contacts.
 
 pub mod arrival;
+pub mod online;
 pub mod setup;
-pub mod standing;
 
 use heronry_client::jid::BareJid;
 

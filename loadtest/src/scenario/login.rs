@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use crate::{
-    contacts::{Circle, arrival::arrive, setup, standing::Standing},
+    contacts::{Circle, arrival::arrive, online::OnlineContacts, setup},
     fleet::Fleet,
     measure::{
         generator::Watch,
@@ -70,7 +70,7 @@ pub async fn run(options: &LoginOptions) -> anyhow::Result<Report<Logins>> {
         _ => {
             fleet.check_room(circle.users + options.concurrency)?;
             setup::subscribe(&fleet, circle, options.concurrency).await?;
-            Some(Standing::begin(&fleet, circle, options.concurrency).await?)
+            Some(OnlineContacts::begin(&fleet, circle, options.concurrency).await?)
         }
     };
     fleet.check_room(options.concurrency)?;

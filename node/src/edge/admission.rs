@@ -40,7 +40,7 @@ pub(crate) struct AdmissionLimits {
 pub(super) struct Admission {
     limits: AdmissionLimits,
     connections: AtomicUsize,
-    strangers: Mutex<Strangers>,
+    strangers: Mutex<UnauthenticatedCounts>,
     opened: Buckets,
     failed_logins: Buckets,
     registrations_per_block: Buckets,
@@ -51,7 +51,7 @@ pub(super) struct Admission {
 }
 
 #[derive(Debug, Default)]
-struct Strangers {
+struct UnauthenticatedCounts {
     all: usize,
     by_block: HashMap<Block, u32>,
 }
@@ -74,7 +74,7 @@ pub(super) enum Refusal {
     /// There are as many as there may be.
     Full,
     /// Too many have not logged in.
-    Strangers,
+    UnauthenticatedCounts,
     /// Too many of this block have not logged in.
     Address,
     /// This block opens too many in a short time.
@@ -92,7 +92,7 @@ impl Refusal {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Full => "full",
-            Self::Strangers => "strangers",
+            Self::UnauthenticatedCounts => "strangers",
             Self::Address => "address",
             Self::Rate => "rate",
             Self::FailedLogins => "failed-logins",
@@ -182,7 +182,7 @@ impl Admission {
         let place = self.place().ok_or(Refusal::Full)?;
         let mut strangers = self.strangers();
         if strangers.all >= self.limits.strangers_max {
-            return Err(Refusal::Strangers);
+            return Err(Refusal::UnauthenticatedCounts);
         }
         let count = strangers.by_block.entry(block).or_default();
         if *count >= self.limits.strangers_per_block_max {
@@ -208,7 +208,7 @@ impl Admission {
         (before < self.limits.connections_max).then_some(place)
     }
 
-    fn strangers(&self) -> MutexGuard<'_, Strangers> {
+    fn strangers(&self) -> MutexGuard<'_, UnauthenticatedCounts> {
         self.strangers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -350,7 +350,7 @@ mod tests {
         let _one = admission.admit(address("192.0.2.1"), NOW).unwrap();
         let (_place, stranger) = admission.admit(address("192.0.2.2"), NOW).unwrap();
         let refused = admission.admit(address("192.0.2.3"), NOW).unwrap_err();
-        assert_eq!(refused, Refusal::Strangers);
+        assert_eq!(refused, Refusal::UnauthenticatedCounts);
         drop(stranger);
         assert!(admission.admit(address("192.0.2.3"), NOW).is_ok());
     }

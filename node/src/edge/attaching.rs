@@ -28,7 +28,7 @@ const SEEN_MAX: usize = 4096;
 pub(crate) struct Attaching {
     shard: ShardId,
     term: Term,
-    hub: Arc<ConnectionRegistry>,
+    registry: Arc<ConnectionRegistry>,
     part: Mutex<Part>,
 }
 
@@ -40,11 +40,11 @@ struct Part {
 }
 
 impl Attaching {
-    pub(crate) fn new(shard: ShardId, term: Term, hub: Arc<ConnectionRegistry>) -> Self {
+    pub(crate) fn new(shard: ShardId, term: Term, registry: Arc<ConnectionRegistry>) -> Self {
         Self {
             shard,
             term,
-            hub,
+            registry,
             part: Mutex::default(),
         }
     }
@@ -82,7 +82,7 @@ impl Attaching {
 
     fn send(&self, part: Part, last: bool) {
         let Part { sessions, asking, .. } = part;
-        self.hub
+        self.registry
             .attach(self.shard, self.term, ToShard::Attach { sessions, asking, last });
     }
 }

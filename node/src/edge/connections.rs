@@ -35,7 +35,7 @@ struct Slot {
     uses: u32,
     /// When the connection wants to hear that time has passed.
     due: Tick,
-    port: Option<Arc<ConnectionMailbox>>,
+    mailbox: Option<Arc<ConnectionMailbox>>,
 }
 
 impl Connections {
@@ -56,7 +56,7 @@ impl Connections {
             slots.slots.push(Slot {
                 uses: 0,
                 due: Tick::NEVER,
-                port: None,
+                mailbox: None,
             });
             // Far fewer sockets than that can be open.
             (slots.slots.len() - 1) as u32
@@ -65,12 +65,12 @@ impl Connections {
         slot.uses += 1;
         slot.due = Tick::NEVER;
         let number = (u64::from(slot.uses) << 32) | (u64::from(index) * TABLES as u64) | table as u64;
-        let port = Arc::new(ConnectionMailbox::new(Conn(number), peer));
-        slot.port = Some(Arc::clone(&port));
+        let mailbox = Arc::new(ConnectionMailbox::new(Conn(number), peer));
+        slot.mailbox = Some(Arc::clone(&mailbox));
         drop(slots);
         self.open.fetch_add(1, Ordering::AcqRel);
         metrics::opened();
-        port
+        mailbox
     }
 
     /// A connection is no more.
@@ -78,7 +78,7 @@ impl Connections {
         let (table, index) = place(conn);
         let mut slots = lock(&self.tables[table]);
         if let Some(slot) = slots.slots.get_mut(index) {
-            slot.port = None;
+            slot.mailbox = None;
             slots.free.push(index as u32);
         }
         drop(slots);
@@ -88,11 +88,11 @@ impl Connections {
     }
 
     /// The connection with this number, if there is one.
-    pub(super) fn port(&self, conn: Conn) -> Option<Arc<ConnectionMailbox>> {
+    pub(super) fn mailbox(&self, conn: Conn) -> Option<Arc<ConnectionMailbox>> {
         let (table, index) = place(conn);
         let slots = lock(&self.tables[table]);
-        let port = slots.slots.get(index)?.port.as_ref()?;
-        (port.conn() == conn).then(|| Arc::clone(port))
+        let mailbox = slots.slots.get(index)?.mailbox.as_ref()?;
+        (mailbox.conn() == conn).then(|| Arc::clone(mailbox))
     }
 
     /// How many there are.
@@ -115,7 +115,7 @@ impl Connections {
             for slot in &mut lock(table).slots {
                 if slot.due <= now {
                     slot.due = Tick::NEVER;
-                    due.extend(slot.port.clone());
+                    due.extend(slot.mailbox.clone());
                 }
             }
         }
@@ -142,7 +142,7 @@ impl Connections {
         loop {
             let slots = lock(&self.tables[table]);
             while found.len() < count && index < slots.slots.len() {
-                found.extend(slots.slots[index].port.clone());
+                found.extend(slots.slots[index].mailbox.clone());
                 index += 1;
             }
             drop(slots);
@@ -160,8 +160,12 @@ impl Connections {
 
     pub(super) fn for_each(&self, mut each: impl FnMut(&ConnectionMailbox)) {
         for table in &self.tables {
-            let ports: Vec<_> = lock(table).slots.iter().filter_map(|slot| slot.port.clone()).collect();
-            ports.iter().for_each(|port| each(port));
+            let mailboxes: Vec<_> = lock(table)
+                .slots
+                .iter()
+                .filter_map(|slot| slot.mailbox.clone())
+                .collect();
+            mailboxes.iter().for_each(|mailbox| each(mailbox));
         }
     }
 }
@@ -187,42 +191,45 @@ mod tests {
     #[test]
     fn going_round_by_handfuls_finds_each_connection_once() {
         let table = Connections::new();
-        let mut ports: Vec<_> = (0..100).map(|_| table.open(HERE)).collect();
-        for gone in ports.drain(..30) {
+        let mut mailboxes: Vec<_> = (0..100).map(|_| table.open(HERE)).collect();
+        for gone in mailboxes.drain(..30) {
             table.close(gone.conn());
         }
         let mut cursor = 0;
         for _round in 0..3 {
             let mut seen = HashSet::new();
-            while seen.len() < ports.len() {
+            while seen.len() < mailboxes.len() {
                 let found = table.after(&mut cursor, 7);
                 assert_eq!(found.len(), 7);
-                assert!(found.iter().all(|port| seen.insert(port.conn())), "one came twice");
+                assert!(
+                    found.iter().all(|mailbox| seen.insert(mailbox.conn())),
+                    "one came twice"
+                );
             }
         }
         // More than there are: each, and none twice.
-        assert_eq!(table.after(&mut 0, 1000).len(), ports.len());
+        assert_eq!(table.after(&mut 0, 1000).len(), mailboxes.len());
     }
 
     #[test]
     fn connections_are_due_once_when_they_want_to_be() {
         let table = Connections::new();
-        let ports: Vec<_> = (0..40).map(|_| table.open(HERE)).collect();
+        let mailboxes: Vec<_> = (0..40).map(|_| table.open(HERE)).collect();
         let second = |n| Tick::not_before(Duration::from_secs(n));
-        for (port, at) in ports.iter().zip(0..) {
-            table.tick_at(port.conn(), second(at));
+        for (mailbox, at) in mailboxes.iter().zip(0..) {
+            table.tick_at(mailbox.conn(), second(at));
         }
         // It has thought better of it, and this one is gone.
-        table.tick_at(ports[7].conn(), second(3));
-        table.close(ports[5].conn());
-        let due = |now| -> HashSet<Conn> { table.take_due(now).iter().map(|port| port.conn()).collect() };
-        let conns = |numbers: &[usize]| -> HashSet<Conn> { numbers.iter().map(|n| ports[*n].conn()).collect() };
+        table.tick_at(mailboxes[7].conn(), second(3));
+        table.close(mailboxes[5].conn());
+        let due = |now| -> HashSet<Conn> { table.take_due(now).iter().map(|mailbox| mailbox.conn()).collect() };
+        let conns = |numbers: &[usize]| -> HashSet<Conn> { numbers.iter().map(|n| mailboxes[*n].conn()).collect() };
         assert_eq!(due(second(4)), conns(&[0, 1, 2, 3, 4, 7]));
         assert_eq!(due(second(4)), conns(&[]));
         assert_eq!(due(second(8)), conns(&[6, 8]));
         // Its place is taken by one that wants nothing.
-        table.tick_at(ports[9].conn(), second(9));
-        table.close(ports[9].conn());
+        table.tick_at(mailboxes[9].conn(), second(9));
+        table.close(mailboxes[9].conn());
         let _others: Vec<_> = (0..40).map(|_| table.open(HERE)).collect();
         assert_eq!(due(second(9)), conns(&[]));
     }
@@ -232,14 +239,14 @@ mod tests {
         let table = Connections::new();
         let mut seen = HashSet::new();
         for _ in 0..5 {
-            let ports: Vec<_> = (0..40).map(|_| table.open(HERE)).collect();
-            for port in &ports {
-                assert!(seen.insert(port.conn()), "{:?} again", port.conn());
-                assert!(table.port(port.conn()).is_some());
+            let mailboxes: Vec<_> = (0..40).map(|_| table.open(HERE)).collect();
+            for mailbox in &mailboxes {
+                assert!(seen.insert(mailbox.conn()), "{:?} again", mailbox.conn());
+                assert!(table.mailbox(mailbox.conn()).is_some());
             }
-            for port in &ports {
-                table.close(port.conn());
-                assert!(table.port(port.conn()).is_none());
+            for mailbox in &mailboxes {
+                table.close(mailbox.conn());
+                assert!(table.mailbox(mailbox.conn()).is_none());
             }
         }
         assert_eq!(table.count(), 0);

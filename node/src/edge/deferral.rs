@@ -38,13 +38,13 @@ const READS: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tells connections to come again later.
-pub(super) struct PuttingOff {
+pub(super) struct Deferrals {
     responder: Arc<ResponderConfig>,
     places: Arc<Semaphore>,
     handshakes: Buckets,
 }
 
-impl PuttingOff {
+impl Deferrals {
     pub(super) fn new(responder: Arc<ResponderConfig>) -> Self {
         Self {
             responder,
@@ -77,15 +77,15 @@ impl PuttingOff {
         let said = comes_again(&self.responder, not_with_the_others(after));
         tokio::spawn(async move {
             let _places = (place, socket);
-            if put_off(stream, tls, after, &said).await {
-                metrics::put_off();
+            if defer(stream, tls, after, &said).await {
+                metrics::defer();
             }
         });
     }
 }
 
 /// Says whether the device has heard it.
-async fn put_off(stream: TcpStream, tls: Option<Arc<ServerConfig>>, after: Duration, said: &[u8]) -> bool {
+async fn defer(stream: TcpStream, tls: Option<Arc<ServerConfig>>, after: Duration, said: &[u8]) -> bool {
     let told = match tls {
         None => tokio::time::timeout(TIMEOUT, say(stream, said)).await,
         Some(tls) => {
@@ -140,9 +140,9 @@ mod tests {
 
     const AFTER: Duration = Duration::from_secs(6);
 
-    fn putting_off() -> PuttingOff {
+    fn deferrals() -> Deferrals {
         let domain = BareJid::parse("localhost").unwrap();
-        PuttingOff::new(Arc::new(ResponderConfig::new(
+        Deferrals::new(Arc::new(ResponderConfig::new(
             vec![domain],
             UnknownUsers::new(b"", &[]),
         )))
@@ -165,12 +165,12 @@ mod tests {
     #[tokio::test]
     async fn a_device_hears_when_to_come_again_in_the_clear_and_inside_tls() {
         let (server, client) = both_sides();
-        let putting_off = putting_off();
+        let deferrals = deferrals();
         let (near, far) = connection().await;
-        putting_off.tell(far, (), None, AFTER, AFTER);
+        deferrals.tell(far, (), None, AFTER, AFTER);
         let clear = heard(near).await;
         let (near, far) = connection().await;
-        putting_off.tell(far, (), Some(server), AFTER, AFTER);
+        deferrals.tell(far, (), Some(server), AFTER, AFTER);
         let inside = heard(client.connect("localhost".try_into().unwrap(), near).await.unwrap()).await;
         for heard in [clear, inside] {
             // RFC 6120 §4.7
@@ -192,10 +192,10 @@ mod tests {
     #[tokio::test]
     async fn so_many_hear_it_inside_tls_and_no_more() {
         let (server, client) = both_sides();
-        let putting_off = putting_off();
-        while putting_off.handshakes.take(Block::ALL, AFTER) {}
+        let deferrals = deferrals();
+        while deferrals.handshakes.take(Block::ALL, AFTER) {}
         let (near, far) = connection().await;
-        putting_off.tell(far, (), Some(server), AFTER, AFTER);
+        deferrals.tell(far, (), Some(server), AFTER, AFTER);
         assert!(client.connect("localhost".try_into().unwrap(), near).await.is_err());
     }
 }

@@ -12,14 +12,14 @@ const STEP: Duration = Duration::from_millis(100);
 
 /// Where devices reach an edge: `host:port`, for each way connections begin; `None`: it has not said.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Doors {
+pub(crate) struct Endpoints {
     /// With STARTTLS.
     pub(crate) clear: Option<Box<str>>,
     /// With TLS from the first byte.
     pub(crate) tls: Option<Box<str>>,
 }
 
-impl Doors {
+impl Endpoints {
     fn of(&self, begins: Begins) -> Option<&str> {
         match begins {
             Begins::Server { .. } | Begins::Component { .. } => None,
@@ -33,7 +33,7 @@ impl Doors {
 /// Other edges, of which a device is told one.
 #[derive(Clone, Debug)]
 pub(crate) struct Directions {
-    edges: Arc<[Doors]>,
+    edges: Arc<[Endpoints]>,
     /// Which is whose turn.
     turn: usize,
 }
@@ -43,7 +43,7 @@ impl Directions {
     /// reached, else §4.9.3.20, after which it goes wherever it would go by itself. Where TLS is not required a device may hear it in the
     /// clear, which the RFC advises against: whoever could forge it there could forge anything.
     pub(super) fn error(&self, begins: Begins) -> StreamError {
-        let places: Vec<_> = self.edges.iter().filter_map(|doors| doors.of(begins)).collect();
+        let places: Vec<_> = self.edges.iter().filter_map(|endpoints| endpoints.of(begins)).collect();
         let place = places.get(self.turn.checked_rem(places.len()).unwrap_or_default());
         let error = place.map_or_else(StreamError::system_shutdown, |place| {
             StreamError::see_other_host(*place)
@@ -55,7 +55,7 @@ impl Directions {
 impl Edge {
     /// The edge is to hold no sockets any more, and others are at these doors; `None`: it stays. As long as there is no other edge,
     /// whoever is connected stays.
-    pub(crate) fn leave(&self, others: Option<Vec<Doors>>) {
+    pub(crate) fn leave(&self, others: Option<Vec<Endpoints>>) {
         self.others.send_if_modified(|known| {
             let changed = known.as_deref() != others.as_deref();
             if changed {
@@ -81,10 +81,10 @@ impl Edge {
         while others.wait_for(Option::is_some).await.is_ok() {
             let known = others.borrow().clone();
             if let Some(edges) = known.filter(|edges| !edges.is_empty()) {
-                for port in self.hub.connections.after(&mut cursor, handful) {
+                for mailbox in self.registry.connections.after(&mut cursor, handful) {
                     turn += 1;
                     let edges = Arc::clone(&edges);
-                    port.send(ToConnection::GoTo(Directions { edges, turn }));
+                    mailbox.send(ToConnection::GoTo(Directions { edges, turn }));
                 }
             }
             tokio::time::sleep(step).await;
@@ -96,17 +96,17 @@ impl Edge {
 mod tests {
     use super::*;
 
-    fn doors(clear: &str, tls: &str) -> Doors {
-        let door = |text: &str| (!text.is_empty()).then(|| text.into());
-        Doors {
-            clear: door(clear),
-            tls: door(tls),
+    fn endpoints(clear: &str, tls: &str) -> Endpoints {
+        let endpoint = |text: &str| (!text.is_empty()).then(|| text.into());
+        Endpoints {
+            clear: endpoint(clear),
+            tls: endpoint(tls),
         }
     }
 
     #[test]
     fn devices_are_told_other_edges_in_turn_by_the_way_they_came() {
-        let edges: Arc<[Doors]> = [doors("a:1", ""), doors("b:1", "b:2"), doors("", "")].into();
+        let edges: Arc<[Endpoints]> = [endpoints("a:1", ""), endpoints("b:1", "b:2"), endpoints("", "")].into();
         let told = |begins| {
             let directions = (0..4).map(|turn| Directions {
                 edges: Arc::clone(&edges),
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn without_a_known_door_the_device_finds_its_own_way() {
-        let edges = [Doors::default()].into();
+        let edges = [Endpoints::default()].into();
         let error = Directions { edges, turn: 7 }.error(Begins::Clear);
         assert_eq!(
             error.to_string(),

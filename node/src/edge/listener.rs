@@ -177,7 +177,7 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
                 && let Some(place) = edge.admission.place()
             {
                 let tls = begins.is_direct_tls().then(|| Arc::clone(&edge.tls.current().direct));
-                edge.putting_off.tell(stream, place, tls, after, edge.clock.elapsed());
+                edge.deferrals.tell(stream, place, tls, after, edge.clock.elapsed());
             }
             return;
         }

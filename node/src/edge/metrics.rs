@@ -265,7 +265,7 @@ pub(super) fn refused(reason: &'static str) {
 }
 
 /// A connection that was not taken has been told when to come again.
-pub(super) fn put_off() {
+pub(super) fn defer() {
     counter!("heronry_edge_connections_deferred_total").increment(1);
 }
 

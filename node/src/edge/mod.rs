@@ -34,7 +34,7 @@ use tokio::{sync::watch, task::JoinSet};
 #[cfg(test)]
 pub(crate) use attaching::Attaching;
 use bans::Suspects;
-pub(crate) use leaving::Doors;
+pub(crate) use leaving::Endpoints;
 pub(crate) use listener::{Begins, Reserved};
 pub(crate) use mailbox::ConnectionMailbox;
 pub(crate) use registry::ConnectionRegistry;
@@ -50,7 +50,7 @@ pub(crate) use traffic::{Flow, TrafficLimits};
 
 use self::{
     admission::Admission,
-    deferral::PuttingOff,
+    deferral::Deferrals,
     metrics::{Phases, Stanzas},
     passwords::Passwords,
     tick::{TICK, Tick},
@@ -94,7 +94,7 @@ pub(crate) struct EdgeLimits {
 
 /// An edge, until [`Self::stop`].
 pub(crate) struct Edge {
-    hub: Arc<ConnectionRegistry>,
+    registry: Arc<ConnectionRegistry>,
     config: Arc<heronry_broker::edge::Config>,
     /// For connections that begin with TLS.
     config_tls: Arc<heronry_broker::edge::Config>,
@@ -109,12 +109,12 @@ pub(crate) struct Edge {
     traffic: Traffic,
     /// Set once, before there are listeners.
     components: OnceLock<component::Components>,
-    putting_off: PuttingOff,
+    deferrals: Deferrals,
     passwords: Passwords,
     stanzas: Stanzas,
     phases: Phases,
     /// Where devices go when this edge is to hold none any more.
-    others: watch::Sender<Option<Arc<[Doors]>>>,
+    others: watch::Sender<Option<Arc<[Endpoints]>>>,
     /// Who says whose connections it passes on; set once, before there are listeners.
     proxies: OnceLock<Box<[Network]>>,
 }
@@ -132,18 +132,18 @@ impl Edge {
     /// # Errors
     /// When the operating system gives no threads.
     pub(crate) fn new(
-        hub: Arc<ConnectionRegistry>,
+        registry: Arc<ConnectionRegistry>,
         config: heronry_broker::edge::Config,
-        location: Doors,
+        location: Endpoints,
         tls: Arc<Tls>,
         clock: Clock,
         limits: EdgeLimits,
         password_threads: usize,
     ) -> std::io::Result<Arc<Self>> {
         federation::metrics::begin();
-        let putting_off = PuttingOff::new(Arc::clone(&config.responder));
+        let deferrals = Deferrals::new(Arc::clone(&config.responder));
         Ok(Arc::new(Self {
-            hub,
+            registry,
             config_http: Arc::new(config.clone()),
             http: OnceLock::new(),
             config_tls: Arc::new(heronry_broker::edge::Config {
@@ -160,7 +160,7 @@ impl Edge {
             admission: Admission::new(limits.strangers),
             traffic: Traffic::new(limits.traffic),
             components: OnceLock::new(),
-            putting_off,
+            deferrals,
             passwords: Passwords::start(password_threads, limits.passwords_waiting_max)?,
             stanzas: Stanzas::new(),
             phases: Phases::default(),
@@ -217,7 +217,7 @@ impl Edge {
     fn banned(&self, suspects: Option<Suspects>) {
         metrics::bans(self.admission.bans.len());
         if let Some(suspects) = suspects {
-            self.hub.end_banned(|begins| suspects.may_have(begins));
+            self.registry.end_banned(|begins| suspects.may_have(begins));
         }
     }
 
@@ -228,7 +228,7 @@ impl Edge {
 
     /// Wakes connections that shards have mail for, for ever.
     pub(crate) async fn carry(self: Arc<Self>) {
-        self.hub.carry().await;
+        self.registry.carry().await;
     }
 
     /// Tells connections that the time has come that they wait for, for ever.
@@ -240,9 +240,9 @@ impl Edge {
             let behind = ticks.tick().await.elapsed();
             self.admission.is_behind(behind);
             metrics::behind(behind);
-            self.hub
+            self.registry
                 .tell_orphans(self.clock.elapsed(), self.config.limits.orphan_timeout);
-            let due = self.hub.connections.take_due(Tick::at(self.clock.elapsed()));
+            let due = self.registry.connections.take_due(Tick::at(self.clock.elapsed()));
             let part = due.len().div_ceil(TICK_PARTS as usize).max(TICK_PART_MIN);
             for (number, part) in due.chunks(part).enumerate() {
                 if number > 0 {
@@ -261,11 +261,11 @@ impl Edge {
 
     /// Ends all streams and waits until every session has been given to its shard.
     pub(crate) async fn stop(&self) {
-        if let Some(federation) = self.hub.federation() {
+        if let Some(federation) = self.registry.federation() {
             federation.stop();
         }
-        self.hub.end_all(&StreamError::system_shutdown());
-        self.hub.connections.until_empty().await;
+        self.registry.end_all(&StreamError::system_shutdown());
+        self.registry.connections.until_empty().await;
     }
 }
 

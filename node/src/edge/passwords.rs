@@ -16,7 +16,7 @@ pub(super) struct Passwords(SyncSender<Job>);
 
 struct Job {
     password: Box<PasswordJob>,
-    port: Arc<ConnectionMailbox>,
+    mailbox: Arc<ConnectionMailbox>,
 }
 
 impl Passwords {
@@ -32,7 +32,7 @@ impl Passwords {
             std::thread::Builder::new().name("password".to_owned()).spawn(move || {
                 while let Some(job) = next(&waiting) {
                     metrics::passwords_waiting(-1.0);
-                    job.port.send(ToConnection::Password(job.password.run()));
+                    job.mailbox.send(ToConnection::Password(job.password.run()));
                 }
             })?;
         }
@@ -40,10 +40,10 @@ impl Passwords {
     }
 
     /// Works on a password; what comes of it goes to `port`. Says whether there was room.
-    pub(super) fn work_on(&self, password: Box<PasswordJob>, port: &Arc<ConnectionMailbox>) -> bool {
+    pub(super) fn work_on(&self, password: Box<PasswordJob>, mailbox: &Arc<ConnectionMailbox>) -> bool {
         let job = Job {
             password,
-            port: Arc::clone(port),
+            mailbox: Arc::clone(mailbox),
         };
         let taken = self.0.try_send(job).is_ok();
         if taken {

@@ -64,7 +64,7 @@ struct Known {
 
 #[derive(Debug, Default)]
 struct State {
-    standing: ShardLeadership,
+    leadership: ShardLeadership,
     /// Where that term is.
     node: NodeId,
     /// What its leader on another node was sent in this term and has not said it has taken.
@@ -122,28 +122,28 @@ impl ConnectionRegistry {
     }
 
     /// What is known of a shard now.
-    pub(super) fn standing(&self, shard: ShardId) -> ShardLeadership {
+    pub(super) fn leadership(&self, shard: ShardId) -> ShardLeadership {
         self.known(shard)
-            .map_or_else(ShardLeadership::default, |known| lock(&known.state).standing)
+            .map_or_else(ShardLeadership::default, |known| lock(&known.state).leadership)
     }
 
     /// Whether every shard is led by somebody, as far as is known here: then devices can log in.
     pub(crate) fn all_led(&self) -> bool {
-        self.shards.iter().all(|known| lock(&known.state).standing.leads)
+        self.shards.iter().all(|known| lock(&known.state).leadership.leads)
     }
 
     /// The node that leads a shard and serves, as far as is known here.
     pub(crate) fn leader(&self, shard: ShardId) -> Option<NodeId> {
         let state = lock(&self.known(shard)?.state);
-        state.standing.leads.then_some(state.node)
+        state.leadership.leads.then_some(state.node)
     }
 
     /// The term in which somebody leads a shard.
     #[cfg(test)]
     pub(crate) fn term_led(&self, shard: ShardId) -> Option<Term> {
-        Some(self.standing(shard))
-            .filter(|standing| standing.leads)
-            .map(|standing| standing.term)
+        Some(self.leadership(shard))
+            .filter(|leadership| leadership.leads)
+            .map(|leadership| leadership.term)
     }
 
     fn known(&self, shard: ShardId) -> Option<&Known> {
@@ -169,7 +169,7 @@ impl ConnectionRegistry {
         let (messages_max, bytes_max) = self.inboxes.bounds();
         // Held meanwhile: once the link is said to have broken, nothing more of this term is sent.
         let mut state = lock(&known.state);
-        let (ShardLeadership { term, leads, .. }, node) = (state.standing, state.node);
+        let (ShardLeadership { term, leads, .. }, node) = (state.leadership, state.node);
         for (of, message) in messages.drain(..) {
             if of != term || !leads {
                 // It is said again when somebody leads.
@@ -197,7 +197,7 @@ impl ConnectionRegistry {
         let (messages_max, bytes_max) = self.inboxes.bounds();
         let mut held = {
             let mut state = lock(&known.state);
-            if state.standing.term != term {
+            if state.leadership.term != term {
                 return metrics::fenced();
             }
             state.messages = state.messages.saturating_sub(messages);
@@ -214,10 +214,10 @@ impl ConnectionRegistry {
     pub(super) fn attach(&self, shard: ShardId, term: Term, message: ToShard) {
         let Some(known) = self.known(shard) else { return };
         let state = lock(&known.state);
-        if state.standing.term != term {
+        if state.leadership.term != term {
             return;
         }
-        if state.standing.elsewhere {
+        if state.leadership.elsewhere {
             let item = Item::ToShard {
                 to: shard,
                 term,
@@ -254,20 +254,24 @@ impl ConnectionRegistry {
         message: ToEdge,
         woken: &mut Vec<Arc<ConnectionMailbox>>,
     ) {
-        if self.standing(shard).term != term {
+        if self.leadership(shard).term != term {
             return metrics::fenced();
         }
         let conn = match &message {
             ToEdge::Accepted(accepted) => {
                 for (conn, up_to) in accepted {
-                    woken.extend(self.connections.port(*conn).filter(|port| port.accepted(*up_to)));
+                    woken.extend(
+                        self.connections
+                            .mailbox(*conn)
+                            .filter(|mailbox| mailbox.accepted(*up_to)),
+                    );
                 }
                 return;
             }
             ToEdge::Fanout(fanout) => {
                 for (conn, delivery) in fanout.deliveries() {
                     let message = ToConnection::Shard(ToEdge::Deliver { conn, delivery });
-                    woken.extend(self.connections.port(conn).filter(|port| port.put(message)));
+                    woken.extend(self.connections.mailbox(conn).filter(|mailbox| mailbox.put(message)));
                 }
                 return;
             }
@@ -288,19 +292,19 @@ impl ConnectionRegistry {
             ToEdge::Lead | ToEdge::Leading => return,
         };
         // A connection that is gone has nothing of the shard's any more.
-        if let Some(port) = self.connections.port(conn)
-            && port.put(ToConnection::Shard(message))
+        if let Some(mailbox) = self.connections.mailbox(conn)
+            && mailbox.put(ToConnection::Shard(message))
         {
-            woken.push(port);
+            woken.push(mailbox);
         }
     }
 
     /// Wakes these connections, from one of the edge's own threads: other threads would have to rouse them for each of them.
-    pub(crate) fn wake(&self, ports: &mut Vec<Arc<ConnectionMailbox>>) {
-        if ports.is_empty() {
+    pub(crate) fn wake(&self, mailboxes: &mut Vec<Arc<ConnectionMailbox>>) {
+        if mailboxes.is_empty() {
             return;
         }
-        lock(&self.woken).append(ports);
+        lock(&self.woken).append(mailboxes);
         self.wake.notify_one();
     }
 
@@ -309,7 +313,7 @@ impl ConnectionRegistry {
         loop {
             self.wake.notified().await;
             let woken = std::mem::take(&mut *lock(&self.woken));
-            woken.iter().for_each(|port| port.wake());
+            woken.iter().for_each(|mailbox| mailbox.wake());
         }
     }
 
@@ -319,16 +323,16 @@ impl ConnectionRegistry {
         let mut held = {
             let mut state = lock(&known.state);
             let expected = if leads {
-                state.standing.term == term
+                state.leadership.term == term
             } else {
-                state.standing.term < term
+                state.leadership.term < term
             };
             if !expected {
                 return metrics::fenced();
             }
             let elsewhere = node != self.id.node;
             state.node = node;
-            state.standing = ShardLeadership { term, leads, elsewhere };
+            state.leadership = ShardLeadership { term, leads, elsewhere };
             known.elsewhere.store(elsewhere, Ordering::Release);
             if leads {
                 Vec::new()
@@ -341,18 +345,18 @@ impl ConnectionRegistry {
         if leads {
             return self
                 .connections
-                .for_each(|port| port.send_if_of(shard, || ToConnection::Leading(term)));
+                .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Leading(term)));
         }
         let attaching = Arc::new(Attaching::new(shard, term, Arc::clone(self)));
         self.connections
-            .for_each(|port| port.send_if_of(shard, || ToConnection::Lead(Arc::clone(&attaching))));
+            .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Lead(Arc::clone(&attaching))));
     }
 
     /// Who led a shard in this term does so no more, and nobody is known who does. Nothing is sent to it until somebody says so in
     /// a higher term.
     pub(crate) fn resigned(&self, shard: ShardId, term: Term) {
         let known = self.known(shard);
-        let Some(known) = known.filter(|known| lock(&known.state).standing.term == term) else {
+        let Some(known) = known.filter(|known| lock(&known.state).leadership.term == term) else {
             return;
         };
         self.suspend(known);
@@ -370,7 +374,7 @@ impl ConnectionRegistry {
     fn suspend(&self, known: &Known) {
         let mut held = {
             let mut state = lock(&known.state);
-            state.standing.leads = false;
+            state.leadership.leads = false;
             std::mem::take(&mut state.held)
         };
         // What they read they keep, within their own bounds.
@@ -383,7 +387,7 @@ impl ConnectionRegistry {
         for (known, shard) in self.shards.iter().zip(0..) {
             let time = {
                 let mut state = lock(&known.state);
-                if state.standing.leads {
+                if state.leadership.leads {
                     state.leaderless = None;
                     continue;
                 }
@@ -395,28 +399,28 @@ impl ConnectionRegistry {
                 elapsed.saturating_sub(since)
             };
             self.connections
-                .for_each(|port| port.send_if_of(ShardId(shard), || ToConnection::Orphaned(time)));
+                .for_each(|mailbox| mailbox.send_if_of(ShardId(shard), || ToConnection::Orphaned(time)));
         }
     }
 
     /// There is room in a shard's inbox: these connections may send again.
     pub(crate) fn has_room(&self, held: &mut Vec<Conn>) {
-        for port in held.drain(..).filter_map(|conn| self.connections.port(conn)) {
-            port.send(ToConnection::HasRoom);
+        for mailbox in held.drain(..).filter_map(|conn| self.connections.mailbox(conn)) {
+            mailbox.send(ToConnection::HasRoom);
         }
     }
 
     /// Ends all streams with this error.
     pub(super) fn end_all(&self, error: &StreamError) {
         self.connections
-            .for_each(|port| port.send(ToConnection::End(error.clone())));
+            .for_each(|mailbox| mailbox.send(ToConnection::End(error.clone())));
     }
 
     /// Has those look whether they are banned now whose addresses begin like it.
     pub(super) fn end_banned(&self, may_be: impl Fn(Beginning) -> bool) {
-        self.connections.for_each(|port| {
-            if may_be(port.begins()) {
-                port.send(ToConnection::Banned);
+        self.connections.for_each(|mailbox| {
+            if may_be(mailbox.begins()) {
+                mailbox.send(ToConnection::Banned);
             }
         });
     }
@@ -435,7 +439,7 @@ mod tests {
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-    fn hub() -> Arc<ConnectionRegistry> {
+    fn registry() -> Arc<ConnectionRegistry> {
         let id = EdgeId {
             node: NodeId(1),
             start: 2,
@@ -453,25 +457,25 @@ mod tests {
 
     #[test]
     fn a_lower_term_is_not_heard_any_more() {
-        let hub = hub();
+        let registry = registry();
         let (shard, one, two) = (ShardId(1), Term { term: 1, round: 0 }, Term { term: 2, round: 0 });
-        hub.announce(shard, NodeId(1), one, false);
-        hub.announce(shard, NodeId(1), one, true);
-        hub.announce(shard, NodeId(1), two, false);
-        hub.announce(shard, NodeId(1), one, true);
+        registry.announce(shard, NodeId(1), one, false);
+        registry.announce(shard, NodeId(1), one, true);
+        registry.announce(shard, NodeId(1), two, false);
+        registry.announce(shard, NodeId(1), one, true);
         assert_eq!(
-            hub.standing(shard),
+            registry.leadership(shard),
             ShardLeadership {
                 term: two,
                 leads: false,
                 elsewhere: false,
             }
         );
-        let port = hub.connections.open(HERE);
-        let (conn, waker) = (port.conn(), std::task::Waker::noop());
-        hub.take_from(shard, one, ToEdge::Detached { conn }, &mut Vec::new());
-        assert!(port.take(waker).messages.is_empty());
-        hub.take_from(shard, two, ToEdge::Detached { conn }, &mut Vec::new());
-        assert_eq!(port.take(waker).messages.len(), 1);
+        let mailbox = registry.connections.open(HERE);
+        let (conn, waker) = (mailbox.conn(), std::task::Waker::noop());
+        registry.take_from(shard, one, ToEdge::Detached { conn }, &mut Vec::new());
+        assert!(mailbox.take(waker).messages.is_empty());
+        registry.take_from(shard, two, ToEdge::Detached { conn }, &mut Vec::new());
+        assert_eq!(mailbox.take(waker).messages.len(), 1);
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Facts {
     pub(crate) restoring: bool,
     /// The role `edge`; `None`: it has no clients.
     pub(crate) edge: Option<EdgeFacts>,
-    pub(crate) standing: Standing,
+    pub(crate) membership: Membership,
     pub(crate) store: StoreFacts,
     pub(crate) certificates: Vec<CertificateFacts>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct EdgeFacts {
 
 /// What a node is to its cluster.
 #[derive(Clone, Debug)]
-pub(crate) enum Standing {
+pub(crate) enum Membership {
     /// It belongs to none, and waits for this, a sentence.
     Waits(String),
     /// It gives away what it has, or has left: what it still hears of the others says nothing.

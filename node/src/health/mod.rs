@@ -22,7 +22,7 @@ use heronry_cluster::{
 pub(crate) use self::verdict::Problem;
 pub(crate) use self::{
     facts::{
-        CertificateFacts, ClusterFacts, EdgeFacts, Facts, Led, Life, MemberFacts, ShardFacts, Standing, StoreFacts,
+        CertificateFacts, ClusterFacts, EdgeFacts, Facts, Led, Life, MemberFacts, Membership, ShardFacts, StoreFacts,
     },
     metrics::{METRICS, tell},
     verdict::{Kind, Verdict},
@@ -46,10 +46,10 @@ pub(crate) fn judge(facts: &Facts) -> Verdict {
     if facts.stopping {
         verdict.add(Kind::Stopping, true, "the broker is stopping");
     }
-    match &facts.standing {
-        Standing::Waits(sentence) => verdict.add(Kind::NoCluster, true, sentence),
-        Standing::Leaves => verdict.add(Kind::Drained, true, "the node is being drained"),
-        Standing::Member(cluster) => {
+    match &facts.membership {
+        Membership::Waits(sentence) => verdict.add(Kind::NoCluster, true, sentence),
+        Membership::Leaves => verdict.add(Kind::Drained, true, "the node is being drained"),
+        Membership::Member(cluster) => {
             members(cluster, &mut verdict);
             shards(cluster, &mut verdict);
             if verdict.is_ready() && !facts.open {

@@ -34,7 +34,7 @@ fn cluster(nodes: u64) -> Facts {
             connections: 10,
             connections_max: 1000,
         }),
-        standing: Standing::Member(ClusterFacts {
+        membership: Membership::Member(ClusterFacts {
             me: NodeId(1),
             members: members.collect(),
             shards: SHARDS.map(|number| (number, shard.clone())).into(),
@@ -58,8 +58,8 @@ fn cluster(nodes: u64) -> Facts {
 
 impl Facts {
     fn cluster(&mut self) -> &mut ClusterFacts {
-        match &mut self.standing {
-            Standing::Member(cluster) => cluster,
+        match &mut self.membership {
+            Membership::Member(cluster) => cluster,
             other => panic!("{other:?}"),
         }
     }
@@ -285,7 +285,7 @@ fn a_node_that_comes_or_goes_takes_no_clients() {
     );
     check(
         3,
-        |facts| facts.standing = Standing::Leaves,
+        |facts| facts.membership = Membership::Leaves,
         expect![[r#"
         degraded, not ready
         the node is being drained
@@ -293,7 +293,7 @@ fn a_node_that_comes_or_goes_takes_no_clients() {
     );
     check(
         3,
-        |facts| facts.standing = Standing::Waits("waiting for a friend".to_owned()),
+        |facts| facts.membership = Membership::Waits("waiting for a friend".to_owned()),
         expect![[r#"
         degraded, not ready
         waiting for a friend

@@ -21,7 +21,7 @@ use crate::{
 /// What is between this node's edge, its shards, and other nodes.
 #[derive(Debug)]
 pub(crate) struct Router {
-    hub: Arc<ConnectionRegistry>,
+    registry: Arc<ConnectionRegistry>,
     inboxes: Arc<Inboxes>,
     outboxes: Arc<Outboxes>,
     /// The shards this node leads. Locked while something is said to all nodes, and while a link comes up, so that no node hears of
@@ -71,10 +71,10 @@ struct Life {
 }
 
 impl Router {
-    pub(crate) fn new(hub: Arc<ConnectionRegistry>, inboxes: Arc<Inboxes>, outboxes: Arc<Outboxes>) -> Arc<Self> {
+    pub(crate) fn new(registry: Arc<ConnectionRegistry>, inboxes: Arc<Inboxes>, outboxes: Arc<Outboxes>) -> Arc<Self> {
         let leaders = inboxes.iter().map(|_| Leader::default()).collect();
         Arc::new(Self {
-            hub,
+            registry,
             inboxes,
             outboxes,
             led: Mutex::default(),
@@ -115,11 +115,11 @@ impl Router {
 
     /// Which edge, and which process, this is.
     pub(crate) fn own(&self) -> EdgeId {
-        self.hub.id()
+        self.registry.id()
     }
 
-    pub(crate) fn hub(&self) -> &ConnectionRegistry {
-        &self.hub
+    pub(crate) fn registry(&self) -> &ConnectionRegistry {
+        &self.registry
     }
 
     pub(crate) fn inboxes(&self) -> &Arc<Inboxes> {
@@ -163,7 +163,7 @@ impl Router {
         led.insert(shard, Led { term, leads });
         self.outboxes.send_to_all(true, &announcement(shard, term, leads));
         drop(led);
-        self.hub.announce(shard, self.own().node, term, leads);
+        self.registry.announce(shard, self.own().node, term, leads);
     }
 
     /// A shard of this node has caught up: all other shards hear of it.
@@ -183,7 +183,7 @@ impl Router {
         };
         self.outboxes.send_to_all(true, &Item::Resigned { shard, term });
         drop(led);
-        self.hub.resigned(shard, term);
+        self.registry.resigned(shard, term);
         if let Some(leader) = self.leaders.get(usize::from(shard.0)) {
             let said = lock(&leader.said);
             if said.node == self.own().node {
@@ -202,7 +202,7 @@ impl Router {
         woken: &mut Vec<Arc<ConnectionMailbox>>,
     ) {
         if to == self.own() {
-            self.hub.take_from(from, term, message, woken);
+            self.registry.take_from(from, term, message, woken);
         } else {
             self.outboxes.send_to(to, &Item::ToEdge { from, term, message });
         }
@@ -210,7 +210,7 @@ impl Router {
 
     /// A shard of this node needs a stream to another server: from this node's edge, which saves a hop, or else from any.
     pub(crate) fn dial(&self, from: ShardId, term: Term, pair: Box<Pair>) {
-        let edge = match self.hub.federation() {
+        let edge = match self.registry.federation() {
             Some(federation) if !federation.is_leaving() => self.own(),
             _ => self.outboxes.any_edge().unwrap_or_else(|| self.own()),
         };
@@ -315,7 +315,7 @@ impl Router {
             BTreeMap::new()
         };
         // Until a round begins nothing is sent, and nobody is heard who speaks of one before.
-        self.hub.unreachable(peer.node);
+        self.registry.unreachable(peer.node);
         let Some(outbox) = self.outboxes.open(peer, muted) else {
             return;
         };
@@ -358,7 +358,7 @@ impl Router {
     pub(crate) fn down(&self, peer: EdgeId) {
         if self.outboxes.connected(peer.node) == Some(peer) {
             self.outboxes.close(peer);
-            self.hub.unreachable(peer.node);
+            self.registry.unreachable(peer.node);
         }
     }
 
@@ -405,7 +405,7 @@ impl Router {
         for item in items {
             self.item(from, item, &mut woken);
         }
-        self.hub.wake(&mut woken);
+        self.registry.wake(&mut woken);
         tell_now();
         flush_now();
     }
@@ -424,13 +424,13 @@ impl Router {
                 message: message @ (ToEdge::Lead | ToEdge::Leading),
             } => {
                 let leads = matches!(message, ToEdge::Leading);
-                self.hub.announce(shard, from.node, term, leads);
+                self.registry.announce(shard, from.node, term, leads);
             }
             Item::ToEdge {
                 from: shard,
                 term,
                 message,
-            } => self.hub.take_from(shard, term, message, woken),
+            } => self.registry.take_from(shard, term, message, woken),
             Item::ToPeer {
                 from: shard,
                 term,
@@ -453,7 +453,7 @@ impl Router {
                 term,
                 messages,
                 bytes,
-            } => self.hub.taken(shard, term, messages, bytes),
+            } => self.registry.taken(shard, term, messages, bytes),
             Item::ToReplica { shard, term, message } => {
                 let replica = Traffic::Replica { from, term, message };
                 // To all nodes: most have none.
@@ -465,7 +465,7 @@ impl Router {
                 self.peer_leads(shard, term, from.node);
                 self.to_all_here(shard, term);
             }
-            Item::Resigned { shard, term } => self.hub.resigned(shard, term),
+            Item::Resigned { shard, term } => self.registry.resigned(shard, term),
         }
     }
 

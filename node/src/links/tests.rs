@@ -101,7 +101,7 @@ impl Links for Noted {
 
 struct Stand {
     links: Arc<Noted>,
-    hub: Arc<ConnectionRegistry>,
+    registry: Arc<ConnectionRegistry>,
     router: Arc<Router>,
 }
 
@@ -112,18 +112,22 @@ fn stand() -> Stand {
     };
     let inboxes = Arc::new(Inboxes::new(2, &limits));
     let outboxes = Arc::new(Outboxes::default());
-    let hub = ConnectionRegistry::new(
+    let registry = ConnectionRegistry::new(
         HERE,
         ShardMap::even(2),
         Arc::clone(&inboxes),
         Arc::clone(&outboxes),
         Traces::off(),
     );
-    let hub = Arc::new(hub);
-    let router = Router::new(Arc::clone(&hub), inboxes, outboxes);
+    let registry = Arc::new(registry);
+    let router = Router::new(Arc::clone(&registry), inboxes, outboxes);
     let links = Arc::new(Noted::default());
     router.go_over(Arc::clone(&links) as _);
-    Stand { links, hub, router }
+    Stand {
+        links,
+        registry,
+        router,
+    }
 }
 
 fn frame(to: EdgeId, items: &[Item]) -> Bytes {
@@ -206,7 +210,11 @@ fn nothing_is_sent_to_a_shard_whose_leader_is_not_known_and_only_the_highest_ter
 
 #[test]
 fn a_connection_is_held_when_a_shard_elsewhere_does_not_keep_up_and_goes_on_when_it_does() {
-    let Stand { links, hub, router } = stand();
+    let Stand {
+        links,
+        registry,
+        router,
+    } = stand();
     router.up(THERE, false);
     let leads = [ToEdge::Lead, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
     router.message(THERE, frame(HERE, &leads));
@@ -215,39 +223,47 @@ fn a_connection_is_held_when_a_shard_elsewhere_does_not_keep_up_and_goes_on_when
 
     let some = |count: usize| {
         let mut messages: Vec<_> = (0..count).map(|_| progress(term(2, 0))).collect();
-        hub.submit(SHARD, Conn(1), &mut messages)
+        registry.submit(SHARD, Conn(1), &mut messages)
     };
     assert!(some(7));
     assert!(!some(1), "eight wait there");
     assert!(!some(1), "a turn that has begun is not lost");
     assert_eq!(links.items().len(), 9);
-    hub.taken(SHARD, term(1, 0), 9, 0);
+    registry.taken(SHARD, term(1, 0), 9, 0);
     assert!(!some(0), "that was of a former term");
-    hub.taken(SHARD, term(2, 0), 5, 0);
+    registry.taken(SHARD, term(2, 0), 5, 0);
     assert!(some(1));
 }
 
 #[test]
 fn after_a_link_has_broken_nothing_is_said_in_the_term_it_broke_in() {
-    let Stand { links, hub, router } = stand();
+    let Stand {
+        links,
+        registry,
+        router,
+    } = stand();
     router.up(THERE, false);
     let leads = [ToEdge::Lead, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
     router.message(THERE, frame(HERE, &leads));
     links.items();
     router.down(THERE);
     router.up(THERE, true);
-    assert!(hub.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
+    assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
     let leads = [ToEdge::Lead, ToEdge::Leading].map(|message| from_there(term(2, 1), message));
     router.message(THERE, frame(HERE, &leads));
     links.items();
-    assert!(hub.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0)), progress(term(2, 1))]));
+    assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0)), progress(term(2, 1))]));
     assert_eq!(links.said(), ["to shard in 2.1"]);
 }
 
 #[test]
 fn what_makes_no_sense_breaks_the_link_and_what_is_for_a_former_process_is_refused() {
-    let Stand { links, hub, router } = stand();
+    let Stand {
+        links,
+        registry,
+        router,
+    } = stand();
     router.up(THERE, false);
     router.message(THERE, Bytes::from_static(b"\xff\xff\xff"));
     assert_eq!(*links.broken.lock().unwrap(), [THERE.node]);
@@ -256,7 +272,7 @@ fn what_makes_no_sense_breaks_the_link_and_what_is_for_a_former_process_is_refus
     let other = EdgeId { start: 19, ..THERE };
     router.message(other, frame(HERE, &[from_there(term(2, 0), ToEdge::Lead)]));
     assert!(links.items().is_empty(), "it has attached");
-    assert!(hub.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
+    assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
 }
 
@@ -294,12 +310,16 @@ fn a_frame_that_is_long_leaves_at_once() {
 
 #[test]
 fn what_an_edge_holds_leaves_in_parts_that_are_frames() {
-    let Stand { links, hub, router } = stand();
+    let Stand {
+        links,
+        registry,
+        router,
+    } = stand();
     router.up(THERE, false);
     let lead = from_there(term(2, 0), ToEdge::Lead);
     router.message(THERE, frame(HERE, std::slice::from_ref(&lead)));
     links.items();
-    let attaching = crate::edge::Attaching::new(SHARD, term(2, 0), hub);
+    let attaching = crate::edge::Attaching::new(SHARD, term(2, 0), registry);
     for conn in 0..8 {
         attaching.add(Attach::Session(Box::new(large(conn))));
     }

@@ -57,12 +57,12 @@ pub(super) struct Accounts {
 }
 
 impl Accounts {
-    pub(super) fn new(config: &Config, middle: &Routing) -> Self {
+    pub(super) fn new(config: &Config, routing: &Routing) -> Self {
         Self {
-            own: middle.router.own().node,
-            map: middle.map.clone(),
-            inboxes: Arc::clone(&middle.inboxes),
-            router: Arc::clone(&middle.router),
+            own: routing.router.own().node,
+            map: routing.map.clone(),
+            inboxes: Arc::clone(&routing.inboxes),
+            router: Arc::clone(&routing.router),
             page_bytes: config.limits.link.call_bytes_max / 2,
             member: OnceLock::new(),
             exports: Exports::new(config),

@@ -52,7 +52,7 @@ use crate::{
 /// The broker of this node.
 pub struct LocalBroker {
     pub(super) node: NodeId,
-    pub(super) hub: Arc<ConnectionRegistry>,
+    pub(super) registry: Arc<ConnectionRegistry>,
     pub(super) router: Arc<Router>,
     pub(super) has_edge: bool,
     pub(super) accounts: Arc<Accounts>,
@@ -73,7 +73,7 @@ pub struct LocalBroker {
 /// What a broker is made of.
 pub(super) struct Parts {
     pub(super) node: NodeId,
-    pub(super) hub: Arc<ConnectionRegistry>,
+    pub(super) registry: Arc<ConnectionRegistry>,
     pub(super) router: Arc<Router>,
     pub(super) accounts: Arc<Accounts>,
     pub(super) statuses: Arc<Statuses>,
@@ -88,7 +88,7 @@ impl LocalBroker {
     pub(super) fn new(parts: Parts, config: &Config) -> Self {
         let Parts {
             node,
-            hub,
+            registry,
             router,
             accounts,
             statuses,
@@ -100,7 +100,7 @@ impl LocalBroker {
         } = parts;
         Self {
             node,
-            hub,
+            registry,
             router,
             has_edge: config.roles.contains(&Role::Edge),
             accounts,
@@ -176,7 +176,7 @@ impl LocalBroker {
     /// Whether every shard is led by somebody. Edges are told so, and shards are.
     pub(super) fn all_led(&self) -> bool {
         if self.has_edge {
-            self.hub.all_led()
+            self.registry.all_led()
         } else {
             self.router.all_led()
         }
@@ -186,7 +186,7 @@ impl LocalBroker {
     pub(super) fn some_led(&self) -> bool {
         let mut shards = (0..self.router.shards()).map(ShardId);
         shards.any(|shard| match self.has_edge {
-            true => self.hub.leader(shard).is_some(),
+            true => self.registry.leader(shard).is_some(),
             false => self.router.leader(shard).is_some(),
         })
     }
@@ -303,10 +303,10 @@ impl Broker for LocalBroker {
             node_id: self.node.0,
             shards,
             totals: Totals {
-                streams: self.hub.connections() as u64,
+                streams: self.registry.connections() as u64,
                 sessions: (sums.attached + sums.detached) as u64,
                 sessions_detached: sums.detached as u64,
-                stanzas_accepted: self.hub.accepted(),
+                stanzas_accepted: self.registry.accepted(),
                 entries_committed: committed.entries,
                 batches_committed: committed.batches,
             },

@@ -29,9 +29,9 @@ pub(super) async fn start_groups(config: &Config, store: Arc<dyn Store>) -> Resu
 
 impl CorePart {
     /// Starts the shards of these groups; more may come, and any may go.
-    pub(super) async fn start(config: &Config, middle: &Routing, groups: Vec<Group>) -> Result<Self, StartError> {
+    pub(super) async fn start(config: &Config, routing: &Routing, groups: Vec<Group>) -> Result<Self, StartError> {
         let cores = available_parallelism().map_or(1, usize::from);
-        let threads = Threads::of_shards(middle.threads, config.core.threads.map_or(cores, usize::from))?;
+        let threads = Threads::of_shards(routing.threads, config.core.threads.map_or(cores, usize::from))?;
         let shard_config = Arc::new(shard::Config {
             domains: config.domains.iter().map(|domain| domain.as_str().into()).collect(),
             muc: config.muc_settings(),
@@ -41,10 +41,10 @@ impl CorePart {
             components: config.components(),
             pubsub_partners: config.pubsub_partners(),
             owners_chain: config.pubsub.owners_chain,
-            map: middle.map.clone(),
-            node: middle.hub.id().node,
-            alone: middle.router.is_alone(),
-            feature_level: middle.router.feature_level(),
+            map: routing.map.clone(),
+            node: routing.registry.id().node,
+            alone: routing.router.is_alone(),
+            feature_level: routing.router.feature_level(),
             limits: config.limits.shard_limits(),
             conflict: config.auth.resource_conflict.into(),
             iq_from_strangers: config.delivery.iq_from_strangers.into(),
@@ -59,8 +59,8 @@ impl CorePart {
             access_lists: shard::AccessLists::default(),
             contact_addresses: config.contact.addresses(),
             things: config.things.settings(),
-            upload: config.upload_service(&middle.upload_key),
-            started: middle.clock.wall(),
+            upload: config.upload_service(&routing.upload_key),
+            started: routing.clock.wall(),
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,
         });
@@ -73,9 +73,9 @@ impl CorePart {
         let starting = Shards::start(
             groups,
             Arc::clone(&shard_config),
-            Arc::clone(&middle.router),
-            Arc::clone(&middle.statuses),
-            middle.clock,
+            Arc::clone(&routing.router),
+            Arc::clone(&routing.statuses),
+            routing.clock,
             config.limits.inbox_limits(),
         );
         let shards = threads

@@ -10,7 +10,7 @@ use crate::{
     clock::SystemRandom,
     config::{Config, Role},
     data,
-    edge::{Begins, Doors, Edge, Listeners, Reserved, federation::Federation, http::Site},
+    edge::{Begins, Edge, Endpoints, Listeners, Reserved, federation::Federation, http::Site},
     tls::Tls,
 };
 
@@ -34,7 +34,7 @@ pub(super) struct EdgePart {
 
 impl EdgePart {
     /// An edge without listeners.
-    pub(super) fn start(config: &Config, middle: &Routing) -> Result<Self, StartError> {
+    pub(super) fn start(config: &Config, routing: &Routing) -> Result<Self, StartError> {
         let tls = Arc::new(Tls::load(config)?);
         let secret = secret(config.data())?;
         let mut unknown_users = UnknownUsers::new(&secret, &[]);
@@ -42,8 +42,8 @@ impl EdgePart {
             unknown_users = unknown_users.with_plain_hash(strongest);
         }
         let cores = available_parallelism().map_or(1, usize::from);
-        let threads = Threads::of_edge(middle.threads, config.edge.threads.map_or(cores, usize::from))?;
-        let mut responder = config.responder(unknown_users, middle.router.shared_feature_level());
+        let threads = Threads::of_edge(routing.threads, config.edge.threads.map_or(cores, usize::from))?;
+        let mut responder = config.responder(unknown_users, routing.router.shared_feature_level());
         if !config.component.delegations.0.is_empty() {
             // The host's features depend on what components offer (XEP-0355 §7.2), so no hash stands for them.
             responder.capabilities = Box::default();
@@ -54,8 +54,8 @@ impl EdgePart {
             limits: config.limits.edge_limits(),
             location: None,
         };
-        let here = |door: &Option<String>| door.as_deref().filter(|_| config.edge.location).map(Into::into);
-        let location = Doors {
+        let here = |endpoint: &Option<String>| endpoint.as_deref().filter(|_| config.edge.location).map(Into::into);
+        let location = Endpoints {
             clear: here(&config.edge.advertise),
             tls: here(&config.edge.advertise_tls),
         };
@@ -65,11 +65,11 @@ impl EdgePart {
             "as many connections are taken"
         );
         let edge = Edge::new(
-            Arc::clone(&middle.hub),
+            Arc::clone(&routing.registry),
             edge_config,
             location,
             Arc::clone(&tls),
-            middle.clock,
+            routing.clock,
             limits,
             cores,
         )

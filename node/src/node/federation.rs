@@ -49,7 +49,7 @@ pub(super) fn open(federation: &Arc<Federation>, member: &Member, domains: Vec<B
 impl Node {
     /// Applies changes of the federation policy in the configuration file until the node ends. To be called on a runtime.
     pub fn follow_federation_policy(&self, sources: Sources) {
-        let Some((federation, file)) = self.broker.hub.federation().zip(sources.path()) else {
+        let Some((federation, file)) = self.broker.registry.federation().zip(sources.path()) else {
             return;
         };
         let federation = Arc::downgrade(&federation);
@@ -99,7 +99,7 @@ impl LocalBroker {
 
     /// A dry run from this node's edge.
     pub(super) async fn test_pair(&self, pair: Pair) -> Result<TestReply, BrokerError> {
-        let Some(federation) = self.hub.federation() else {
+        let Some(federation) = self.registry.federation() else {
             let sentence = match self.has_edge {
                 true => "federation is off: set federation.enabled = true",
                 false => "this node has no edge: ask one that has",

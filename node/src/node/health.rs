@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::LocalBroker;
 use crate::health::{
-    CertificateFacts, ClusterFacts, EdgeFacts, Facts, Kind, Led, Life, MemberFacts, ShardFacts, Standing, StoreFacts,
+    CertificateFacts, ClusterFacts, EdgeFacts, Facts, Kind, Led, Life, MemberFacts, Membership, ShardFacts, StoreFacts,
     Verdict, judge,
 };
 
@@ -47,7 +47,7 @@ impl LocalBroker {
         };
         let edge = self.has_edge.then(|| EdgeFacts {
             has_listeners: self.has_listeners,
-            connections: self.hub.connections(),
+            connections: self.registry.connections(),
             connections_max: self.edge.connections_max(),
         });
         let member = self.member.upgrade();
@@ -57,22 +57,22 @@ impl LocalBroker {
             open: self.open.load(Ordering::Acquire),
             restoring: self.restores(),
             edge,
-            standing: member
+            membership: member
                 .as_ref()
-                .map_or(Standing::Leaves, |member| self.standing(member, is_well)),
+                .map_or(Membership::Leaves, |member| self.membership(member, is_well)),
             store,
             certificates: self.certificates(member.as_ref()),
         }
     }
 
-    fn standing(&self, member: &Member, is_well: bool) -> Standing {
+    fn membership(&self, member: &Member, is_well: bool) -> Membership {
         let Some(map) = member.map().borrow().clone() else {
-            return Standing::Waits(member.waits_for());
+            return Membership::Waits(member.waits_for());
         };
         let me = member.id().node;
         let stays = map.nodes.get(&me).is_none_or(|me| me.state == MemberState::Active);
         if self.edge.is_leaving() || !stays {
-            return Standing::Leaves;
+            return Membership::Leaves;
         }
         let life = |node: NodeId| {
             let (is_alive, is_connected) = match node == me {
@@ -94,7 +94,7 @@ impl LocalBroker {
             };
             (node, facts)
         });
-        Standing::Member(ClusterFacts {
+        Membership::Member(ClusterFacts {
             me,
             members: members.collect(),
             shards: self.shard_facts(&map),
@@ -131,7 +131,7 @@ impl LocalBroker {
         }
         let shard = link::ShardId(shard.0);
         let leader = match self.has_edge {
-            true => self.hub.leader(shard),
+            true => self.registry.leader(shard),
             false => self.router.leader(shard),
         };
         leader.map_or(Led::ByNobody, |leader| Led::By(NodeId(leader.0)))

@@ -10,7 +10,7 @@ use heronry_cluster::{
 
 use crate::{
     config,
-    edge::{Doors, Edge},
+    edge::{Edge, Endpoints},
 };
 
 /// How often it is looked which edges are reached.
@@ -22,9 +22,11 @@ const C2S_TLS: &str = "c2s_tls";
 
 /// What other members are told of the doors of this edge.
 pub(super) fn services(edge: &config::Edge) -> Services {
-    let doors = [(C2S, &edge.advertise), (C2S_TLS, &edge.advertise_tls)];
-    let doors = doors.into_iter().filter_map(|(name, door)| Some((name, door.clone()?)));
-    doors.map(|(name, door)| (name.to_owned(), door)).collect()
+    let endpoints = [(C2S, &edge.advertise), (C2S_TLS, &edge.advertise_tls)];
+    let endpoints = endpoints
+        .into_iter()
+        .filter_map(|(name, endpoint)| Some((name, endpoint.clone()?)));
+    endpoints.map(|(name, endpoint)| (name.to_owned(), endpoint)).collect()
 }
 
 /// Tells the edge whether it stays; for ever.
@@ -44,17 +46,17 @@ pub(super) async fn follow(weak: WeakMember, edge: Arc<Edge>) {
 }
 
 /// Where the edges are that this node can reach now; `None`: it stays itself.
-fn others(member: &Member, map: &ClusterMap) -> Option<Vec<Doors>> {
+fn others(member: &Member, map: &ClusterMap) -> Option<Vec<Endpoints>> {
     let me = member.id().node;
     map.nodes.get(&me).filter(|me| me.state != MemberState::Active)?;
     let others = map.nodes.iter().filter(|(node, other)| {
         let stays = other.roles.edge && other.state == MemberState::Active;
         stays && **node != me && member.connected(**node).is_some()
     });
-    let door = |services: &Services, name| services.get(name).map(|door| door.as_str().into());
-    let doors = others.map(|(_, other)| Doors {
-        clear: door(&other.services, C2S),
-        tls: door(&other.services, C2S_TLS),
+    let endpoint = |services: &Services, name| services.get(name).map(|endpoint| endpoint.as_str().into());
+    let endpoints = others.map(|(_, other)| Endpoints {
+        clear: endpoint(&other.services, C2S),
+        tls: endpoint(&other.services, C2S_TLS),
     });
-    Some(doors.collect())
+    Some(endpoints.collect())
 }

@@ -48,7 +48,7 @@ pub(super) async fn start<N: Net>(
     own: EdgeId,
     peering: &Peering,
     edge_part: &EdgePart,
-    hub: &Arc<ConnectionRegistry>,
+    registry: &Arc<ConnectionRegistry>,
     accounts: &Arc<Accounts>,
 ) -> Result<Member, StartError> {
     let options = options(config, &machine)?;
@@ -58,7 +58,7 @@ pub(super) async fn start<N: Net>(
         start: own.start,
         cluster: u128::from_be_bytes(cluster),
     };
-    let told = Arc::new(Told {
+    let told = Arc::new(PeerHandler {
         peering: peering.clone(),
         accounts: Arc::clone(accounts),
         member: OnceLock::new(),
@@ -95,8 +95,8 @@ pub(super) async fn start<N: Net>(
     accounts.belong_to(member.downgrade());
     peering.go_over(Arc::new(MemberLinks(member.downgrade())));
     tokio::spawn(follow(member.downgrade(), peering.clone()));
-    tokio::spawn(name_traces(member.map(), Arc::clone(hub)));
-    tokio::spawn(count(member.downgrade(), Arc::clone(hub)));
+    tokio::spawn(name_traces(member.map(), Arc::clone(registry)));
+    tokio::spawn(count(member.downgrade(), Arc::clone(registry)));
     tokio::spawn(leaving::follow(member.downgrade(), Arc::clone(&edge_part.edge)));
     Ok(member)
 }
@@ -188,13 +188,13 @@ fn edge(peer: PeerId) -> EdgeId {
 }
 
 /// What other nodes say.
-struct Told {
+struct PeerHandler {
     peering: Peering,
     accounts: Arc<Accounts>,
     member: OnceLock<WeakMember>,
 }
 
-impl Neighbours for Told {
+impl Neighbours for PeerHandler {
     fn message(&self, from: PeerId, message: Bytes) {
         self.peering.message(edge(from), message);
     }
@@ -276,19 +276,19 @@ impl Links for MemberLinks {
 }
 
 /// Has all nodes of the cluster give a stanza's trace the same name.
-async fn name_traces(mut map: watch::Receiver<Option<Arc<ClusterMap>>>, hub: Arc<ConnectionRegistry>) {
+async fn name_traces(mut map: watch::Receiver<Option<Arc<ClusterMap>>>, registry: Arc<ConnectionRegistry>) {
     // An error: the node has stopped before it was a member.
     if let Ok(map) = map.wait_for(Option::is_some).await
         && let Some(map) = &*map
     {
-        hub.traces().belong_to(map.cluster);
+        registry.traces().belong_to(map.cluster);
     }
 }
 
 /// Says how many devices are connected: a node that is drained leaves when none is. For ever.
-async fn count(weak: WeakMember, hub: Arc<ConnectionRegistry>) {
+async fn count(weak: WeakMember, registry: Arc<ConnectionRegistry>) {
     while let Some(member) = weak.upgrade() {
-        member.set_streams(hub.connections() as u64);
+        member.set_streams(registry.connections() as u64);
         drop(member);
         tokio::time::sleep(COUNT_EVERY).await;
     }

@@ -23,9 +23,9 @@ pub struct Peering {
 }
 
 impl Peering {
-    pub(super) fn new(middle: &Routing, shards: Arc<Shards>) -> Self {
+    pub(super) fn new(routing: &Routing, shards: Arc<Shards>) -> Self {
         Self {
-            router: Arc::clone(&middle.router),
+            router: Arc::clone(&routing.router),
             shards,
         }
     }

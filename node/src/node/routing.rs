@@ -24,7 +24,7 @@ pub(super) struct Routing {
     /// Shards sign upload tickets with it, and the edge checks them.
     pub(super) upload_key: SigningKey,
     pub(super) inboxes: Arc<Inboxes>,
-    pub(super) hub: Arc<ConnectionRegistry>,
+    pub(super) registry: Arc<ConnectionRegistry>,
     pub(super) router: Arc<Router>,
     pub(super) statuses: Arc<Statuses>,
 }
@@ -36,16 +36,16 @@ impl Routing {
         let map = ShardMap::even(shards);
         let inboxes = Arc::new(Inboxes::new(shards, &config.limits.inbox_limits()));
         let outboxes = Arc::new(Outboxes::default());
-        let hub = ConnectionRegistry::new(own, map.clone(), Arc::clone(&inboxes), Arc::clone(&outboxes), traces);
-        let hub = Arc::new(hub);
+        let registry = ConnectionRegistry::new(own, map.clone(), Arc::clone(&inboxes), Arc::clone(&outboxes), traces);
+        let registry = Arc::new(registry);
         Self {
             clock,
             threads,
             map,
             upload_key: SigningKey::default(),
-            router: Router::new(Arc::clone(&hub), Arc::clone(&inboxes), outboxes),
+            router: Router::new(Arc::clone(&registry), Arc::clone(&inboxes), outboxes),
             inboxes,
-            hub,
+            registry,
             statuses: Arc::new(Statuses::new(shards)),
         }
     }

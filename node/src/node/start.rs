@@ -55,32 +55,41 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     let start = named.map_err(|error| StartError::store(config.data(), error))?;
     let own = EdgeId { node, start };
     let (export, traces) = Export::start(&config.telemetry, node, config.limits.spans_waiting())?;
-    let middle = Routing::new(&config, own, machine.clock, machine.threads, traces);
-    let edge_part = EdgePart::start(&config, &middle)?;
-    let core_part = CorePart::start(&config, &middle, Vec::new()).await?;
-    let peering = Peering::new(&middle, Arc::clone(&core_part.shards));
-    let accounts = Arc::new(Accounts::new(&config, &middle));
-    super::http::start(&config, &middle, &edge_part, &accounts)?;
-    let member = membership::start(&config, machine, own, &peering, &edge_part, &middle.hub, &accounts).await?;
+    let routing = Routing::new(&config, own, machine.clock, machine.threads, traces);
+    let edge_part = EdgePart::start(&config, &routing)?;
+    let core_part = CorePart::start(&config, &routing, Vec::new()).await?;
+    let peering = Peering::new(&routing, Arc::clone(&core_part.shards));
+    let accounts = Arc::new(Accounts::new(&config, &routing));
+    super::http::start(&config, &routing, &edge_part, &accounts)?;
+    let member = membership::start(
+        &config,
+        machine,
+        own,
+        &peering,
+        &edge_part,
+        &routing.registry,
+        &accounts,
+    )
+    .await?;
     if let Some(federation) = &edge_part.federation {
         super::federation::open(federation, &member, core_part.config.local_domains(), &config);
     }
     let agreed = secret::agree(
         member.downgrade(),
         Arc::clone(&edge_part.responder),
-        middle.upload_key.clone(),
+        routing.upload_key.clone(),
         edge_part.secret.clone(),
     );
     super::settings::apply(&member.downgrade(), &config.peer.settings);
     bans::follow(member.downgrade(), Arc::clone(&edge_part.edge), config.edge.banned());
     let parts = Parts {
         node,
-        hub: middle.hub,
-        router: middle.router,
+        registry: routing.registry,
+        router: routing.router,
         accounts,
-        statuses: middle.statuses,
+        statuses: routing.statuses,
         groups: member.groups(),
-        map: middle.map,
+        map: routing.map,
         store: Arc::clone(&store),
         edge: Arc::clone(&edge_part.edge),
         member: member.downgrade(),

@@ -169,7 +169,7 @@ impl Links for Wires {
 
 /// A node: an edge, or shards, or both.
 struct Half {
-    middle: Routing,
+    routing: Routing,
     peering: Peering,
     edge: Option<(EdgePart, Listeners)>,
     core: CorePart,
@@ -208,13 +208,13 @@ impl Half {
             node: NodeId(store.node_id().0),
             start,
         };
-        let middle = Routing::new(&config, own, Clock::start(), Run::Apart, Traces::off());
-        let edge = has_edge.then(|| EdgePart::start(&config, &middle).unwrap());
+        let routing = Routing::new(&config, own, Clock::start(), Run::Apart, Traces::off());
+        let edge = has_edge.then(|| EdgePart::start(&config, &routing).unwrap());
         let groups = start_groups(&config, Arc::clone(&store) as _).await.unwrap();
         let mut led = groups.list();
         led.retain(|group| shards.contains(&group.shard().0));
-        let core = CorePart::start(&config, &middle, Vec::new()).await.unwrap();
-        let peering = Peering::new(&middle, Arc::clone(&core.shards));
+        let core = CorePart::start(&config, &routing, Vec::new()).await.unwrap();
+        let peering = Peering::new(&routing, Arc::clone(&core.shards));
         network.join(&peering, has_edge);
         for group in led {
             peering.add_shard(group).await.unwrap();
@@ -228,7 +228,7 @@ impl Half {
             None => None,
         };
         Self {
-            middle,
+            routing,
             peering,
             edge,
             core,
@@ -240,7 +240,7 @@ impl Half {
 
     /// Waits until the shards here evaluate.
     async fn leads(&self) {
-        timeout(PATIENCE, self.middle.statuses.until_all_lead()).await.unwrap();
+        timeout(PATIENCE, self.routing.statuses.until_all_lead()).await.unwrap();
     }
 
     /// The process ends without a word.
@@ -348,7 +348,7 @@ async fn user(half: &Half, shards: &[u16], prefix: &str) -> String {
         jid: jid.clone(),
         keys: vec![keys],
     };
-    let inbox = half.middle.inboxes.of(shard_of(half, &jid)).unwrap();
+    let inbox = half.routing.inboxes.of(shard_of(half, &jid)).unwrap();
     inbox.control(Control::Administer {
         request: Box::new(Administer::Add(account)),
         answer,
@@ -358,7 +358,7 @@ async fn user(half: &Half, shards: &[u16], prefix: &str) -> String {
 }
 
 fn shard_of(half: &Half, jid: &BareJid) -> ShardId {
-    half.middle.map.shard_of(heronry_xmpp::jid::slot(jid.as_str()))
+    half.routing.map.shard_of(heronry_xmpp::jid::slot(jid.as_str()))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -441,7 +441,7 @@ async fn devices_of_shards_on_two_nodes_talk() {
     );
     romeo.client.close().await;
     // Its session has ended, on the other node.
-    let romeos = pair.far.middle.statuses.clone();
+    let romeos = pair.far.routing.statuses.clone();
     until("the session is over", || romeos.sums().attached == 0).await;
 }
 
@@ -528,7 +528,7 @@ async fn the_sessions_of_an_edge_that_died_are_over_where_its_shards_are() {
     let died = second.peering.own();
     network.cut(1, 3);
     core.peering.lost(died);
-    let statuses = Arc::clone(&core.middle.statuses);
+    let statuses = Arc::clone(&core.routing.statuses);
     // What the client of the dead edge had enabled may be resumed; nothing of it is attached any more.
     until("one device is left", || statuses.sums().attached <= 1).await;
     juliets.says(&romeos, "are you there?").await;
@@ -545,7 +545,7 @@ async fn a_shard_goes_and_comes_while_devices_wait() {
     let shard = shard_of(&pair.near, &romeo.client.jid().bare());
     talk(&mut juliet, &mut romeo, 0..10).await;
     pair.far.peering.remove_shard(shard).await;
-    assert!(!pair.far.middle.inboxes.of(shard).unwrap().is_here());
+    assert!(!pair.far.routing.inboxes.of(shard).unwrap().is_here());
     for text in 10..20 {
         romeo.says(&juliet, &format!("back {text}")).await;
         juliet.says(&romeo, &format!("there {text}")).await;
@@ -566,22 +566,22 @@ async fn a_shard_that_fails_while_nothing_is_committed_holds_up_no_other() {
     let [fails, goes, fails_and_goes] = [0, 1, 2].map(ShardId);
     half.store.hold_syncs();
     for shard in [fails, fails_and_goes] {
-        half.middle.inboxes.of(shard).unwrap().control(Control::Fail);
-        until("it has failed", || half.middle.statuses.term(shard).is_none()).await;
+        half.routing.inboxes.of(shard).unwrap().control(Control::Fail);
+        until("it has failed", || half.routing.statuses.term(shard).is_none()).await;
     }
     for shard in [goes, fails_and_goes] {
         let removed = timeout(PATIENCE, half.peering.remove_shard(shard)).await;
         assert!(removed.is_ok(), "{shard:?} waits for another");
     }
-    assert_eq!(half.middle.statuses.term(fails), None);
+    assert_eq!(half.routing.statuses.term(fails), None);
     half.store.release_syncs();
-    until("it leads again", || half.middle.statuses.term(fails).is_some()).await;
-    assert_eq!(half.middle.statuses.term(fails_and_goes), None);
+    until("it leads again", || half.routing.statuses.term(fails).is_some()).await;
+    assert_eq!(half.routing.statuses.term(fails_and_goes), None);
 }
 
 /// The term a shard is in, as the edge's node knows it.
 fn term_at(half: &Half, shard: ShardId) -> Option<u64> {
-    half.middle.statuses.term(shard)
+    half.routing.statuses.term(shard)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -590,24 +590,24 @@ async fn a_leader_without_its_lease_does_nothing_and_goes_on_when_it_has_it() {
     let (mut juliet, mut romeo) = pair.devices().await;
     talk(&mut juliet, &mut romeo, 0..10).await;
     let shard = shard_of(&pair.near, &romeo.client.jid().bare());
-    let began = pair.near.middle.hub.term_led(shard).unwrap();
+    let began = pair.near.routing.registry.term_led(shard).unwrap();
 
-    pair.far.middle.router.withhold_leases(true);
+    pair.far.routing.router.withhold_leases(true);
     for text in 10..20 {
         juliet.says(&romeo, &format!("there {text}")).await;
         romeo.says(&juliet, &format!("back {text}")).await;
     }
     // After a while edges hear that nobody leads. Until then nothing has come.
-    until("nobody leads", || pair.near.middle.hub.term_led(shard).is_none()).await;
+    until("nobody leads", || pair.near.routing.registry.term_led(shard).is_none()).await;
     assert!(romeo.has_heard_nothing().await && juliet.has_heard_nothing().await);
 
-    pair.far.middle.router.withhold_leases(false);
+    pair.far.routing.router.withhold_leases(false);
     for text in 10..20 {
         assert_eq!(romeo.text().await, format!("there {text}"));
         assert_eq!(juliet.text().await, format!("back {text}"));
     }
     until("another round", || {
-        let now = pair.near.middle.hub.term_led(shard);
+        let now = pair.near.routing.registry.term_led(shard);
         now.is_some_and(|now| (now.term, now.round) == (began.term, began.round + 1))
     })
     .await;
@@ -618,8 +618,8 @@ async fn a_leadership_that_is_lost_and_regained_in_its_term_begins_another_round
     let pair = Pair::start().await;
     let (mut juliet, mut romeo) = pair.devices().await;
     let shard = shard_of(&pair.near, &romeo.client.jid().bare());
-    let began = pair.near.middle.hub.term_led(shard).unwrap();
-    let inbox = pair.far.middle.inboxes.of(shard).unwrap();
+    let began = pair.near.routing.registry.term_led(shard).unwrap();
+    let inbox = pair.far.routing.inboxes.of(shard).unwrap();
     for round in 1..=3 {
         juliet.says(&romeo, &format!("there {round}")).await;
         romeo.says(&juliet, &format!("back {round}")).await;
@@ -630,7 +630,7 @@ async fn a_leadership_that_is_lost_and_regained_in_its_term_begins_another_round
         assert_eq!(romeo.text().await, format!("there {round}"));
         assert_eq!(juliet.text().await, format!("back {round}"));
         until("another round", || {
-            let now = pair.near.middle.hub.term_led(shard);
+            let now = pair.near.routing.registry.term_led(shard);
             now.is_some_and(|now| now.term == began.term && now.round == began.round + round)
         })
         .await;
@@ -691,8 +691,8 @@ async fn what_is_too_long_for_one_turn_is_read_at_once() {
         node: NodeId(1),
         start: 1,
     };
-    let middle = Routing::new(&config, own, Clock::start(), Run::Together, Traces::off());
-    let part = EdgePart::start(&config, &middle).unwrap();
+    let routing = Routing::new(&config, own, Clock::start(), Run::Together, Traces::off());
+    let part = EdgePart::start(&config, &routing).unwrap();
     let (mut near, far) = tokio::io::duplex(1 << 20);
     part.edge.take_simulated(Box::new(far), "192.0.2.1".parse().unwrap());
     let began = tokio::time::Instant::now();

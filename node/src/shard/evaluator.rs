@@ -138,7 +138,7 @@ impl Evaluator {
             self.elapsed = self.around.clock.elapsed();
             messages += run.leadership.len() + run.control.len() + run.traffic.len();
             self.evaluate(&mut run);
-            self.around.router.hub().has_room(&mut run.held);
+            self.around.router.registry().has_room(&mut run.held);
             if take == Take::Leadership {
                 if self.may_act() {
                     continue;
@@ -191,7 +191,7 @@ impl Evaluator {
             self.control(message);
         }
         for message in run.traffic.drain(..) {
-            let traced = match self.around.router.hub().traces().now() {
+            let traced = match self.around.router.registry().traces().now() {
                 None => None,
                 Some(began) => self.trace_of(&message).map(|trace| (trace, began, self.out.len())),
             };
@@ -223,7 +223,7 @@ impl Evaluator {
             self.act();
         }
         self.tell_taken(run);
-        self.around.router.hub().wake(&mut self.woken);
+        self.around.router.registry().wake(&mut self.woken);
         flush_now();
         let leads = self.shard.is_leading().then(|| self.shard.term());
         self.around.statuses.leads(self.id, leads);
@@ -288,7 +288,7 @@ impl Evaluator {
             } if !forward.repeat => (forward.session, forward.frame),
             _ => return None,
         };
-        self.around.router.hub().traces().of(session, frame)
+        self.around.router.registry().traces().of(session, frame)
     }
 
     /// Shows operators' live traces a message that is about to be evaluated.

@@ -271,7 +271,7 @@ impl Inbox {
         if !room {
             queue.held.push(conn);
         }
-        put_off(&mut queue);
+        defer(&mut queue);
         room
     }
 
@@ -294,7 +294,7 @@ impl Inbox {
             return false;
         }
         queue.traffic.push(message);
-        put_off(&mut queue);
+        defer(&mut queue);
         true
     }
 
@@ -317,7 +317,7 @@ impl Inbox {
             }
         }
         queue.traffic.push(Traffic::Edge { edge, term, message });
-        put_off(&mut queue);
+        defer(&mut queue);
         true
     }
 
@@ -385,7 +385,7 @@ fn tell(mut queue: MutexGuard<'_, Queue>) {
 }
 
 /// Has [`tell_now`] tell the actor.
-fn put_off(queue: &mut Queue) {
+fn defer(queue: &mut Queue) {
     if !std::mem::replace(&mut queue.told, true)
         && let Some(actor) = queue.actor.clone()
     {

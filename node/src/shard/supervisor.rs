@@ -292,7 +292,7 @@ impl Supervisor {
             children.former.insert(shard, failed.former);
         }
         if let Some(inbox) = self.0.router.inboxes().of(shard) {
-            self.0.router.hub().has_room(&mut inbox.close());
+            self.0.router.registry().has_room(&mut inbox.close());
         }
         self.0.router.resigns(shard);
         self.0.statuses.is_here(shard, false);

@@ -348,7 +348,7 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
         Some(to_edge::Message::Fanout(is)) => ToEdge::Fanout(Box::new(fanout(is)?)),
         Some(to_edge::Message::Remember(remember)) => ToEdge::Remember {
             conn,
-            memory: remember.memory.as_ref().map(memory).transpose()?,
+            flags: remember.flags.as_ref().map(flags).transpose()?,
         },
         Some(to_edge::Message::Dial(pair)) => ToEdge::Dial(Box::new(federation::pair(&pair)?)),
         Some(to_edge::Message::Declined(_)) => ToEdge::Declined { conn },
@@ -408,7 +408,7 @@ fn to_peer(message: proto::ToPeer) -> Read<ToPeer> {
         })),
         Some(to_peer::Message::Stands(stands)) => ToPeer::RelationReply {
             number: stands.number,
-            standing: RosterRelation {
+            roster_relation: RosterRelation {
                 subscribed: stands.subscribed,
                 groups: stands.groups,
             },
@@ -525,17 +525,17 @@ fn fanout(fanout: to_edge::Fanout) -> Read<Fanout> {
     })
 }
 
-fn memory(memory: &proto::Memory) -> Read<Arc<SessionFlags>> {
+fn flags(flags: &proto::Memory) -> Read<Arc<SessionFlags>> {
     Ok(Arc::new(SessionFlags {
-        roster: memory.roster,
-        blocklist: memory.blocklist,
-        retrieves_stored: memory.retrieves_stored,
-        inactive: memory.inactive,
-        carbons: memory.carbons,
-        directed: memory.directed.iter().map(|jid| address(jid)).collect::<Read<_>>()?,
-        interests: (memory.interested_since > 0).then(|| Interests {
-            nodes: memory.interests.iter().map(|node| node.as_str().into()).collect(),
-            since: Timestamp(memory.interested_since),
+        roster: flags.roster,
+        blocklist: flags.blocklist,
+        retrieves_stored: flags.retrieves_stored,
+        inactive: flags.inactive,
+        carbons: flags.carbons,
+        directed: flags.directed.iter().map(|jid| address(jid)).collect::<Read<_>>()?,
+        interests: (flags.interested_since > 0).then(|| Interests {
+            nodes: flags.interests.iter().map(|node| node.as_str().into()).collect(),
+            since: Timestamp(flags.interested_since),
         }),
     }))
 }
@@ -557,7 +557,7 @@ fn binding(binding: proto::Binding) -> Read<Binding> {
         released: binding.released,
         managed: binding.managed.map(managed_of),
         presence: presence(binding.presence.as_ref())?,
-        memory: binding.memory.as_ref().map(memory).transpose()?,
+        flags: binding.flags.as_ref().map(flags).transpose()?,
         given: origins(binding.given)?,
     })
 }
@@ -578,7 +578,7 @@ fn attachment(attachment: proto::Attachment) -> Read<Attachment> {
         seen: origins(attachment.seen)?,
         unreleased: attachment.unreleased.into_iter().map(delivery).collect::<Read<_>>()?,
         presence: presence(attachment.presence.as_ref())?,
-        memory: attachment.memory.as_ref().map(memory).transpose()?,
+        flags: attachment.flags.as_ref().map(flags).transpose()?,
     })
 }
 

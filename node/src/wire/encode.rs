@@ -336,9 +336,9 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
         }
         ToEdge::Deliver { conn, delivery } => (conn.0, to_edge::Message::Deliver(delivery_of(delivery))),
         ToEdge::Fanout(fanout) => (0, to_edge::Message::Fanout(fanout_of(fanout))),
-        ToEdge::Remember { conn, memory } => {
-            let memory = memory.as_deref().map(memory_of);
-            (conn.0, to_edge::Message::Remember(to_edge::Remember { memory }))
+        ToEdge::Remember { conn, flags } => {
+            let flags = flags.as_deref().map(flags_of);
+            (conn.0, to_edge::Message::Remember(to_edge::Remember { flags }))
         }
         ToEdge::Dial(pair) => (0, to_edge::Message::Dial(federation::pair_of(pair))),
         ToEdge::Declined { conn } => (conn.0, to_edge::Message::Declined(proto::Empty {})),
@@ -401,12 +401,12 @@ fn to_peer(to: ShardId, known: Term, message: &ToPeer) -> proto::ToPeer {
         }),
         ToPeer::RelationReply {
             number,
-            standing,
+            roster_relation,
             relative,
         } => to_peer::Message::Stands(to_peer::Stands {
             number: *number,
-            subscribed: standing.subscribed,
-            groups: standing.groups.clone(),
+            subscribed: roster_relation.subscribed,
+            groups: roster_relation.groups.clone(),
             relative: relative.to_vec().into(),
         }),
     };
@@ -484,25 +484,21 @@ fn fanout_of(fanout: &Fanout) -> to_edge::Fanout {
     }
 }
 
-fn memory_of(memory: &SessionFlags) -> proto::Memory {
+fn flags_of(flags: &SessionFlags) -> proto::Memory {
     proto::Memory {
-        roster: memory.roster,
-        blocklist: memory.blocklist,
-        retrieves_stored: memory.retrieves_stored,
-        inactive: memory.inactive,
-        carbons: memory.carbons,
-        directed: memory
-            .directed
-            .iter()
-            .map(|jid: &Jid| jid.as_str().to_owned())
-            .collect(),
-        interests: memory
+        roster: flags.roster,
+        blocklist: flags.blocklist,
+        retrieves_stored: flags.retrieves_stored,
+        inactive: flags.inactive,
+        carbons: flags.carbons,
+        directed: flags.directed.iter().map(|jid: &Jid| jid.as_str().to_owned()).collect(),
+        interests: flags
             .interests
             .iter()
             .flat_map(|interests| interests.nodes.iter())
             .map(ToString::to_string)
             .collect(),
-        interested_since: memory.interests.as_ref().map_or(0, |interests| interests.since.0),
+        interested_since: flags.interests.as_ref().map_or(0, |interests| interests.since.0),
     }
 }
 
@@ -527,7 +523,7 @@ fn binding(binding: &Binding) -> proto::Binding {
         released: binding.released,
         managed: binding.managed.as_ref().map(managed_of),
         presence: presence_of(binding.presence.as_deref()),
-        memory: binding.memory.as_deref().map(memory_of),
+        flags: binding.flags.as_deref().map(flags_of),
         given: binding.given.iter().filter_map(|origin| origin_of(*origin)).collect(),
     }
 }
@@ -544,7 +540,7 @@ fn attachment(attachment: &Attachment) -> proto::Attachment {
         seen: attachment.seen.iter().filter_map(|origin| origin_of(*origin)).collect(),
         unreleased: attachment.unreleased.iter().map(delivery_of).collect(),
         presence: presence_of(attachment.presence.as_deref()),
-        memory: attachment.memory.as_deref().map(memory_of),
+        flags: attachment.flags.as_deref().map(flags_of),
     }
 }
 

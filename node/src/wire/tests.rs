@@ -159,7 +159,7 @@ fn fanout() -> impl Strategy<Value = Box<Fanout>> {
     })
 }
 
-fn memory() -> impl Strategy<Value = Arc<SessionFlags>> {
+fn flags() -> impl Strategy<Value = Arc<SessionFlags>> {
     let interests = (vec(text(), 0..3), 1..u64::MAX).prop_map(|(ids, since)| Interests {
         nodes: nodes(ids),
         since: Timestamp(since),
@@ -197,11 +197,11 @@ fn binding() -> impl Strategy<Value = Box<Binding>> {
     let state = (
         option::of(managed()),
         option::of(stanza()),
-        option::of(memory()),
+        option::of(flags()),
         vec(seen(), 0..3),
     );
     (session(), full(), any::<u64>(), any::<u64>(), state).prop_map(
-        |(session, full, accepted, released, (managed, presence, memory, given))| {
+        |(session, full, accepted, released, (managed, presence, flags, given))| {
             Box::new(Binding {
                 session,
                 full,
@@ -209,7 +209,7 @@ fn binding() -> impl Strategy<Value = Box<Binding>> {
                 released,
                 managed,
                 presence,
-                memory,
+                flags,
                 given,
             })
         },
@@ -222,11 +222,11 @@ fn attachment() -> impl Strategy<Value = Attachment> {
         vec(seen(), 0..3),
         vec(delivery(), 0..3),
         option::of(stanza()),
-        option::of(memory()),
+        option::of(flags()),
     );
     (session(), any::<u64>(), full(), counters, state).prop_map(|(session, conn, full, counters, state)| {
         let (accepted, received, released, acknowledged) = counters;
-        let (seen, unreleased, presence, memory) = state;
+        let (seen, unreleased, presence, flags) = state;
         Attachment {
             session,
             conn: Conn(conn),
@@ -238,7 +238,7 @@ fn attachment() -> impl Strategy<Value = Attachment> {
             seen,
             unreleased,
             presence,
-            memory,
+            flags,
         }
     })
 }
@@ -477,7 +477,7 @@ fn to_edge() -> BoxedStrategy<ToEdge> {
         vec((conn(), any::<u64>()), 0..4).prop_map(ToEdge::Accepted),
         (conn(), delivery()).prop_map(|(conn, delivery)| ToEdge::Deliver { conn, delivery }),
         fanout().prop_map(ToEdge::Fanout),
-        (conn(), option::of(memory())).prop_map(|(conn, memory)| ToEdge::Remember { conn, memory }),
+        (conn(), option::of(flags())).prop_map(|(conn, flags)| ToEdge::Remember { conn, flags }),
         conn().prop_map(|conn| ToEdge::Detached { conn }),
         (conn(), stream_error()).prop_map(|(conn, error)| ToEdge::Close { conn, error }),
     ]
@@ -535,7 +535,7 @@ fn to_peer() -> BoxedStrategy<ToPeer> {
         (any::<u64>(), any::<bool>(), vec(".{0,8}", 0..3), vec(any::<u8>(), 0..9)).prop_map(
             |(number, subscribed, groups, relative)| ToPeer::RelationReply {
                 number,
-                standing: RosterRelation { subscribed, groups },
+                roster_relation: RosterRelation { subscribed, groups },
                 relative: relative.into(),
             }
         ),

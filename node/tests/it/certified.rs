@@ -16,8 +16,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 use crate::{
+    admission::{Anybody, FEATURES, OPEN, Stranger, direct},
     broker::Broker,
-    door::{Anybody, FEATURES, OPEN, Stranger, direct},
 };
 
 const EXTERNAL: &str = "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='EXTERNAL'>=</auth>";

@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    door::metrics,
+    admission::metrics,
     process::{Broker, PATIENCE, Place},
 };
 

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod admin;
+mod admission;
 mod archive;
 mod backup;
 mod bans;
@@ -16,7 +17,6 @@ mod confined;
 mod conversations;
 mod dashboard;
 mod doap;
-mod door;
 mod drained;
 mod exit_codes;
 mod failover;

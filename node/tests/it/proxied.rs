@@ -5,7 +5,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{door::OPEN, process::Place};
+use crate::{admission::OPEN, process::Place};
 
 /// What comes of a connection that begins with these bytes and a stream header: the broker's answer, empty when it hangs up.
 async fn answered(place: &Place, before: &[u8]) -> String {

@@ -13,8 +13,8 @@ use heronry_loadtest::{
 };
 
 use crate::{
+    admission::metrics,
     confined::{Network, is_inside, run},
-    door::metrics,
     process::{PATIENCE, Place},
 };
 

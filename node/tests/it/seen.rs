@@ -11,7 +11,7 @@ use heronry_node::telemetry::{former_name, metrics};
 use tokio::net::TcpStream;
 
 use crate::{
-    door::{OPEN, Stranger},
+    admission::{OPEN, Stranger},
     load::{self, BODY, Load, PASSWORD},
     process::{Place, ended},
 };

@@ -11,8 +11,8 @@ use heronry_client::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::{
+    admission::Stranger,
     broker::{Broker, Device, PATIENCE},
-    door::Stranger,
     proxy::Proxy,
 };
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::{
+    admission::Stranger,
     broker::PATIENCE,
-    door::Stranger,
     load,
     process::{Broker, Place},
 };

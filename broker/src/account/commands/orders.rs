@@ -265,7 +265,7 @@ impl Shard {
                 }
             },
             Task::Stop(_) if !self.alone => {
-                outcome.conflict = Some("the nodes of a cluster are drained and stopped one at a time".to_owned())
+                outcome.conflict = Some("the nodes of a cluster are drained and stopped one at a time".to_owned());
             }
             Task::Stop(_) if order.text.is_empty() => {}
             Task::Announce | Task::Stop(_) => {

@@ -25,7 +25,7 @@ impl Shard {
             io,
         );
         self.revoke_grants(transaction, account, io);
-        self.forget_sharers(transaction, account);
+        self.forget_directed_presences(transaction, account);
         let view = self.overlay.over(io.rows);
         if Archive::new(account, &view, &self.config, io.now)
             .delete(&mut transaction.writes)

@@ -40,7 +40,7 @@ impl Shard {
                 let (id, account) = (session.id, session.full.bare());
                 let before = self.most_available(&account).filter(|_| !repeat);
                 let mut transaction = Transaction::of(&account);
-                let teller = PendingBroadcast::Frame(id, frame);
+                let broadcast = PendingBroadcast::Frame(id, frame);
                 if repeat {
                     // The attachment came without the presence that this ends, and the former leader may have told nobody.
                     if let Some(session) = self.sessions.get_mut(place) {
@@ -48,7 +48,7 @@ impl Shard {
                     }
                 }
                 self.exit_rooms(&mut transaction, place, Some(frame), io);
-                if !self.becomes_unavailable(&mut transaction, place, Some(stanza), Some(&teller), io) {
+                if !self.becomes_unavailable(&mut transaction, place, Some(stanza), Some(&broadcast), io) {
                     transaction.effects.push(Effect::Done(id, frame));
                 }
                 self.hand_over_unconfirmed(&mut transaction, &account, before, io);
@@ -82,8 +82,8 @@ impl Shard {
         let (id, takes) = (session.id, session.takes_bare());
         let mut transaction = Transaction::of(&account);
         let contacts = self.contacts_of(&account, io);
-        let teller = PendingBroadcast::Frame(id, frame);
-        if !self.broadcast(&mut transaction, place, stanza, &contacts, initial, &teller, io) {
+        let broadcast = PendingBroadcast::Frame(id, frame);
+        if !self.broadcast(&mut transaction, place, stanza, &contacts, initial, &broadcast, io) {
             transaction.effects.push(Effect::Done(id, frame));
         }
         if initial {
@@ -110,7 +110,7 @@ impl Shard {
         transaction: &mut Transaction,
         place: SessionIndex,
         said: Option<&Arc<Stanza>>,
-        teller: Option<&PendingBroadcast>,
+        broadcast: Option<&PendingBroadcast>,
         io: &mut Io<'_>,
     ) -> bool {
         let Some(session) = self.sessions.get_mut(place) else {
@@ -124,22 +124,22 @@ impl Shard {
             return false;
         };
         let directed = session
-            .memory
+            .flags
             .as_ref()
-            .map_or_else(Vec::new, |memory| memory.directed.clone());
+            .map_or_else(Vec::new, |flags| flags.directed.clone());
         if !was_available && directed.is_empty() {
             return false;
         }
-        self.remember(transaction, place, |memory| {
-            memory.directed.clear();
-            memory.interests = None;
+        self.remember(transaction, place, |flags| {
+            flags.directed.clear();
+            flags.interests = None;
         });
         let Some(unavailable) = said.cloned().or_else(|| self.unavailable(place)) else {
             return false;
         };
         let to = self.those_to_leave(&account, was_available, directed, io);
         self.to_own_resources(transaction, &account, &unavailable, said.map(|_| place), io);
-        self.tell(transaction, unavailable, to, Vec::new(), teller, io)
+        self.tell(transaction, unavailable, to, Vec::new(), broadcast, io)
     }
 
     /// Who has seen a resource that leaves: those with a subscription, if it was available, and those it has shown itself to.
@@ -178,7 +178,7 @@ impl Shard {
         stanza: &Arc<Stanza>,
         contacts: &[(Jid, ContactRow)],
         initial: bool,
-        teller: &PendingBroadcast,
+        broadcast: &PendingBroadcast,
         io: &mut Io<'_>,
     ) -> bool {
         let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
@@ -192,7 +192,7 @@ impl Shard {
             .map(|(contact, _)| contact.to_bare());
         let probes = probes.collect();
         self.to_own_resources(transaction, &account, stanza, Some(place), io);
-        self.tell(transaction, Arc::clone(stanza), to, probes, Some(teller), io)
+        self.tell(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
     }
 
     /// The contacts with a subscription to the account, and the components that need none (XEP-0356 §7.1).
@@ -285,7 +285,7 @@ impl Shard {
         presence: Arc<Stanza>,
         to: Vec<Jid>,
         probes: Vec<BareJid>,
-        teller: Option<&PendingBroadcast>,
+        broadcast: Option<&PendingBroadcast>,
         io: &mut Io<'_>,
     ) -> bool {
         let mut by_shard: BTreeMap<ShardId, (Vec<Jid>, Vec<BareJid>)> = BTreeMap::new();
@@ -301,8 +301,8 @@ impl Shard {
                 .push(account);
         }
         let shards = by_shard.len();
-        if let Some(teller) = teller.filter(|_| shards > 0) {
-            *self.telling.entry(teller.clone()).or_default() += shards;
+        if let Some(broadcast) = broadcast.filter(|_| shards > 0) {
+            *self.telling.entry(broadcast.clone()).or_default() += shards;
         }
         for (shard, (to, probes)) in by_shard {
             let number = self.stamp(io).0;
@@ -315,7 +315,7 @@ impl Shard {
                     to,
                     probes,
                 },
-                teller.cloned(),
+                broadcast.cloned(),
             ));
         }
         shards > 0

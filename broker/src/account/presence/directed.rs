@@ -29,29 +29,24 @@ impl Shard {
         match kind {
             PresenceType::Available => {
                 let account = session.full.bare();
-                let known = session.memory.as_ref().map_or(0, |memory| memory.directed.len());
+                let known = session.flags.as_ref().map_or(0, |flags| flags.directed.len());
                 // The account itself sees its resources, too.
                 let sees = session.presence.is_some()
                     && (to.bare_str() == account.as_str()
                         || self.state_between(&account, &to, io).map_err(unreadable)?.discloses());
-                if sees
-                    || session
-                        .memory
-                        .as_ref()
-                        .is_some_and(|memory| memory.directed.contains(&to))
-                {
+                if sees || session.flags.as_ref().is_some_and(|flags| flags.directed.contains(&to)) {
                     return Ok(false);
                 }
                 if known >= self.config.limits.directed_presence_max {
                     io.out.push(Output::Count(Event::Refused("directed-presence")));
                     return Err(StanzaError::resource_constraint().with_text("presence was sent to too many addresses"));
                 }
-                self.remember(transaction, place, |memory| memory.directed.push(to));
+                self.remember(transaction, place, |flags| flags.directed.push(to));
                 return Ok(true);
             }
             PresenceType::Unavailable => {
-                self.remember(transaction, place, |memory| {
-                    memory.directed.retain(|known| *known != to);
+                self.remember(transaction, place, |flags| {
+                    flags.directed.retain(|known| *known != to);
                 });
             }
             _ => {}
@@ -138,12 +133,12 @@ impl Shard {
         is_over: impl Fn(&Jid) -> bool,
         io: &Io<'_>,
     ) -> Vec<Jid> {
-        let memory = self.sessions.get(place).and_then(|session| session.memory.as_ref());
-        let shown = memory.iter().flat_map(|memory| &memory.directed);
+        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        let shown = flags.iter().flat_map(|flags| &flags.directed);
         let over: Vec<Jid> = shown.filter(|shown| is_over(shown)).cloned().collect();
         if !over.is_empty() {
-            self.remember(transaction, place, |memory| {
-                memory.directed.retain(|shown| !over.contains(shown));
+            self.remember(transaction, place, |flags| {
+                flags.directed.retain(|shown| !over.contains(shown));
             });
             self.remember_in_row(transaction, place, io);
         }
@@ -158,7 +153,7 @@ impl Shard {
         let key = session_key(&session.full.bare(), session.id);
         let row = self.row_after(transaction, &key, io);
         if let Some(mut row) = row.and_then(|row| SessionRow::decode(row).ok()) {
-            row.memory = session.memory.as_deref().map(SessionFlagsRow::from);
+            row.flags = session.flags.as_deref().map(SessionFlagsRow::from);
             transaction.put(key, &row);
         }
     }

@@ -15,7 +15,7 @@ use heronry_xmpp::stanza::{PresenceType, Stanza};
 
 /// A resource that is gone.
 #[derive(Clone, PartialEq, prost::Message)]
-struct FarewellRow {
+struct UnavailableRow {
     #[prost(string, tag = "1")]
     resource: String,
     /// Those with a subscription saw it.
@@ -26,39 +26,44 @@ struct FarewellRow {
     directed: Vec<String>,
 }
 
-fn farewell_key(account: &BareJid, session: SessionId) -> Key {
-    account_key(Table::Farewell, account.as_str(), &session.to_bytes())
+fn unavailable_key(account: &BareJid, session: SessionId) -> Key {
+    account_key(Table::Unavailable, account.as_str(), &session.to_bytes())
 }
 
 impl Shard {
     /// The session is about to end: whoever saw its resource is told.
-    pub(crate) fn bid_farewell(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
+    pub(crate) fn broadcast_unavailable(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        io: &mut Io<'_>,
+    ) {
         let Some(session) = self.sessions.get(place) else {
             return;
         };
         let (account, id) = (session.full.bare(), session.id);
-        let directed = session.memory.iter().flat_map(|memory| &memory.directed);
-        let row = FarewellRow {
+        let directed = session.flags.iter().flat_map(|flags| &flags.directed);
+        let row = UnavailableRow {
             resource: session.full.resource().to_owned(),
             was_available: session.presence.is_some(),
             directed: directed.map(|jid| jid.as_str().to_owned()).collect(),
         };
-        let teller = (!self.alone).then(|| PendingBroadcast::Farewell(account.clone(), id));
-        let told = self.becomes_unavailable(transaction, place, None, teller.as_ref(), io);
-        if told && teller.is_some() {
-            transaction.put(farewell_key(&account, id), &row);
+        let broadcast = (!self.alone).then(|| PendingBroadcast::Unavailable(account.clone(), id));
+        let told = self.becomes_unavailable(transaction, place, None, broadcast.as_ref(), io);
+        if told && broadcast.is_some() {
+            transaction.put(unavailable_key(&account, id), &row);
         }
     }
 
     /// A former leader may not have told everybody that this session has ended.
-    pub(crate) fn say_farewell_again(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
-        let key = farewell_key(account, session);
+    pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
+        let key = unavailable_key(account, session);
         let row = self.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
             tracing::error!(%error, "a farewell cannot be read");
             None
         });
         let Some(row) = row else { return };
-        let row = FarewellRow::decode(row).ok();
+        let row = UnavailableRow::decode(row).ok();
         let full = row.as_ref().and_then(|row| account.with_resource(&row.resource).ok());
         let mut transaction = Transaction::of(account);
         let mut told = false;
@@ -69,8 +74,8 @@ impl Shard {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
             let to = self.those_to_leave(account, row.was_available, directed, io);
             let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
-            let teller = PendingBroadcast::Farewell(account.clone(), session);
-            told = self.tell(&mut transaction, unavailable, to, Vec::new(), Some(&teller), io);
+            let broadcast = PendingBroadcast::Unavailable(account.clone(), session);
+            told = self.tell(&mut transaction, unavailable, to, Vec::new(), Some(&broadcast), io);
         }
         if !told {
             transaction.delete(key);
@@ -79,16 +84,16 @@ impl Shard {
     }
 
     /// One of those that are told of a presence has been.
-    pub(crate) fn has_told(&mut self, teller: PendingBroadcast, io: &mut Io<'_>) {
-        let Some(left) = self.telling.get_mut(&teller) else {
+    pub(crate) fn broadcast_done(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
+        let Some(left) = self.telling.get_mut(&broadcast) else {
             return;
         };
         *left -= 1;
         if *left > 0 {
             return;
         }
-        self.telling.remove(&teller);
-        match teller {
+        self.telling.remove(&broadcast);
+        match broadcast {
             PendingBroadcast::Frame(session, frame) => {
                 // The account may have something in flight that the frame has caused.
                 let Some(place) = self.sessions.find(session) else {
@@ -101,12 +106,12 @@ impl Shard {
                 transaction.effects.push(Effect::Done(session, frame));
                 self.finish(transaction, io);
             }
-            PendingBroadcast::Farewell(account, session) => {
-                if self.late_farewells.contains(&(account.clone(), session)) {
+            PendingBroadcast::Unavailable(account, session) => {
+                if self.late_unavailable.contains(&(account.clone(), session)) {
                     return;
                 }
                 let mut transaction = Transaction::of(&account);
-                transaction.delete(farewell_key(&account, session));
+                transaction.delete(unavailable_key(&account, session));
                 self.finish(transaction, io);
             }
         }
@@ -114,19 +119,19 @@ impl Shard {
 
     /// A shard has had no leader for so long that it is not waited for. A frame is accepted all the same; a farewell is said again
     /// when there is one.
-    pub(crate) fn tells_in_vain(&mut self, teller: PendingBroadcast, io: &mut Io<'_>) {
-        if let PendingBroadcast::Farewell(account, session) = &teller
-            && self.late_farewells.len() < self.config.limits.forwards_max
+    pub(crate) fn tells_in_vain(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
+        if let PendingBroadcast::Unavailable(account, session) = &broadcast
+            && self.late_unavailable.len() < self.config.limits.forwards_max
         {
-            self.late_farewells.insert((account.clone(), *session));
+            self.late_unavailable.insert((account.clone(), *session));
         }
-        self.has_told(teller, io);
+        self.broadcast_done(broadcast, io);
     }
 
     /// Some shard has a leader again.
-    pub(crate) fn say_late_farewells(&mut self, io: &mut Io<'_>) {
-        for (account, session) in std::mem::take(&mut self.late_farewells) {
-            self.say_farewell_again(&account, session, io);
+    pub(crate) fn broadcast_late_unavailable(&mut self, io: &mut Io<'_>) {
+        for (account, session) in std::mem::take(&mut self.late_unavailable) {
+            self.repeat_unavailable(&account, session, io);
         }
     }
 }

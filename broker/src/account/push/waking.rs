@@ -21,7 +21,7 @@ use heronry_xmpp::xep::push;
 impl Session {
     /// Whether its account has registrations, and its device is not expected to read.
     pub(crate) fn needs_waking(&self) -> bool {
-        self.uses.push && (!self.is_attached() || self.memory.as_ref().is_some_and(|flags| flags.inactive))
+        self.uses.push && (!self.is_attached() || self.flags.as_ref().is_some_and(|flags| flags.inactive))
     }
 }
 

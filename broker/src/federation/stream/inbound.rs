@@ -146,7 +146,7 @@ impl Inbound {
                 seen: Vec::new(),
                 unreleased: Vec::new(),
                 presence: None,
-                memory: None,
+                flags: None,
             })),
         }
     }

@@ -115,7 +115,7 @@ impl Peer {
                     delivery,
                 },
                 io,
-            )
+            );
         })
     }
 
@@ -156,7 +156,7 @@ impl Peer {
                     released: 0,
                     managed: None,
                     presence: None,
-                    memory: None,
+                    flags: None,
                     given: Vec::new(),
                 }));
                 return self.step(|stream, io| stream.from_shard(ToEdge::Bound { conn, result }, io));

@@ -68,7 +68,7 @@ impl Shard {
             .concat();
             self.enqueue_durable(transaction, shard, part, reference.into(), io);
             kept.shards.push(shard.0.into());
-            kept.numbers.push(self.owed(shard, io));
+            kept.numbers.push(self.last_durable(shard, io));
         }
         let row = OutgoingRow {
             kept,

@@ -190,7 +190,7 @@ impl Evaluation<'_> {
         let address = NodeAddress::new(self.address.service.clone(), whom.clone());
         let shard = self.config.map.shard_of(address.slot());
         let effect = PubsubEffect::Attached { address, attached };
-        self.effects.push(NodeEffect::Owe(shard, effect));
+        self.effects.push(NodeEffect::Durable(shard, effect));
     }
 
     /// A summary hears of attachments, or a node of other models.

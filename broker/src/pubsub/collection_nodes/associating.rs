@@ -262,7 +262,7 @@ impl Evaluation<'_> {
             news,
         };
         self.effects
-            .push(NodeEffect::Owe(shard, PubsubEffect::CollectionNotice(kin)));
+            .push(NodeEffect::Durable(shard, PubsubEffect::CollectionNotice(kin)));
     }
 
     /// This node.

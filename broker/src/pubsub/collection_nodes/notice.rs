@@ -77,12 +77,12 @@ pub struct Way {
     /// It is about a node, and not about items.
     pub of_nodes: bool,
     /// Nodes whose subscribers have it already.
-    pub told: Vec<Told>,
+    pub told: Vec<NotifiedNode>,
 }
 
 /// A node whose subscribers have a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct NotifiedNode {
     /// Which.
     pub node: Source,
     /// How far below that the notification is from.
@@ -108,12 +108,12 @@ pub(crate) struct WayRow {
     #[prost(bool, tag = "2")]
     of_nodes: bool,
     #[prost(message, repeated, tag = "3")]
-    told: Vec<ToldRow>,
+    told: Vec<NotifiedNodeRow>,
 }
 
-/// [`Told`] in a row.
+/// [`NotifiedNode`] in a row.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct ToldRow {
+pub(crate) struct NotifiedNodeRow {
     #[prost(message, optional, tag = "1")]
     node: Option<SourceRow>,
     #[prost(uint32, tag = "2")]
@@ -124,7 +124,7 @@ pub(crate) struct ToldRow {
 
 /// [`CollectionNotice`] in a row, without its address.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct KinRow {
+pub(crate) struct CollectionNoticeRow {
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(message, optional, tag = "2")]
@@ -166,16 +166,16 @@ impl Source {
     }
 }
 
-impl Told {
-    fn row(&self) -> ToldRow {
-        ToldRow {
+impl NotifiedNode {
+    fn row(&self) -> NotifiedNodeRow {
+        NotifiedNodeRow {
             node: Some(self.node.row()),
             depth: self.depth,
             number: self.number,
         }
     }
 
-    fn of_row(row: &ToldRow) -> Option<Self> {
+    fn of_row(row: &NotifiedNodeRow) -> Option<Self> {
         Some(Self {
             node: Source::of_row(row.node.as_ref()?)?,
             depth: row.depth,
@@ -189,7 +189,7 @@ impl Way {
         WayRow {
             depth: self.depth,
             of_nodes: self.of_nodes,
-            told: self.told.iter().map(Told::row).collect(),
+            told: self.told.iter().map(NotifiedNode::row).collect(),
         }
     }
 
@@ -197,16 +197,16 @@ impl Way {
         Self {
             depth: row.depth,
             of_nodes: row.of_nodes,
-            told: row.told.iter().filter_map(Told::of_row).collect(),
+            told: row.told.iter().filter_map(NotifiedNode::of_row).collect(),
         }
     }
 }
 
 impl CollectionNotice {
-    pub(crate) fn row(&self) -> KinRow {
-        let row = KinRow {
+    pub(crate) fn row(&self) -> CollectionNoticeRow {
+        let row = CollectionNoticeRow {
             from: Some(self.from.row()),
-            ..KinRow::default()
+            ..CollectionNoticeRow::default()
         };
         let (kind, flag) = match &self.news {
             News::Joined { created } => (JOINED, *created),
@@ -214,7 +214,7 @@ impl CollectionNotice {
             News::Adopted { by_aggregator } => (ADOPTED, *by_aggregator),
             News::Disowned => (DISOWNED, false),
             News::Event(event) => {
-                return KinRow {
+                return CollectionNoticeRow {
                     kind: EVENT,
                     origin: Some(event.origin.row()),
                     number: event.number,
@@ -225,10 +225,10 @@ impl CollectionNotice {
                 };
             }
         };
-        KinRow { kind, flag, ..row }
+        CollectionNoticeRow { kind, flag, ..row }
     }
 
-    pub(crate) fn of_row(address: NodeAddress, incarnation: u64, row: KinRow) -> Option<Self> {
+    pub(crate) fn of_row(address: NodeAddress, incarnation: u64, row: CollectionNoticeRow) -> Option<Self> {
         let news = match row.kind {
             JOINED => News::Joined { created: row.flag },
             LEFT => News::Left { deleted: row.flag },
@@ -272,7 +272,7 @@ mod tests {
             way: Way {
                 depth: 2,
                 of_nodes: true,
-                told: vec![Told {
+                told: vec![NotifiedNode {
                     node: from.clone(),
                     depth: 1,
                     number: 4,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::DEPTH_MAX;
-use super::notice::{CollectionNotice, Event, News, Source, Told, Way};
+use super::notice::{CollectionNotice, Event, News, NotifiedNode, Source, Way};
 use super::rows::{HeardRow, ParentRow, heard_key};
 use crate::pubsub::address::notification_id;
 use crate::pubsub::{Evaluation, Node, NodeId};
@@ -105,7 +105,7 @@ impl Evaluation<'_> {
     }
 
     fn pass_up(&mut self, node: &Node, mut event: Event) {
-        event.way.told.push(Told {
+        event.way.told.push(NotifiedNode {
             node: self.source(node),
             depth: event.way.depth,
             number: node.state.sequence,
@@ -122,7 +122,7 @@ impl Evaluation<'_> {
                 continue;
             }
             // Who is subscribed there as well has it from there.
-            event.way.told.push(Told {
+            event.way.told.push(NotifiedNode {
                 node: Source { node: id, incarnation },
                 depth: event.way.depth,
                 number: 0,

@@ -45,7 +45,7 @@ impl Evaluation<'_> {
                 address: self.address.clone(),
                 incarnation,
             };
-            self.effects.push(NodeEffect::Owe(ShardId(shard), rooted));
+            self.effects.push(NodeEffect::Durable(ShardId(shard), rooted));
         }
     }
 

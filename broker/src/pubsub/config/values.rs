@@ -18,7 +18,7 @@ const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 /// A kind of value.
 pub(super) trait Value {
     /// As a row keeps it.
-    type Kept;
+    type Stored;
     /// What a form says that the field holds.
     const TYPE: FieldType;
     /// What may be chosen.
@@ -27,10 +27,10 @@ pub(super) trait Value {
     const IS_OPEN: bool = false;
 
     /// As a form shows it.
-    fn shown(kept: &Self::Kept) -> Vec<String>;
+    fn shown(kept: &Self::Stored) -> Vec<String>;
 
     /// Reads what was submitted; `None` when it makes no sense.
-    fn read(values: &[String], limits: &Limits) -> Option<Self::Kept>;
+    fn read(values: &[String], limits: &Limits) -> Option<Self::Stored>;
 }
 
 /// Defines an enumeration whose values are words in forms and numbers in rows.
@@ -42,7 +42,7 @@ macro_rules! choices {
         pub(crate) enum $name { $($(#[$of])* $variant = $number,)* }
 
         impl Value for $name {
-            type Kept = i32;
+            type Stored = i32;
             const TYPE: FieldType = FieldType::ListSingle;
             const WORDS: &'static [&'static str] = &[$($word,)*];
 
@@ -173,7 +173,7 @@ macro_rules! values {
         pub(super) struct $name;
 
         impl Value for $name {
-            type Kept = $kept;
+            type Stored = $kept;
             const TYPE: FieldType = FieldType::$type_;
             const IS_OPEN: bool = matches!(FieldType::$type_, FieldType::ListSingle | FieldType::ListMulti);
 

@@ -63,7 +63,7 @@ impl Terms {
 
 /// What the subscriber's shard knows of a subscription.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct FollowerRow {
+pub struct SubscriberRow {
     /// What the subscriber has chosen.
     #[prost(message, optional, tag = "1")]
     pub(crate) options: Option<Options>,
@@ -75,9 +75,9 @@ pub struct FollowerRow {
     pub(crate) last_on_presence: bool,
 }
 
-impl Eq for FollowerRow {}
+impl Eq for SubscriberRow {}
 
-impl FollowerRow {
+impl SubscriberRow {
     /// What a node's configuration and a subscription make of it.
     pub(crate) fn of(config: &Config, subscription: &SubscriptionRow) -> Self {
         Self {
@@ -129,7 +129,7 @@ pub enum PubsubEffect {
         /// Which of its subscriptions.
         subid: String,
         /// What is asked of notifications.
-        row: FollowerRow,
+        row: SubscriberRow,
     },
     /// This subscription is not notified any more.
     Unfollow {
@@ -153,7 +153,7 @@ pub enum PubsubEffect {
         /// Who is subscribed.
         contact: BareJid,
         /// What the roster said.
-        standing: RosterRelation,
+        roster_relation: RosterRelation,
     },
     /// The roster of an owner says something else about a subscriber.
     RelationChanged {
@@ -164,7 +164,7 @@ pub enum PubsubEffect {
         /// Who is subscribed.
         contact: BareJid,
         /// What the roster says now.
-        standing: RosterRelation,
+        roster_relation: RosterRelation,
     },
     /// A node hears of its child or its collection (XEP-0248). Not below feature level 3.
     CollectionNotice(CollectionNotice),

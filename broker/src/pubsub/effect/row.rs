@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Finding, FollowerRow, Notify, PubsubEffect, Terms};
+use super::{Finding, Notify, PubsubEffect, SubscriberRow, Terms};
 use crate::pubsub::attachments::Attached;
-use crate::pubsub::collection_nodes::notice::{CollectionNotice, KinRow, Way, WayRow};
+use crate::pubsub::collection_nodes::notice::{CollectionNotice, CollectionNoticeRow, Way, WayRow};
 use crate::pubsub::{NodeAddress, RosterRelation};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
@@ -26,7 +26,7 @@ struct EffectRow {
     #[prost(string, tag = "5")]
     subid: String,
     #[prost(message, optional, tag = "6")]
-    follower: Option<FollowerRow>,
+    follower: Option<SubscriberRow>,
     #[prost(uint64, tag = "7")]
     number: u64,
     #[prost(bool, tag = "8")]
@@ -54,7 +54,7 @@ struct EffectRow {
     #[prost(message, optional, tag = "30")]
     way: Option<WayRow>,
     #[prost(message, optional, tag = "31")]
-    kin: Option<KinRow>,
+    kin: Option<CollectionNoticeRow>,
     #[prost(bool, tag = "32")]
     silent: bool,
     #[prost(message, optional, tag = "33")]
@@ -70,7 +70,7 @@ const AVAILABLE: u32 = 6;
 const NOTIFY_CONTACTS: u32 = 7;
 const GRANT: u32 = 8;
 const STANDS: u32 = 9;
-const KIN: u32 = 20;
+const COLLECTION_NOTICE: u32 = 20;
 const ROOTED: u32 = 21;
 const ATTACHED: u32 = 22;
 
@@ -107,12 +107,12 @@ impl PubsubEffect {
             stanza: notify.stanza.encode(),
             ..row.clone()
         };
-        let about = |incarnation, contact: &BareJid, standing: &RosterRelation| EffectRow {
+        let about = |incarnation, contact: &BareJid, roster_relation: &RosterRelation| EffectRow {
             kind: STANDS,
             incarnation,
             jid: contact.to_string(),
-            subscribed: standing.subscribed,
-            groups: standing.groups.clone(),
+            subscribed: roster_relation.subscribed,
+            groups: roster_relation.groups.clone(),
             ..row.clone()
         };
         match self {
@@ -128,7 +128,7 @@ impl PubsubEffect {
                 ..notified(notify)
             },
             Self::CollectionNotice(kin) => EffectRow {
-                kind: KIN,
+                kind: COLLECTION_NOTICE,
                 incarnation: kin.incarnation,
                 kin: Some(kin.row()),
                 ..row
@@ -173,19 +173,19 @@ impl PubsubEffect {
                 incarnation,
                 owner,
                 contact,
-                standing,
+                roster_relation,
                 ..
             } => EffectRow {
                 kind: GRANT,
                 owner: owner.to_string(),
-                ..about(*incarnation, contact, standing)
+                ..about(*incarnation, contact, roster_relation)
             },
             Self::RelationChanged {
                 incarnation,
                 contact,
-                standing,
+                roster_relation,
                 ..
-            } => about(*incarnation, contact, standing),
+            } => about(*incarnation, contact, roster_relation),
             Self::Report {
                 incarnation,
                 jid,
@@ -275,7 +275,7 @@ impl PubsubEffect {
             }
             GRANT | STANDS => {
                 let contact = BareJid::parse(&row.jid).ok()?;
-                let standing = RosterRelation {
+                let roster_relation = RosterRelation {
                     subscribed: row.subscribed,
                     groups: row.groups,
                 };
@@ -285,14 +285,14 @@ impl PubsubEffect {
                         incarnation,
                         owner: BareJid::parse(&row.owner).ok()?,
                         contact,
-                        standing,
+                        roster_relation,
                     }
                 } else {
                     Self::RelationChanged {
                         address,
                         incarnation,
                         contact,
-                        standing,
+                        roster_relation,
                     }
                 });
             }
@@ -301,7 +301,9 @@ impl PubsubEffect {
                 return Some(Self::Attached { address, attached });
             }
             ROOTED => return Some(Self::Rooted { address, incarnation }),
-            KIN => return CollectionNotice::of_row(address, incarnation, row.kin?).map(Self::CollectionNotice),
+            COLLECTION_NOTICE => {
+                return CollectionNotice::of_row(address, incarnation, row.kin?).map(Self::CollectionNotice);
+            }
             UNDELIVERABLE => Finding::Undeliverable,
             UNAVAILABLE => Finding::Unavailable,
             AVAILABLE => Finding::Available { since: row.number },
@@ -351,7 +353,7 @@ mod tests {
                 incarnation,
                 jid: jid.clone(),
                 subid: subid.clone(),
-                row: FollowerRow {
+                row: SubscriberRow {
                     options: Some(Options::by_default()),
                     since: 3,
                     last_on_presence: true,
@@ -371,7 +373,7 @@ mod tests {
                 has_followers: true,
             });
         }
-        let standing = RosterRelation {
+        let roster_relation = RosterRelation {
             subscribed: true,
             groups: vec!["Friends".to_owned()],
         };
@@ -380,13 +382,13 @@ mod tests {
             incarnation,
             owner: BareJid::parse("romeo@example.org").expect("an address"),
             contact: jid.to_bare(),
-            standing: standing.clone(),
+            roster_relation: roster_relation.clone(),
         });
         effects.push(PubsubEffect::RelationChanged {
             address: address.clone(),
             incarnation,
             contact: jid.to_bare(),
-            standing,
+            roster_relation,
         });
         for finding in [
             Finding::Undeliverable,

@@ -38,7 +38,7 @@ impl Evaluation<'_> {
             subid: subid.to_owned(),
         };
         let shard = self.config.shard_of_jid(jid);
-        self.effects.push(NodeEffect::Owe(shard, unfollow));
+        self.effects.push(NodeEffect::Durable(shard, unfollow));
     }
 
     /// Whether the account whose node it is blocks somebody.

@@ -18,17 +18,17 @@ impl Evaluation<'_> {
         let contacts = contacts(&self.rows(), account, max).map_err(crate::pubsub::unreadable)?;
         let mut to = vec![Jid::from(account)];
         for (contact, row) in contacts {
-            let (contact, standing) = (contact.to_bare(), RosterRelation::of(row));
+            let (contact, roster_relation) = (contact.to_bare(), RosterRelation::of(row));
             let jid = Jid::from(&contact);
-            if standing.subscribed
+            if roster_relation.subscribed
                 && (self.config.is_account(&jid) || self.config.reaches(&jid))
-                && self.welcomes(node, &contact, &standing)?
+                && self.welcomes(node, &contact, &roster_relation)?
             {
                 to.push(jid);
             }
         }
-        for device in self.sharers.into_iter().flatten() {
-            if self.is_open_to_sharer(node, device)? {
+        for device in self.directed_presence.into_iter().flatten() {
+            if self.is_open_to_directed_presence(node, device)? {
                 to.push(device.clone());
             }
         }
@@ -54,15 +54,15 @@ impl Evaluation<'_> {
     }
 
     /// Whether a device that shows itself to the account is notified for that reason: whoever is subscribed to the account's presence is anyway.
-    fn is_open_to_sharer(&self, node: &Node, device: &Jid) -> Result<bool, StanzaError> {
+    fn is_open_to_directed_presence(&self, node: &Node, device: &Jid) -> Result<bool, StanzaError> {
         let account = device.to_bare();
-        let standing = self.standing_here(&account)?;
+        let roster_relation = self.relation_here(&account)?;
         let is_open = node.config.access_model() == AccessModel::Open;
-        Ok(is_open && !standing.subscribed && self.welcomes(node, &account, &standing)?)
+        Ok(is_open && !roster_relation.subscribed && self.welcomes(node, &account, &roster_relation)?)
     }
 
     /// What the roster of the account whose node it is says about somebody.
-    pub(crate) fn standing_here(&self, contact: &BareJid) -> Result<RosterRelation, StanzaError> {
+    pub(crate) fn relation_here(&self, contact: &BareJid) -> Result<RosterRelation, StanzaError> {
         let row: Option<ContactRow> = self.read(&contact_key(&self.address.service, contact.as_str()))?;
         Ok(row.map_or_else(RosterRelation::default, RosterRelation::of))
     }
@@ -72,7 +72,7 @@ impl Evaluation<'_> {
         &self,
         node: &Node,
         entity: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
     ) -> Result<bool, StanzaError> {
         if *entity == self.address.service {
             return Ok(true);
@@ -88,7 +88,7 @@ impl Evaluation<'_> {
             Affiliation::Outcast | Affiliation::PublishOnly => false,
             Affiliation::None => match node.config.access_model() {
                 AccessModel::Open => true,
-                AccessModel::Presence | AccessModel::Roster => node.config.lets_in(standing),
+                AccessModel::Presence | AccessModel::Roster => node.config.lets_in(roster_relation),
                 AccessModel::Authorize | AccessModel::Whitelist => false,
             },
         })
@@ -101,12 +101,14 @@ impl Evaluation<'_> {
             return Ok(());
         }
         let entity = self.origin.to_bare();
-        let standing = self.standing_here(&entity)?;
-        let shares = self.sharers.is_some_and(|sharers| sharers.contains(self.origin));
-        let is_near = standing.subscribed
+        let roster_relation = self.relation_here(&entity)?;
+        let shares = self
+            .directed_presence
+            .is_some_and(|directed_presence| directed_presence.contains(self.origin));
+        let is_near = roster_relation.subscribed
             || entity == self.address.service
-            || (shares && self.is_open_to_sharer(&node, self.origin)?);
-        if is_near && self.welcomes(&node, &entity, &standing)? {
+            || (shares && self.is_open_to_directed_presence(&node, self.origin)?);
+        if is_near && self.welcomes(&node, &entity, &roster_relation)? {
             let to = self.origin.clone();
             self.send_last_item(&node, &to)?;
         }
@@ -116,12 +118,12 @@ impl Evaluation<'_> {
     /// Whether the account's list of nodes shows this one to who asks (§6.2): it may subscribe, or have the items.
     pub(crate) fn shows(&self, node: &Node) -> Result<bool, StanzaError> {
         let entity = self.origin.to_bare();
-        let standing = self.standing_here(&entity)?;
+        let roster_relation = self.relation_here(&entity)?;
         let asks_an_owner = node.config.access_model() == AccessModel::Authorize
             && !matches!(
                 self.affiliation(node, &entity)?,
                 Affiliation::Outcast | Affiliation::PublishOnly
             );
-        Ok(asks_an_owner || self.welcomes(node, &entity, &standing)?)
+        Ok(asks_an_owner || self.welcomes(node, &entity, &roster_relation)?)
     }
 }

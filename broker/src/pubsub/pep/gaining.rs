@@ -46,8 +46,8 @@ impl Evaluation<'_> {
         if !self.address.is_of_account() {
             return Ok(false);
         }
-        let standing = self.standing_here(contact)?;
-        Ok(standing.subscribed && self.welcomes(node, contact, &standing)?)
+        let roster_relation = self.relation_here(contact)?;
+        Ok(roster_relation.subscribed && self.welcomes(node, contact, &roster_relation)?)
     }
 
     /// Notifies these of the last item, as far as they are interested.

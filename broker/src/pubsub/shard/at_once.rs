@@ -5,12 +5,12 @@
 //! forgets a notification after it has heard that it is done. A shard that starts over meanwhile hears of it again, and knows by its number
 //! that everybody has it.
 
-use super::fanout::Follower;
+use super::fanout::Subscriber;
 use super::notifying::count_notified;
 use crate::account::delivery::Disposition;
 use crate::link::Durable;
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::followers_prefix;
+use crate::pubsub::subscribers_prefix;
 use crate::shard::durable::UNNOTED_LEVEL;
 use crate::shard::{Io, Shard};
 use heronry_xmpp::stanza::Kind;
@@ -26,11 +26,11 @@ impl Shard {
         if !self.alone || self.feature_level < UNNOTED_LEVEL || !is_plain || !self.is_next(notify) {
             return false;
         }
-        let prefix = followers_prefix(self.id, &notify.address, notify.incarnation);
+        let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);
         let Some(few) = self.few_followers(&prefix, io) else {
             return false;
         };
-        let followers = Follower::read_all(few, prefix.len());
+        let followers = Subscriber::read_all(few, prefix.len());
         let one_each = followers
             .windows(2)
             .all(|pair| matches!(pair, [one, other] if one.jid != other.jid));
@@ -57,7 +57,7 @@ impl Shard {
     }
 
     /// Whether a subscriber either has nothing to get, or sessions that can take it now.
-    fn takes_at_once(&self, notify: &Notify, follower: &Follower, io: &Io<'_>) -> bool {
+    fn takes_at_once(&self, notify: &Notify, follower: &Subscriber, io: &Io<'_>) -> bool {
         let (jid, options) = (&follower.jid, follower.options());
         if follower.row.since >= notify.number || !options.deliver {
             return true;

@@ -11,7 +11,7 @@ use crate::foreign::Outgoing;
 use crate::link::{Durable, Forward, LastItemsRequest, Origin, ShardId, ToPeer};
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::pep;
-use crate::pubsub::{Evaluation, NodeAddress, NodeEffect, NodeId, follower_key, node_count_key};
+use crate::pubsub::{Evaluation, NodeAddress, NodeEffect, NodeId, node_count_key, subscriber_key};
 use crate::session::Receipt;
 use crate::shard::{Effect, Io, SessionIndex, Shard, Transaction};
 use heronry_rows::Rows;
@@ -133,7 +133,7 @@ impl Shard {
                 .resource()
                 .is_some_and(|name| self.sessions.of_resource(account.as_str(), name).is_none())
             {
-                self.sharer_is_gone(&mut transaction, &notify.address, contact, io);
+                self.directed_presence_is_gone(&mut transaction, &notify.address, contact, io);
                 self.finish_within(&mut page, transaction, io);
                 continue;
             }
@@ -156,7 +156,7 @@ impl Shard {
     fn is_follower(&self, notify: &Notify, full: &Jid, io: &Io<'_>) -> bool {
         let rows = self.overlay.over(io.rows);
         [full.clone(), Jid::from(full.to_bare())].iter().any(|jid| {
-            let prefix = follower_key(self.id, &notify.address, notify.incarnation, jid, "");
+            let prefix = subscriber_key(self.id, &notify.address, notify.incarnation, jid, "");
             rows.scan(&prefix, &prefix, 1).is_ok_and(|found| !found.is_empty())
         })
     }
@@ -179,12 +179,8 @@ impl Shard {
         let mut accounts: BTreeSet<BareJid> = seen.map(|(contact, _)| contact.to_bare()).collect();
         accounts.insert(account);
         // XEP-0060 §9.1.3.
-        let memory = self.sessions.get(place).and_then(|session| session.memory.as_ref());
-        accounts.extend(
-            memory
-                .iter()
-                .flat_map(|memory| memory.directed.iter().map(Jid::to_bare)),
-        );
+        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        accounts.extend(flags.iter().flat_map(|flags| flags.directed.iter().map(Jid::to_bare)));
         let accounts = accounts.into_iter().collect();
         self.want_last_items_of(transaction, place, accounts, nodes, io);
     }
@@ -268,10 +264,10 @@ impl Shard {
 
     /// The message with the last item of a node, if this resource gets one.
     pub(crate) fn last_item(&mut self, address: &NodeAddress, resource: &Jid, io: &mut Io<'_>) -> Option<Stanza> {
-        let (now, config, standings) = (self.stamp(io), Arc::clone(&self.config), HashMap::new());
+        let (now, config, relations) = (self.stamp(io), Arc::clone(&self.config), HashMap::new());
         let rows = self.overlay.over(io.rows);
-        let mut evaluation = Evaluation::new(resource, address, now, &config, &standings, rows);
-        evaluation.sharers = self.pubsub.sharers.get(&address.service);
+        let mut evaluation = Evaluation::new(resource, address, now, &config, &relations, rows);
+        evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
         if let Err(refusal) = evaluation.last_item_for_contact() {
             tracing::error!(?refusal, "a last item cannot be read");
             return None;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::fanout::Follower;
+use super::fanout::Subscriber;
 use super::followers::follower_of;
 use crate::pubsub::body_of;
-use crate::pubsub::effect::{FollowerRow, Notify};
+use crate::pubsub::effect::{Notify, SubscriberRow};
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value, Write};
@@ -100,7 +100,7 @@ impl Shard {
         transaction: &mut Transaction,
         notify: &Notify,
         stamp: u64,
-        follower: &Follower,
+        follower: &Subscriber,
         stanza: &Stanza,
         io: &Io<'_>,
     ) {
@@ -183,9 +183,9 @@ impl Shard {
         if self.config.is_foreign(jid) {
             return self.durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
         }
-        let follower = shard_key(Table::PubsubFollower, self.id.0, name);
+        let follower = shard_key(Table::PubsubSubscriber, self.id.0, name);
         let follower = self.overlay.over(io.rows).row(&follower).ok().flatten();
-        let follower = follower.and_then(|row| FollowerRow::decode(row).ok());
+        let follower = follower.and_then(|row| SubscriberRow::decode(row).ok());
         let Some(options) = follower.and_then(|row| row.options) else {
             return;
         };
@@ -250,7 +250,7 @@ impl Shard {
     pub(super) fn last_of_digest(
         &self,
         transaction: &mut Transaction,
-        subscriptions: &[Follower],
+        subscriptions: &[Subscriber],
         last: &Stanza,
         io: &Io<'_>,
     ) -> Option<Stanza> {

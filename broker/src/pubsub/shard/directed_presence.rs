@@ -18,10 +18,10 @@ use heronry_xmpp::stanza::PresenceType;
 const FEATURE_LEVEL: u32 = 5;
 
 /// The SubID by which their shards speak of them; those of subscriptions are numbers.
-pub(super) const SHARER: &str = "presence";
+pub(super) const DIRECTED_PRESENCE: &str = "presence";
 
 /// Devices that one account knows. Beyond: the next are not notified.
-const SHARERS_MAX: usize = 256;
+const DIRECTED_PRESENCE_MAX: usize = 256;
 
 /// Devices that a new leader reads.
 const ROWS_MAX: usize = 1 << 20;
@@ -37,11 +37,11 @@ impl Shard {
         io: &Io<'_>,
     ) {
         match kind {
-            PresenceType::Unavailable => self.forget_sharer(transaction, account, device),
+            PresenceType::Unavailable => self.forget_directed_presence(transaction, account, device),
             PresenceType::Available if self.is_worth_knowing(account, device, io) => {
-                let known = self.pubsub.sharers.entry(account.clone()).or_default();
-                if known.len() < SHARERS_MAX && known.insert(device.clone()) {
-                    let key = self.sharer_key(account, device.as_str());
+                let known = self.pubsub.directed_presence.entry(account.clone()).or_default();
+                if known.len() < DIRECTED_PRESENCE_MAX && known.insert(device.clone()) {
+                    let key = self.directed_presence_key(account, device.as_str());
                     transaction.writes.push(Write::Put(key, Value::new()));
                 }
             }
@@ -69,42 +69,47 @@ impl Shard {
     /// Whether the account notifies a device for that reason.
     pub(crate) fn is_sharer(&self, account: &BareJid, device: &Jid) -> bool {
         self.pubsub
-            .sharers
+            .directed_presence
             .get(account)
             .is_some_and(|known| known.contains(device))
     }
 
     /// It does so no more.
-    pub(crate) fn forget_sharer(&mut self, transaction: &mut Transaction, account: &BareJid, device: &Jid) {
-        let Some(known) = self.pubsub.sharers.get_mut(account) else {
+    pub(crate) fn forget_directed_presence(&mut self, transaction: &mut Transaction, account: &BareJid, device: &Jid) {
+        let Some(known) = self.pubsub.directed_presence.get_mut(account) else {
             return;
         };
         if known.remove(device) {
-            transaction.delete(self.sharer_key(account, device.as_str()));
+            transaction.delete(self.directed_presence_key(account, device.as_str()));
         }
-        if self.pubsub.sharers.get(account).is_some_and(|known| known.is_empty()) {
-            self.pubsub.sharers.remove(account);
+        if self
+            .pubsub
+            .directed_presence
+            .get(account)
+            .is_some_and(|known| known.is_empty())
+        {
+            self.pubsub.directed_presence.remove(account);
         }
     }
 
     /// A device that leaves has told this account.
     pub(crate) fn stops_sharing(&mut self, account: &BareJid, device: &Jid, io: &mut Io<'_>) {
-        if self.pubsub.sharers.contains_key(account) {
+        if self.pubsub.directed_presence.contains_key(account) {
             let mut transaction = Transaction::of(account);
-            self.forget_sharer(&mut transaction, account, device);
+            self.forget_directed_presence(&mut transaction, account, device);
             self.finish(transaction, io);
         }
     }
 
     /// An account is removed.
-    pub(crate) fn forget_sharers(&mut self, transaction: &mut Transaction, account: &BareJid) {
-        for device in self.pubsub.sharers.remove(account).into_iter().flatten() {
-            transaction.delete(self.sharer_key(account, device.as_str()));
+    pub(crate) fn forget_directed_presences(&mut self, transaction: &mut Transaction, account: &BareJid) {
+        for device in self.pubsub.directed_presence.remove(account).into_iter().flatten() {
+            transaction.delete(self.directed_presence_key(account, device.as_str()));
         }
     }
 
     /// A device is notified for that reason, and there is no such device.
-    pub(super) fn sharer_is_gone(
+    pub(super) fn directed_presence_is_gone(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
@@ -116,7 +121,7 @@ impl Shard {
             address.clone(),
             0,
             device.clone(),
-            SHARER,
+            DIRECTED_PRESENCE,
             Finding::Unavailable,
             io,
         );
@@ -130,25 +135,25 @@ impl Shard {
         account: BareJid,
         io: &mut Io<'_>,
     ) {
-        let memory = self.sessions.get(place).and_then(|session| session.memory.as_ref());
-        if let Some(interests) = memory.and_then(|memory| memory.interests.clone()) {
+        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
             self.want_last_items_of(transaction, place, vec![account], &interests.nodes, io);
         }
     }
 
-    fn sharer_key(&self, account: &BareJid, device: &str) -> Key {
+    fn directed_presence_key(&self, account: &BareJid, device: &str) -> Key {
         let rest = [account.as_str().as_bytes(), &[0], device.as_bytes()].concat();
         shard_key(Table::PubsubDirectedPresence, self.id.0, &rest)
     }
 
     /// A term begins.
-    pub(super) fn know_sharers(&mut self, io: &Io<'_>) {
+    pub(super) fn load_directed_presence(&mut self, io: &Io<'_>) {
         let prefix = shard_key(Table::PubsubDirectedPresence, self.id.0, &[]);
         let rows = io.rows.scan(&prefix, &prefix, ROWS_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, "who shows itself to accounts cannot be read");
             Vec::new()
         });
-        self.pubsub.sharers = BTreeMap::new();
+        self.pubsub.directed_presence = BTreeMap::new();
         for (key, _) in rows {
             let read = || {
                 let rest = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
@@ -156,7 +161,7 @@ impl Shard {
                 Some((BareJid::parse(account).ok()?, Jid::parse(device).ok()?))
             };
             if let Some((account, device)) = read() {
-                self.pubsub.sharers.entry(account).or_default().insert(device);
+                self.pubsub.directed_presence.entry(account).or_default().insert(device);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::ACCOUNTS_LEVEL;
 use super::asked::Asked;
-use super::directed_presence::SHARER;
+use super::directed_presence::DIRECTED_PRESENCE;
 use super::evicting::Evicting;
 use super::relations::{Known, Whom};
 use crate::account::disco;
@@ -16,7 +16,7 @@ use crate::pubsub::order_by::InOrder;
 use crate::pubsub::types::Types;
 use crate::pubsub::{
     Action, Evaluation, Listing, Merging, NodeAddress, NodeEffect, Question, Refusal, RosterRelation, Verdict,
-    event_key, follower_key, is_get_pending, leftover_key, pending_asked,
+    event_key, is_get_pending, leftover_key, pending_asked, subscriber_key,
 };
 use crate::session::Receipt;
 use crate::shard::scans::Subject;
@@ -133,7 +133,7 @@ impl Shard {
             &mut transaction,
             &address,
             &origin,
-            &known.standings,
+            &known.relations,
             io,
             |evaluation| {
                 evaluation.relatives = known.relatives.clone();
@@ -185,7 +185,7 @@ impl Shard {
         transaction: &mut Transaction,
         address: &NodeAddress,
         origin: &Jid,
-        standings: &HashMap<BareJid, RosterRelation>,
+        relations: &HashMap<BareJid, RosterRelation>,
         io: &mut Io<'_>,
         evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<Option<Element>, Refusal>,
     ) -> Result<Option<Element>, Refusal> {
@@ -193,11 +193,11 @@ impl Shard {
         let config = Arc::clone(&self.config);
         let rows = self.overlay.over(io.rows);
         let pressure = |shard| self.peers.pressure(shard, io.elapsed);
-        let mut evaluation = Evaluation::new(origin, address, now, &config, standings, rows);
+        let mut evaluation = Evaluation::new(origin, address, now, &config, relations, rows);
         evaluation.pressure = &pressure;
         evaluation.feature_level = self.feature_level;
         evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
-        evaluation.sharers = self.pubsub.sharers.get(&address.service);
+        evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
         let answer = evaluate(&mut evaluation);
         if let Some(reason) = evaluation.strained {
             io.out.push(Output::Count(Event::Refused(reason)));
@@ -228,8 +228,8 @@ impl Shard {
         match effect {
             NodeEffect::Send(message) => self.durably(transaction, Arc::new(message), io),
             // Older programs do not know it.
-            NodeEffect::Owe(_, PubsubEffect::Grant { .. }) if self.feature_level < ACCOUNTS_LEVEL => {}
-            NodeEffect::Owe(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
+            NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.feature_level < ACCOUNTS_LEVEL => {}
+            NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
             NodeEffect::Notify(notify, shards) => {
                 let effect = PubsubEffect::Notify(notify);
                 if let [shard] = shards[..] {
@@ -309,7 +309,7 @@ impl Shard {
                 row,
             } => {
                 if !row.options.unwrap_or_default().digest {
-                    let follower = follower_key(self.id, address, *incarnation, jid, subid);
+                    let follower = subscriber_key(self.id, address, *incarnation, jid, subid);
                     self.end_digest(&follower, io);
                 }
                 self.keep_follower(transaction, address, *incarnation, jid, subid, row);
@@ -320,7 +320,7 @@ impl Shard {
                 jid,
                 subid,
             } => {
-                let follower = follower_key(self.id, address, *incarnation, jid, subid);
+                let follower = subscriber_key(self.id, address, *incarnation, jid, subid);
                 self.forget_digest(transaction, &follower, io);
                 self.drop_follower(transaction, address, *incarnation, jid, subid);
             }
@@ -329,17 +329,17 @@ impl Shard {
                 incarnation,
                 owner,
                 contact,
-                standing,
-            } => self.keep_grant(transaction, address, *incarnation, owner, contact, standing, io),
+                roster_relation,
+            } => self.keep_grant(transaction, address, *incarnation, owner, contact, roster_relation, io),
             PubsubEffect::RelationChanged {
                 address,
                 incarnation,
                 contact,
-                standing,
+                roster_relation,
             } => {
                 let origin = Jid::from(contact);
                 let heard = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.hear_standing(*incarnation, contact, standing)?;
+                    evaluation.relation_changed(*incarnation, contact, roster_relation)?;
                     Ok(None)
                 });
                 if let Err(refusal) = heard {
@@ -371,7 +371,7 @@ impl Shard {
             }
             PubsubEffect::Report {
                 address, jid, subid, ..
-            } if subid == SHARER => self.forget_sharer(transaction, &address.service, jid),
+            } if subid == DIRECTED_PRESENCE => self.forget_directed_presence(transaction, &address.service, jid),
             PubsubEffect::Report {
                 address,
                 incarnation,

@@ -12,8 +12,8 @@ use crate::account::delivery::Disposition;
 use crate::account::stored::is_storable;
 use crate::foreign::Outgoing;
 use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, ToEdge};
-use crate::pubsub::effect::{Finding, FollowerRow, Notify};
-use crate::pubsub::{NodeAddress, Options, followers_prefix, node_of_notification, subscriber_of};
+use crate::pubsub::effect::{Finding, Notify, SubscriberRow};
+use crate::pubsub::{NodeAddress, Options, node_of_notification, subscriber_of, subscribers_prefix};
 use crate::shard::{Effect, Io, SessionIndex, Shard, Transaction};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::{FullJid, Jid};
@@ -56,7 +56,7 @@ impl<'a> Page<'a> {
     }
 
     /// The notification as it is for these subscriptions of one address, if that is not as for everybody.
-    fn own(&mut self, wanting: &[&Follower], several: bool) -> Option<Stanza> {
+    fn own(&mut self, wanting: &[&Subscriber], several: bool) -> Option<Stanza> {
         let stanza = &self.notify.stanza;
         let with_body = if wanting.iter().any(|follower| follower.options().include_body) {
             self.with_body.get_or_insert_with(|| digests::with_body(stanza)).clone()
@@ -92,15 +92,15 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> Option<Key> {
         let full = rows.len() == self.config.limits.pubsub.follower_rows;
-        let prefix = followers_prefix(self.id, &notify.address, notify.incarnation).len();
-        let mut followers = Follower::read_all(rows, prefix);
+        let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation).len();
+        let mut followers = Subscriber::read_all(rows, prefix);
         let next = if full { leave_for_next(&mut followers) } else { None };
         self.notify_these(notify, stamp, &followers, io);
         next
     }
 
     /// Notifies followers; those of one address follow each other.
-    pub(super) fn notify_these(&mut self, notify: &Notify, stamp: u64, followers: &[Follower], io: &mut Io<'_>) {
+    pub(super) fn notify_these(&mut self, notify: &Notify, stamp: u64, followers: &[Subscriber], io: &mut Io<'_>) {
         let mut page = Page::new(notify, stamp, self.perhaps_delivered_after(notify, stamp));
         for subscriptions in followers.chunk_by(|one, other| one.jid == other.jid) {
             if !notify.silent {
@@ -127,7 +127,7 @@ impl Shard {
     }
 
     /// Gives a notification to one subscriber, once for all its subscriptions that want it (XEP-0060 §6.1.6).
-    fn notify_subscriber(&mut self, page: &mut Page<'_>, subscriptions: &[Follower], io: &mut Io<'_>) {
+    fn notify_subscriber(&mut self, page: &mut Page<'_>, subscriptions: &[Subscriber], io: &mut Io<'_>) {
         let Some(jid) = subscriptions.first().map(|follower| &follower.jid) else {
             return;
         };
@@ -373,7 +373,7 @@ impl Shard {
 
 /// A full page ends with the last address that is wholly on it: the subscriptions of one address are notified together. Returns where the
 /// next page begins.
-fn leave_for_next(followers: &mut Vec<Follower>) -> Option<Key> {
+fn leave_for_next(followers: &mut Vec<Subscriber>) -> Option<Key> {
     let last = followers.last()?;
     let whole = followers.iter().take_while(|follower| follower.jid != last.jid).count();
     if whole == 0 {
@@ -394,14 +394,14 @@ fn addressee(jid: &Jid, device: &FullJid) -> Option<Addressee> {
 }
 
 /// A subscription of somebody in this shard.
-pub(super) struct Follower {
+pub(super) struct Subscriber {
     pub(super) key: Key,
     pub(super) jid: Jid,
     subid: String,
-    pub(super) row: FollowerRow,
+    pub(super) row: SubscriberRow,
 }
 
-impl Follower {
+impl Subscriber {
     /// The followers of a node, whose rows begin with so many bytes.
     pub(super) fn read_all(rows: Vec<(Key, Value)>, prefix: usize) -> Vec<Self> {
         rows.into_iter().filter_map(|row| Self::read(row, prefix)).collect()
@@ -409,7 +409,7 @@ impl Follower {
 
     fn read((key, row): (Key, Value), prefix: usize) -> Option<Self> {
         let (jid, subid) = key.get(prefix..).and_then(subscriber_of)?;
-        let row = FollowerRow::decode(row).ok()?;
+        let row = SubscriberRow::decode(row).ok()?;
         Some(Self { key, jid, subid, row })
     }
 
@@ -419,8 +419,8 @@ impl Follower {
 }
 
 /// XEP-0060 §7.1.2.4: for which subscriptions it is.
-fn headers(wanting: &[&Follower]) -> Element {
-    let header = |follower: &&Follower| {
+fn headers(wanting: &[&Subscriber]) -> Element {
+    let header = |follower: &&Subscriber| {
         Element::new("header", NS_SHIM)
             .with_attr("name", "SubID")
             .with_text(follower.subid.clone())

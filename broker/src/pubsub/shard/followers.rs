@@ -3,9 +3,9 @@
 use prost::Message;
 
 use crate::pubsub::collection_nodes::notice::Way;
-use crate::pubsub::effect::{Finding, FollowerRow, Notify, PubsubEffect};
+use crate::pubsub::effect::{Finding, Notify, PubsubEffect, SubscriberRow};
 use crate::pubsub::since::away_since;
-use crate::pubsub::{NodeAddress, follower_key, subscriber_of};
+use crate::pubsub::{NodeAddress, subscriber_key, subscriber_of};
 use crate::shard::{Io, SessionIndex, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows};
@@ -26,9 +26,9 @@ impl Shard {
         incarnation: u64,
         jid: &Jid,
         subid: &str,
-        row: &FollowerRow,
+        row: &SubscriberRow,
     ) {
-        transaction.put(follower_key(self.id, address, incarnation, jid, subid), row);
+        transaction.put(subscriber_key(self.id, address, incarnation, jid, subid), row);
         let followed = self.followed_key(address, incarnation, jid, subid);
         if row.last_on_presence || row.options.unwrap_or_default().temporary {
             transaction.put(followed, row);
@@ -46,7 +46,7 @@ impl Shard {
         jid: &Jid,
         subid: &str,
     ) {
-        transaction.delete(follower_key(self.id, address, incarnation, jid, subid));
+        transaction.delete(subscriber_key(self.id, address, incarnation, jid, subid));
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
@@ -54,7 +54,7 @@ impl Shard {
     pub(super) fn is_told_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
         notify.way.told.iter().any(|told| {
             let address = NodeAddress::new(notify.address.service.clone(), told.node.node.clone());
-            let key = follower_key(self.id, &address, told.node.incarnation, jid, "");
+            let key = subscriber_key(self.id, &address, told.node.incarnation, jid, "");
             let rows = self.overlay.over(io.rows).scan(&key, &key, SUBSCRIPTIONS_MAX);
             let way = Way {
                 depth: told.depth,
@@ -62,8 +62,8 @@ impl Shard {
                 told: Vec::new(),
             };
             let has_it = |(_, row): (Key, heronry_rows::Value)| {
-                let row = FollowerRow::decode(row).ok();
-                let was_there = |row: &FollowerRow| told.number == 0 || row.since < told.number;
+                let row = SubscriberRow::decode(row).ok();
+                let was_there = |row: &SubscriberRow| told.number == 0 || row.since < told.number;
                 row.filter(was_there)
                     .is_some_and(|row| row.options.unwrap_or_default().wants(&way))
             };
@@ -83,7 +83,7 @@ impl Shard {
     }
 
     /// The subscriptions of an account that its presence matters for.
-    fn followed(&self, account: &BareJid, io: &Io<'_>) -> Vec<(NodeAddress, u64, Jid, String, FollowerRow)> {
+    fn followed(&self, account: &BareJid, io: &Io<'_>) -> Vec<(NodeAddress, u64, Jid, String, SubscriberRow)> {
         let prefix = self.followed_prefix(account.as_str());
         let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, FOLLOWED_MAX);
         let rows = rows.unwrap_or_else(|error| {
@@ -92,7 +92,7 @@ impl Shard {
         });
         let read = |(key, row): (Key, heronry_rows::Value)| {
             let (address, incarnation, jid, subid) = follower_of(key.get(prefix.len()..)?)?;
-            let row = FollowerRow::decode(row).ok()?;
+            let row = SubscriberRow::decode(row).ok()?;
             Some((address, incarnation, jid, subid, row))
         };
         rows.into_iter().filter_map(read).collect()

@@ -37,41 +37,47 @@ impl Shard {
     ) {
         let rest = [address.entity().as_bytes(), &[0], &incarnation.to_be_bytes()].concat();
         let key = [&grants_prefix(owner, contact)[..], &rest].concat();
-        let standing = self.standing_in_rows(owner, contact, io);
-        if standing != *said {
+        let roster_relation = self.relation_in_rows(owner, contact, io);
+        if roster_relation != *said {
             // It has changed since.
-            self.tell_node(transaction, address.clone(), incarnation, contact, &standing, io);
+            self.tell_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
         }
-        if standing.subscribed {
+        if roster_relation.subscribed {
             transaction.writes.push(Write::Put(key.into(), bytes::Bytes::new()));
         }
     }
 
     /// The roster of an account says something else about a contact.
-    pub(crate) fn tell_standing(
+    pub(crate) fn send_relation(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
         contact: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
-        if self.standing_in_rows(account, contact, io).loses(standing) {
+        if self.relation_in_rows(account, contact, io).loses(roster_relation) {
             for shard in self.lately_asked(account, contact, io) {
                 // There is no such node: but its shard has nobody else to let in when it has done this.
                 let address = NodeAddress::new(account.clone(), NodeId::nobodys());
-                self.tell_node_in(shard, transaction, address, 0, contact, standing, io);
+                self.tell_node_in(shard, transaction, address, 0, contact, roster_relation, io);
             }
         }
-        self.tell_nodes(transaction, &grants_prefix(account, contact), account, standing, io);
-        self.tell_own_nodes(transaction, account, contact, standing, io);
+        self.tell_nodes(
+            transaction,
+            &grants_prefix(account, contact),
+            account,
+            roster_relation,
+            io,
+        );
+        self.tell_own_nodes(transaction, account, contact, roster_relation, io);
     }
 
     /// Whether the roster takes from somebody what pubsub nodes may have let him in for.
     pub(crate) fn takes_from_nodes(&self, account: &BareJid, consequences: &[Consequence], io: &Io<'_>) -> bool {
         consequences.iter().any(|consequence| match consequence {
-            Consequence::RelationChanged(contact, standing)
-                if self.standing_in_rows(account, contact, io).loses(standing) =>
+            Consequence::RelationChanged(contact, roster_relation)
+                if self.relation_in_rows(account, contact, io).loses(roster_relation) =>
             {
                 let prefix = grants_prefix(account, contact);
                 let granted = self.overlay.over(io.rows).scan(&prefix, &prefix, 1);
@@ -88,12 +94,12 @@ impl Shard {
         transaction: &mut Transaction,
         account: &BareJid,
         contact: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
-        let before = self.standing_in_rows(account, contact, io);
+        let before = self.relation_in_rows(account, contact, io);
         let is_new = |group: &String| !before.groups.contains(group);
-        let gains = before.subscribed && standing.subscribed && standing.groups.iter().any(is_new);
+        let gains = before.subscribed && roster_relation.subscribed && roster_relation.groups.iter().any(is_new);
         if !gains || self.feature_level < ACCOUNTS_LEVEL {
             return;
         }
@@ -106,7 +112,7 @@ impl Shard {
             let address = NodeAddress::new(account.clone(), node);
             let origin = Jid::from(account);
             let told = self.at_node(transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                evaluation.hear_of_groups(contact, &before, standing)?;
+                evaluation.hear_of_groups(contact, &before, roster_relation)?;
                 Ok(None)
             });
             if let Err(refusal) = told {
@@ -115,7 +121,7 @@ impl Shard {
         }
     }
 
-    fn standing_in_rows(&self, account: &BareJid, contact: &BareJid, io: &Io<'_>) -> RosterRelation {
+    fn relation_in_rows(&self, account: &BareJid, contact: &BareJid, io: &Io<'_>) -> RosterRelation {
         let row = self.overlay.over(io.rows).row(&contact_key(account, contact.as_str()));
         let row = row.ok().flatten().and_then(|row| ContactRow::decode(row).ok());
         row.map_or_else(RosterRelation::default, RosterRelation::of)
@@ -132,7 +138,7 @@ impl Shard {
         transaction: &mut Transaction,
         prefix: &Key,
         account: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
         let Ok(rows) = self.overlay.over(io.rows).scan(prefix, prefix, NODES) else {
@@ -142,8 +148,8 @@ impl Shard {
             let Some((contact, address, incarnation)) = grant_of(&key, account) else {
                 continue;
             };
-            self.tell_node(transaction, address, incarnation, &contact, standing, io);
-            if !standing.subscribed {
+            self.tell_node(transaction, address, incarnation, &contact, roster_relation, io);
+            if !roster_relation.subscribed {
                 transaction.delete(key);
             }
         }
@@ -155,11 +161,11 @@ impl Shard {
         address: NodeAddress,
         incarnation: u64,
         contact: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
         let shard = self.config.map.shard_of(address.slot());
-        self.tell_node_in(shard, transaction, address, incarnation, contact, standing, io);
+        self.tell_node_in(shard, transaction, address, incarnation, contact, roster_relation, io);
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
@@ -170,14 +176,14 @@ impl Shard {
         address: NodeAddress,
         incarnation: u64,
         contact: &BareJid,
-        standing: &RosterRelation,
+        roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
         let effect = PubsubEffect::RelationChanged {
             address,
             incarnation,
             contact: contact.clone(),
-            standing: standing.clone(),
+            roster_relation: roster_relation.clone(),
         };
         self.enqueue_pubsub_effect(transaction, shard, effect, io);
     }
@@ -191,8 +197,8 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         for (place, _) in self.shown_by(account) {
-            let memory = self.sessions.get(place).and_then(|session| session.memory.as_ref());
-            if let Some(interests) = memory.and_then(|memory| memory.interests.clone()) {
+            let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+            if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
                 self.want_last_items_of(transaction, place, vec![contact.clone()], &interests.nodes, io);
             }
         }

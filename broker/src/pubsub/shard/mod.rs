@@ -2,10 +2,10 @@
 //! (`docs/decisions/0011-publish-subscribe.md`).
 //!
 //! [`asked`] finds whom a stanza for a service is for; [`evaluating`] has nodes evaluate and carries out what they cause;
-//! [`gathering`] asks all shards, which look at their nodes in [slices](crate::shard::scans); [`evicting`] removes what a node has no room for any more, [`standing`] asks rosters, [`grants`] tells when they change; [`notifying`] notifies this shard's
+//! [`gathering`] asks all shards, which look at their nodes in [slices](crate::shard::scans); [`evicting`] removes what a node has no room for any more, [`roster_relation`] asks rosters, [`grants`] tells when they change; [`notifying`] notifies this shard's
 //! subscribers, [`fanout`] a page of them, [`digests`] gathers what they want together, [`followers`] knows them; [`contacts`] notifies those who are interested in nodes of accounts,
 //! [`blocked`] are not;
-//! [`sharers`] are devices that are because they show themselves;
+//! [`directed_presence`] are devices that are because they show themselves;
 //! [`housekeeping`] is what time does, [`departing`] what becomes of accounts that are gone, [`closing`] keeps from nodes who is not let in any more.
 
 mod asked;
@@ -79,7 +79,7 @@ pub(crate) struct Pubsub {
     /// Services with somebody who is subscribed to their root collection, and which root that is.
     rooted: BTreeMap<BareJid, u64>,
     /// Devices that show themselves to accounts here without having a subscription, by account; none without any.
-    sharers: BTreeMap<BareJid, BTreeSet<Jid>>,
+    directed_presence: BTreeMap<BareJid, BTreeSet<Jid>>,
     /// Nodes that are being closed.
     closing: BTreeMap<NodeAddress, Closing>,
     /// Accounts that are gone and may still be something to nodes here.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::turns::{Slice, Turns};
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::{followers_prefix, notifying_key, notifyings_prefix};
+use crate::pubsub::{notifying_key, notifyings_prefix, subscribers_prefix};
 use crate::shard::{Event, Io, Output, Read, Reader, Shard, Transaction};
 use heronry_rows::{Key, Rows as _, Timestamp, Value, Write};
 
@@ -103,7 +103,7 @@ impl Shard {
     pub(crate) fn go_on_notifying(&mut self, io: &mut Io<'_>) {
         self.know_closing(io);
         self.know_rooted(io);
-        self.know_sharers(io);
+        self.load_directed_presence(io);
         let prefix = notifyings_prefix(self.id);
         let mut from = prefix.clone();
         loop {
@@ -164,7 +164,7 @@ impl Shard {
                     continue;
                 }
             };
-            let prefix = followers_prefix(self.id, &notify.address, notify.incarnation);
+            let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);
             if slice.from.is_none()
                 && at_once < AT_ONCE_MAX
                 && self.may_burst()

@@ -30,7 +30,7 @@ pub(super) struct Parked {
 /// What is known of a request to a node: what has been answered already.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
-    pub(super) standings: HashMap<BareJid, RosterRelation>,
+    pub(super) relations: HashMap<BareJid, RosterRelation>,
     pub(super) relatives: Relatives,
     /// The order of the node's items, where the request asks for one.
     pub(super) order: Option<Arc<[InOrder]>>,
@@ -126,14 +126,14 @@ impl Shard {
             None
         });
         let contact = row.and_then(|row| ContactRow::decode(row).ok());
-        let standing = contact.map_or_else(RosterRelation::default, RosterRelation::of);
-        if standing.subscribed {
+        let roster_relation = contact.map_or_else(RosterRelation::default, RosterRelation::of);
+        if roster_relation.subscribed {
             self.note_asked(&ask.account, &ask.about, from, io);
         }
         let mut transaction = Transaction::of(&ask.account);
         transaction
             .effects
-            .push(Effect::RelationReply(from, ask.number, standing, Value::new()));
+            .push(Effect::RelationReply(from, ask.number, roster_relation, Value::new()));
         self.finish(transaction, io);
     }
 
@@ -141,7 +141,7 @@ impl Shard {
     pub(crate) fn relation_answered(
         &mut self,
         number: u64,
-        standing: RosterRelation,
+        roster_relation: RosterRelation,
         relative: Value,
         io: &mut Io<'_>,
     ) {
@@ -158,7 +158,7 @@ impl Shard {
         } = parked;
         match asked {
             Whom::Account(account) => {
-                known.standings.insert(account, standing);
+                known.relations.insert(account, roster_relation);
             }
             Whom::Node(node, role) => known.relatives.add(node, role, Relative::read(relative)),
         }

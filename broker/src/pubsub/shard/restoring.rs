@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::pubsub::effect::{FollowerRow, PubsubEffect};
+use crate::pubsub::effect::{PubsubEffect, SubscriberRow};
 use crate::pubsub::{
     LeftoverRow, NodeAddress, NodeCountRow, NodeOfShardRow, NodeRow, StateRow, SubscriptionRow, deadline_key,
     entity_key, leftover_key, node_count_key, node_key, node_of_shard_key, state_key, subscriber_of, term_key,
@@ -131,7 +131,7 @@ impl Shard {
                 let mut state = self.restored_state(restored, &address, io)?;
                 state.follow(shard.0);
                 restored.states.insert(address.clone(), state);
-                let row = FollowerRow::of(&node.config.unwrap_or_default(), &row);
+                let row = SubscriberRow::of(&node.config.unwrap_or_default(), &row);
                 let follow = PubsubEffect::Follow {
                     address,
                     incarnation: node.incarnation,

@@ -88,7 +88,7 @@ impl Shard {
         row: Bytes,
         io: &mut Io<'_>,
     ) {
-        let number = self.owed(to, io) + 1;
+        let number = self.last_durable(to, io) + 1;
         self.peers.known.entry(to).or_default().outbox.last = Some(number);
         if self.feature_level < UNNOTED_LEVEL {
             transaction.put(self.outbox_last_key(to), &LastRow { number });
@@ -100,7 +100,7 @@ impl Shard {
     }
 
     /// The number of the last effect for that shard, in flight or not.
-    pub(crate) fn owed(&self, to: ShardId, io: &Io<'_>) -> u64 {
+    pub(crate) fn last_durable(&self, to: ShardId, io: &Io<'_>) -> u64 {
         let known = self.peers.known.get(&to).and_then(|peer| peer.outbox.last);
         known.unwrap_or_else(|| self.last_owed(to, io))
     }

@@ -335,7 +335,7 @@ fn sessions_and_numbers_of_shards_stay_behind_and_what_is_not_known_is_refused()
     let behind = [
         session_key(&juliet, session()),
         account_key(Table::Executed, juliet.as_str(), &[1; 14]),
-        account_key(Table::Farewell, juliet.as_str(), &[1; 14]),
+        account_key(Table::Unavailable, juliet.as_str(), &[1; 14]),
         stored_count_key(&juliet),
         shard_key(Table::OutboxLast, 3, &[0, 1]),
         shard_key(Table::InboxLast, 3, &[0, 1]),

@@ -66,7 +66,7 @@ fn an_edge_that_attaches_late_hears_that_its_sessions_are_no_more() {
         seen: Vec::new(),
         unreleased: Vec::new(),
         presence: None,
-        memory: None,
+        flags: None,
     };
     let attach = |sessions| ToShard::Attach {
         sessions,

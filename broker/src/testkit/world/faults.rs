@@ -56,7 +56,7 @@ pub enum Fault {
         time: Duration,
     },
     /// An edge ends all its streams, as before an upgrade. Devices may say more before they hear of it (RFC 6120 §4.4).
-    Farewell {
+    Unavailable {
         /// Which edge.
         edge: usize,
     },
@@ -111,7 +111,7 @@ impl World {
                     edge.terms.values_mut().for_each(|(_, leads)| *leads = false);
                 }
             }
-            Fault::Farewell { edge } => {
+            Fault::Unavailable { edge } => {
                 for conn in self.conns(edge) {
                     self.with_connection(edge, conn, |connection, io| {
                         connection.shut_down(StreamError::system_shutdown(), io);

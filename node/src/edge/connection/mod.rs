@@ -2,8 +2,8 @@
 //!
 //! Everything that moves is on the thread's scratch pad; what a connection keeps while it is idle is what [`Task`] lists.
 
+mod inputs;
 mod reading;
-mod told;
 mod writing;
 
 use std::cell::{Cell, RefCell};
@@ -51,14 +51,14 @@ const SCRATCH_BYTES: usize = 256 << 10;
 /// One connection, from accept to the last message of its shard.
 pub(super) struct Task {
     edge: Arc<Edge>,
-    port: Arc<ConnectionMailbox>,
+    mailbox: Arc<ConnectionMailbox>,
     _place: ConnectionPermit,
     connection: Connection,
     begins: Begins,
     socket: Socket,
     framer: Framer,
     /// The shard it has to do with, as it knows it.
-    standing: Cell<Option<(ShardId, ShardLeadership)>>,
+    leadership: Cell<Option<(ShardId, ShardLeadership)>>,
     /// Read from the socket, and not yet wanted.
     unread: Vec<u8>,
     /// Not yet taken by the socket.
@@ -146,32 +146,32 @@ thread_local! {
 
 /// The shards as one connection knows them: of its own shard, what it has been told in its turn.
 struct View<'a> {
-    hub: &'a ConnectionRegistry,
-    port: &'a ConnectionMailbox,
-    standing: &'a Cell<Option<(ShardId, ShardLeadership)>>,
+    registry: &'a ConnectionRegistry,
+    mailbox: &'a ConnectionMailbox,
+    leadership: &'a Cell<Option<(ShardId, ShardLeadership)>>,
 }
 
 impl Shards for View<'_> {
     fn shard_of(&self, bare: &str) -> ShardId {
-        self.hub.shard_of(bare)
+        self.registry.shard_of(bare)
     }
 
     fn leading(&self, shard: ShardId) -> Option<Term> {
-        let standing = match self.standing.get() {
-            Some((known, standing)) if known == shard => standing,
+        let leadership = match self.leadership.get() {
+            Some((known, leadership)) if known == shard => leadership,
             _ => {
-                let standing = self.port.has_to_do_with(shard, || self.hub.standing(shard));
-                self.standing.set(Some((shard, standing)));
-                standing
+                let leadership = self.mailbox.has_to_do_with(shard, || self.registry.leadership(shard));
+                self.leadership.set(Some((shard, leadership)));
+                leadership
             }
         };
-        standing.leads.then_some(standing.term)
+        leadership.leads.then_some(leadership.term)
     }
 
     fn is_elsewhere(&self, shard: ShardId) -> bool {
-        self.standing
+        self.leadership
             .get()
-            .is_some_and(|(known, standing)| known == shard && standing.elsewhere)
+            .is_some_and(|(known, leadership)| known == shard && leadership.elsewhere)
     }
 }
 
@@ -183,10 +183,10 @@ impl Task {
         socket: Socket,
         tls: Option<heronry_xmpp::sasl::ChannelBindings>,
     ) -> Self {
-        let port = edge.hub.connections.open(stranger.address());
+        let mailbox = edge.registry.connections.open(stranger.address());
         // Who was banned since the connection was taken is seen either here or by whoever bans, who looks at all ports.
         if edge.admission.bans.have(stranger.address()) {
-            port.send(ToConnection::Banned);
+            mailbox.send(ToConnection::Banned);
         }
         let is_http = matches!(socket, Socket::WebSocket(_) | Socket::Bosh(_));
         let (begins, config) = match tls {
@@ -200,7 +200,7 @@ impl Task {
             None => (Begins::Clear, &edge.config),
             Some(_) => (Begins::Tls, &edge.config_tls),
         };
-        let mut connection = Connection::new(port.conn(), Arc::clone(config), tls);
+        let mut connection = Connection::new(mailbox.conn(), Arc::clone(config), tls);
         if is_http {
             connection.forbid_starttls();
         }
@@ -208,13 +208,13 @@ impl Task {
         edge.phases.enter(Phase::Negotiating);
         Self {
             edge,
-            port,
+            mailbox,
             _place: place,
             connection,
             begins,
             socket,
             framer: Framer::new(),
-            standing: Cell::new(None),
+            leadership: Cell::new(None),
             unread: Vec::new(),
             unsent: Vec::new(),
             taken: 0,
@@ -247,11 +247,11 @@ impl Task {
     /// Takes a turn: messages, input, output.
     fn turn(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) -> Poll<()> {
         scratch.elapsed = self.edge.clock.elapsed();
-        scratch.began = self.edge.hub.traces().now();
+        scratch.began = self.edge.registry.traces().now();
         if !self.unsent.is_empty() {
             scratch.bytes = std::mem::take(&mut self.unsent);
         }
-        let taken = self.port.take(context.waker());
+        let taken = self.mailbox.take(context.waker());
         self.messages(taken, scratch);
         if let Socket::Bosh(bosh) = &mut self.socket {
             bosh.receive(context);
@@ -291,7 +291,7 @@ impl Task {
     /// Makes a new task one for a component, if its listener is for those.
     pub(super) fn of_listener(mut self, begins: Begins) -> Self {
         if let Some(components) = self.edge.components_at(begins) {
-            self.connection = Connection::new(self.port.conn(), Arc::clone(&components.config), None);
+            self.connection = Connection::new(self.mailbox.conn(), Arc::clone(&components.config), None);
             self.begins = begins;
         }
         self
@@ -303,7 +303,7 @@ impl Task {
         let shard = self.connection.shard();
         for (trace, began) in scratch.delivering.drain(..) {
             if let Some(shard) = shard {
-                trace.delivered(self.port.conn(), shard, began, written);
+                trace.delivered(self.mailbox.conn(), shard, began, written);
             }
         }
     }
@@ -327,9 +327,9 @@ impl Task {
     /// Lets the connection take one step and does what comes of it, but for the socket's part.
     fn step(&mut self, scratch: &mut Scratch, step: impl FnOnce(&mut Connection, &mut Io<'_>)) {
         let view = View {
-            hub: &self.edge.hub,
-            port: &self.port,
-            standing: &self.standing,
+            registry: &self.edge.registry,
+            mailbox: &self.mailbox,
+            leadership: &self.leadership,
         };
         let mut io = Io {
             shards: &view,
@@ -361,13 +361,13 @@ impl Task {
                     } = &message
                     {
                         if let Some(began) = scratch.began
-                            && let Some(trace) = self.edge.hub.traces().of(*session, *frame)
+                            && let Some(trace) = self.edge.registry.traces().of(*session, *frame)
                         {
                             trace.read(began, stanza);
                         }
                         let malformed = matches!(finding.as_deref(), Some(Finding::Refused(_)));
                         self.edge.stanzas.read(stanza.kind, malformed);
-                        self.edge.hub.has_read();
+                        self.edge.registry.has_read();
                     }
                     if scratch.to != to {
                         self.submit(scratch);
@@ -377,10 +377,10 @@ impl Task {
                 }
                 Output::StartTls => self.upgrades = true,
                 Output::Restart => self.framer.restart(),
-                Output::Password(job) => refused |= !self.edge.passwords.work_on(job, &self.port),
+                Output::Password(job) => refused |= !self.edge.passwords.work_on(job, &self.mailbox),
                 Output::Register(job) => refused |= !self.register(job, scratch.elapsed),
                 Output::Complete(job) => {
-                    self.edge.passwords.work_on(job, &self.port);
+                    self.edge.passwords.work_on(job, &self.mailbox);
                 }
                 Output::Authenticated {
                     mechanism,
@@ -435,7 +435,7 @@ impl Task {
             metrics::registration_refused(quota);
             return false;
         }
-        let taken = self.edge.passwords.work_on(job, &self.port);
+        let taken = self.edge.passwords.work_on(job, &self.mailbox);
         if !taken {
             negotiation.stranger.has_not_registered();
         }
@@ -449,8 +449,8 @@ impl Task {
         }
         let room = self
             .edge
-            .hub
-            .submit(scratch.to, self.port.conn(), &mut scratch.to_shard);
+            .registry
+            .submit(scratch.to, self.mailbox.conn(), &mut scratch.to_shard);
         if !room && !self.held {
             metrics::held();
             self.held = true;
@@ -475,10 +475,10 @@ impl Task {
             let due = self.deadline();
             if due < self.due {
                 self.due = due;
-                self.edge.hub.connections.tick_at(self.port.conn(), due);
+                self.edge.registry.connections.tick_at(self.mailbox.conn(), due);
             }
         }
-        if self.connection.awaits_acceptance() && self.port.wants_accepted() {
+        if self.connection.awaits_acceptance() && self.mailbox.wants_accepted() {
             context.waker().wake_by_ref();
         }
         Poll::Pending
@@ -518,7 +518,7 @@ impl Future for Task {
 impl Drop for Task {
     fn drop(&mut self) {
         self.edge.phases.leave(self.phase);
-        self.edge.hub.connections.close(self.port.conn());
+        self.edge.registry.connections.close(self.mailbox.conn());
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn accept(edge: &Edge, tcp: TcpStream, address: SocketAddr, direct_tl
         Ok(admitted) => admitted,
         Err(refusal) => return super::metrics::refused(refusal.name()),
     };
-    let (Some(federation), Ok(())) = (edge.hub.federation(), listener::prepare(&tcp, &edge.limits)) else {
+    let (Some(federation), Ok(())) = (edge.registry.federation(), listener::prepare(&tcp, &edge.limits)) else {
         return;
     };
     tokio::spawn(async move {
@@ -80,22 +80,22 @@ pub(super) fn accept(edge: &Edge, tcp: TcpStream, address: SocketAddr, direct_tl
 }
 
 /// Opens a stream for the queue of a pair, or tells the queue why not.
-pub(super) fn dial(hub: &ConnectionRegistry, shard: ShardId, term: Term, pair: Pair) {
-    let report_failure = move |hub: &ConnectionRegistry, pair: Pair, failure: Failure| {
+pub(super) fn dial(registry: &ConnectionRegistry, shard: ShardId, term: Term, pair: Pair) {
+    let report_failure = move |registry: &ConnectionRegistry, pair: Pair, failure: Failure| {
         metrics::failed("out", failure.step);
         tracing::debug!(local = %pair.local, remote = %pair.remote, %failure, "a server cannot be reached");
         let (conn, event) = (Conn::default(), StreamEvent::DialFailed(failure));
         let report = Box::new(Report { pair, event });
-        hub.submit(shard, conn, &mut vec![(term, ToShard::Federation { conn, report })]);
+        registry.submit(shard, conn, &mut vec![(term, ToShard::Federation { conn, report })]);
         crate::shard::tell_now();
     };
-    let Some(federation) = hub.federation() else {
-        let reason = format!("node {} has no edge with federation.enabled", hub.id().node);
-        return report_failure(hub, pair, Failure::temporary(Step::Edge, reason));
+    let Some(federation) = registry.federation() else {
+        let reason = format!("node {} has no edge with federation.enabled", registry.id().node);
+        return report_failure(registry, pair, Failure::temporary(Step::Edge, reason));
     };
     federation.runtime.clone().spawn(async move {
         if let Err(failure) = federation.connect(&pair, Purpose::Send, &mut Transcript::new()).await {
-            report_failure(&federation.edge.hub, pair, failure);
+            report_failure(&federation.edge.registry, pair, failure);
         }
     });
 }
@@ -132,7 +132,7 @@ impl Federation {
             }),
             limits,
         });
-        let _ = federation.edge.hub.federation.set(Arc::downgrade(&federation));
+        let _ = federation.edge.registry.federation.set(Arc::downgrade(&federation));
         Ok(federation)
     }
 

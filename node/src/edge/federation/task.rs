@@ -87,7 +87,7 @@ impl Task {
         direct_tls: bool,
     ) -> Result<Self, Failure> {
         let settings = Arc::clone(federation.settings()?);
-        let mailbox = federation.edge.hub.connections.open(address.ip());
+        let mailbox = federation.edge.registry.connections.open(address.ip());
         let (now, policy) = (federation.edge.clock.elapsed(), federation.policy.borrow().clone());
         Ok(Self {
             federation,
@@ -387,12 +387,12 @@ impl Task {
             let error = StreamError::resource_constraint().with_text("this domain has too many streams");
             return self.step(|stream, io| stream.abort(error, io));
         }
-        let hub = &self.federation.edge.hub;
-        let shard = hub.shard_of(remote.as_str());
-        let standing = self.mailbox.has_to_do_with(shard, || hub.standing(shard));
+        let registry = &self.federation.edge.registry;
+        let shard = registry.shard_of(remote.as_str());
+        let leadership = self.mailbox.has_to_do_with(shard, || registry.leadership(shard));
         self.authenticated = Some(Authenticated {
             shard,
-            term: standing.leads.then_some(standing.term),
+            term: leadership.leads.then_some(leadership.term),
             allowance: self.federation.traffic.allowance(remote, ()),
             counted: OpenStream::new(direction),
             _permit: permit.flatten(),
@@ -404,7 +404,7 @@ impl Task {
         if let Some(authenticated) = self.authenticated.as_ref().filter(|_| !self.to_shard.is_empty()) {
             self.federation
                 .edge
-                .hub
+                .registry
                 .submit(authenticated.shard, self.mailbox.conn(), &mut self.to_shard);
             tell_now();
             flush_now();
@@ -414,7 +414,7 @@ impl Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
-        self.federation.edge.hub.connections.close(self.mailbox.conn());
+        self.federation.edge.registry.connections.close(self.mailbox.conn());
     }
 }
 

@@ -69,7 +69,7 @@ impl Peer {
         tls: bool,
     ) -> Result<Self, Refusal> {
         let now = edge.clock.elapsed();
-        if tls && edge.admission.is_busy() && !edge.putting_off.may_handshake(now) {
+        if tls && edge.admission.is_busy() && !edge.deferrals.may_handshake(now) {
             return Err(Refusal::Busy);
         }
         let is_reverse_proxy = is_proxy(&http.config.proxies, address);
@@ -166,7 +166,7 @@ impl From<Refusal> for HttpError {
                 StatusCode::TOO_MANY_REQUESTS,
                 "too many failed logins from this address",
             ),
-            Refusal::Full | Refusal::Strangers | Refusal::Busy => {
+            Refusal::Full | Refusal::UnauthenticatedCounts | Refusal::Busy => {
                 Self(StatusCode::SERVICE_UNAVAILABLE, "this edge is busy")
             }
         }

@@ -51,7 +51,10 @@ impl Shard {
             KeyRequest::Redeem(_, account) => {
                 let shard = self.config.shard_of(account.jid.as_str());
                 let answers = (answer(result), answer(Err(StanzaError::recipient_unavailable())));
-                Effect::WhenHeard(BTreeMap::from([(shard, self.owed(shard, io))]), Box::new(answers))
+                Effect::WhenHeard(
+                    BTreeMap::from([(shard, self.last_durable(shard, io))]),
+                    Box::new(answers),
+                )
             }
             KeyRequest::Look(_) | KeyRequest::Confirm(_) => answer(result),
         });

@@ -40,7 +40,7 @@ impl Task {
                 if let ToEdge::Deliver { delivery, .. } = &message {
                     self.edge.stanzas.written(delivery.stanza.kind);
                     if let (Some(began), Origin::Frame { session, frame }) = (scratch.began, delivery.origin)
-                        && let Some(trace) = self.edge.hub.traces().of(session, frame)
+                        && let Some(trace) = self.edge.registry.traces().of(session, frame)
                     {
                         scratch.delivering.push((trace, began));
                     }
@@ -52,22 +52,22 @@ impl Task {
                 self.is_established(scratch.elapsed);
             }
             ToConnection::Lead(attaching) => {
-                let standing = ShardLeadership {
+                let leadership = ShardLeadership {
                     term: attaching.term(),
                     leads: false,
                     ..ShardLeadership::default()
                 };
-                self.standing.set(Some((attaching.shard(), standing)));
+                self.leadership.set(Some((attaching.shard(), leadership)));
                 attaching.add(self.connection.attach(attaching.shard()));
             }
             ToConnection::Leading(term) => {
-                let Some((shard, known)) = self.standing.get() else {
+                let Some((shard, known)) = self.leadership.get() else {
                     return;
                 };
-                let leads = self.edge.hub.standing(shard);
+                let leads = self.edge.registry.leadership(shard);
                 // A later term says so itself.
                 if leads.term == term && known != leads {
-                    self.standing.set(Some((shard, leads)));
+                    self.leadership.set(Some((shard, leads)));
                     self.step(scratch, |connection, io| connection.leading(shard, io));
                 }
             }
@@ -136,7 +136,7 @@ impl Task {
         if ping_after.is_zero() {
             return Tick::NEVER;
         }
-        let connections = u32::try_from(self.edge.hub.connections()).unwrap_or(u32::MAX);
+        let connections = u32::try_from(self.edge.registry.connections()).unwrap_or(u32::MAX);
         let one_at_a_tick = TICK.saturating_mul(connections);
         Tick::not_before(now + one_at_a_tick.min(ping_after / 2))
     }
@@ -209,7 +209,7 @@ impl Task {
     }
 
     fn negotiation_timeout(&self) -> Duration {
-        Patience::staggered(self.edge.limits.negotiation_timeout, self.port.conn())
+        Patience::staggered(self.edge.limits.negotiation_timeout, self.mailbox.conn())
     }
 
     fn tick(&mut self, scratch: &mut Scratch) {

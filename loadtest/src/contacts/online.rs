@@ -11,11 +11,11 @@ use crate::{contacts::Circle, fleet::Fleet, progress};
 
 /// Sessions of those who stay. They end when this is dropped.
 #[derive(Debug)]
-pub struct Standing {
+pub struct OnlineContacts {
     reading: JoinSet<anyhow::Result<()>>,
 }
 
-impl Standing {
+impl OnlineContacts {
     /// Logs them in, `concurrency` at a time, and has each say that it is there.
     ///
     /// # Errors
