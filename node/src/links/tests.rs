@@ -379,6 +379,6 @@ fn large(conn: u64) -> Attachment {
         seen: (0..20_000).map(|frame| Origin::Answer { frame }).collect(),
         unreleased: vec![delivery],
         presence: None,
-        memory: None,
+        flags: None,
     }
 }

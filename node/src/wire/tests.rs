@@ -9,7 +9,7 @@ use heronry_broker::{
     pubsub::{
         RosterRelation,
         address::NodeAddress,
-        effect::{FollowerRow, Notify, PubsubEffect, Terms},
+        effect::{Notify, PubsubEffect, SubscriberRow, Terms},
     },
 };
 use heronry_rows::Timestamp;
@@ -568,7 +568,7 @@ fn durable() -> impl Strategy<Value = Durable> {
                 incarnation,
                 jid,
                 subid,
-                row: FollowerRow::default(),
+                row: SubscriberRow::default(),
             }))
         }),
     ]
