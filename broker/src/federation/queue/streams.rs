@@ -11,6 +11,9 @@ use heronry_rows::Timestamp;
 /// The pause after the first failed attempt; it doubles with each further one.
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 
+/// Every so many pairs of a shard lengthen the pause after a failed dial by [`RETRY_FIRST`]: each attempt costs DNS queries and a socket.
+const PAIRS_PER_RETRY: usize = 4;
+
 /// After a permanent failure, a stanza waits at most this long for the next attempt.
 const RETRY_AWAITED: Duration = Duration::from_secs(2);
 
@@ -87,6 +90,7 @@ impl Shard {
     pub(crate) fn stream_reported(&mut self, edge: EdgeId, conn: Conn, report: Report, io: &mut Io<'_>) {
         let Report { pair, event } = report;
         let (term, retry_max) = (self.term(), self.config.limits.federation.retry_max);
+        let crowd = u32::try_from(self.federation.pairs.len() / PAIRS_PER_RETRY).unwrap_or(u32::MAX);
         let queue = self.federation.pairs.entry(pair.clone()).or_default();
         let carries = queue.carrier == Some((edge, conn));
         match event {
@@ -114,7 +118,11 @@ impl Shard {
                 }
             }
             StreamEvent::DialFailed(failure) if queue.dialing => {
-                queue.back_off(Some(failure), Timestamp(self.clock), retry_max, io);
+                // Never the first retry: a partner that restarts is not to wait for dead domains.
+                let crowd = if queue.attempts == 0 { 0 } else { crowd };
+                let extra = RETRY_FIRST.saturating_mul(crowd).min(retry_max / 2);
+                queue.back_off(Some(failure), Timestamp(self.clock), retry_max - extra, io);
+                queue.dial_at += extra;
             }
             StreamEvent::Acknowledged(_) | StreamEvent::DialFailed(_) => {}
         }

@@ -135,6 +135,24 @@ fn a_dead_domain_is_dialed_ever_less_often_and_then_forgotten() {
 }
 
 #[test]
+fn among_many_pairs_the_second_retry_comes_later() {
+    let (mut broker, juliet) = broker(QueueLimits::default());
+    for number in 0..40 {
+        broker.say(juliet, &format!("<message to='dead{number}.example'/>"));
+    }
+    broker.say(juliet, &message(1));
+    for expected in [1, 0] {
+        broker.dials.clear();
+        let refused = Failure::temporary(Step::Tcp, "refused");
+        report(&mut broker, STREAM, StreamEvent::DialFailed(refused));
+        broker.pass(Duration::from_secs(2));
+        assert_eq!(broker.dials.len(), expected);
+    }
+    broker.pass(Duration::from_secs(1));
+    assert_eq!(broker.dials.len(), 1);
+}
+
+#[test]
 fn a_permanent_failure_returns_stanzas_at_once_but_no_error_about_an_error() {
     let (mut broker, juliet) = broker(QueueLimits::default());
     broker.say(
