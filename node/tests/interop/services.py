@@ -37,8 +37,8 @@ async def the_capabilities_in_the_features_are_those_that_are_found(options):
 async def whom_to_turn_to_is_found(options):
     romeo = await session(options, "romeo")
     info = (await romeo.plugin["xep_0030"].get_info(jid=HOST, timeout=PATIENCE))["disco_info"]
-    values = info["form"].get_values()
-    assert values["FORM_TYPE"] == ["http://jabber.org/network/serverinfo"], values
+    forms = [form.get_values() for form in info["substanzas"] if form.name == "x"]
+    (values,) = [form for form in forms if form["FORM_TYPE"] == ["http://jabber.org/network/serverinfo"]]
     assert values["abuse-addresses"] == ["mailto:abuse@localhost", "xmpp:juliet@localhost"], values
     await romeo.leave()
 
