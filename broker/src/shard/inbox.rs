@@ -404,7 +404,7 @@ impl Shard {
     }
 
     /// Stores a message that has had a place in a session's queue, which is bounded, whether there is room or not.
-    pub(super) fn store_again(
+    pub(crate) fn store_again(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::account::stored::is_storable;
 use crate::feature::Target;
 use crate::link::{EdgeId, Fanout, Origin, Recipient, SessionId, ToEdge};
 use crate::muc::dispatch::{Action, Audience, Close, Step};
 use crate::muc::presence::occupant_id;
 use crate::muc::routing::refusal;
 use crate::shard::{Effect, Io, Shard, Transaction};
+use crate::tables::Table;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::muc::NS_USER;
@@ -157,6 +159,9 @@ impl Shard {
                 };
                 response.inspect(|response| self.respond_to_room(transaction, response, io));
             }
+            Some(from) if is_reachable && !from.is_bare() && self.has_no_session(to) && is_storable(&stanza) => {
+                self.keep_private_message(transaction, &account, &stanza, io);
+            }
             _ => {
                 let inviter = inviter_of(&stanza);
                 if is_reachable
@@ -170,6 +175,33 @@ impl Shard {
                 }
             }
         }
+    }
+
+    /// Gives the account a private message for an occupant whose session has just ended. The room has accepted it, so it is stored even
+    /// beyond the account's quota; no more follow once the room has heard of the exit.
+    fn keep_private_message(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        message: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let message = Arc::new(message.clone().with_to(account));
+        self.route_durable(transaction, Arc::clone(&message), io);
+        let is_kept = transaction
+            .writes
+            .iter()
+            .any(|write| matches!(Table::of_key(write.key()), Some(Table::Queue | Table::Stored)));
+        if !is_kept {
+            let at = self.stamp(io);
+            self.store_again(transaction, account, &message, at, io);
+        }
+    }
+
+    fn has_no_session(&self, client: &Jid) -> bool {
+        client
+            .resource()
+            .is_some_and(|resource| self.sessions.of_resource(client.bare_str(), resource).is_none())
     }
 
     fn blocks_sender(&self, recipient: &Jid, stanza: &Stanza, io: &Io<'_>) -> bool {

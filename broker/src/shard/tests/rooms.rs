@@ -186,6 +186,23 @@ fn removed_owner_is_succeeded_and_its_name_inherits_nothing() {
 }
 
 #[test]
+fn private_message_for_a_session_that_has_just_ended_is_stored() {
+    let mut hall = Hall::new(|config| config.limits.stored_messages_max = 0);
+    let guest = account(&mut hall.broker, "guest");
+    hall.enter(guest, "guest");
+    hall.broker.hold_commits();
+    hall.broker.say(
+        hall.owner,
+        &format!("<message to='{ROOM}/guest'><body>psst</body></message>"),
+    );
+    hall.broker.cut(guest);
+    hall.broker.fail_over(true);
+    let (guest, _) = session(&mut hall.broker, &plain("guest", "secret"));
+    let heard = hall.broker.say(guest, "<presence/>");
+    assert_eq!(heard.matches("psst").count(), 1, "{heard}");
+}
+
+#[test]
 fn long_list_is_paged() {
     let mut hall = Hall::new(|_| {});
     hall.add_members(5);
