@@ -27,7 +27,7 @@ use tokio::{
 use tracing::{debug, warn};
 
 use super::{REPORT, Thing, access::Access, inbox::Job, subscriptions::Subscriber};
-use crate::{IncomingRequest, RequestError, pubsub::Item};
+use crate::{Delay, IncomingRequest, RequestError, pubsub::Item};
 
 /// Event subscriptions of one thing. Full: `resource-constraint`.
 const SUBSCRIBERS_MAX: usize = 64;
@@ -275,20 +275,22 @@ impl<'a> Worker<'a> {
             }
             Kind::Message(_) if !stanza.kind.is_error() => {
                 if let Some(payload) = root.children().find(|child| Generation::of(child.ns()).is_some()) {
-                    self.receive_payload(sender, payload).await;
+                    self.receive_payload(sender, payload, Delay::of(stanza).is_some()).await;
                 }
             }
             _ => {}
         }
     }
 
-    async fn receive_payload(&mut self, sender: &Jid, payload: &Element) {
+    async fn receive_payload(&mut self, sender: &Jid, payload: &Element, is_delayed: bool) {
         match (payload.name(), iot::address(payload, "jid")) {
             // XEP-0324 §3.2.3, §3.2.4.
             ("friend" | "unfriend", Ok(Some(contact))) if self.access.is_service(sender) => {
                 self.access.clear_cache();
                 befriend(self.access, &contact.into()).await;
             }
+            // A stored message can be days old, and its sender does not learn when it takes effect.
+            _ if is_delayed => {}
             // XEP-0325 §3.1.1: control by message has no answer.
             _ => drop(self.control(sender, payload).await),
         }

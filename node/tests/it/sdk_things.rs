@@ -13,7 +13,7 @@ use heronry_client::{
     Registration, Request, RequestError,
     jid::{BareJid, Jid},
     pubsub::PublishModel,
-    stanza::Condition,
+    stanza::{Condition, MessageType, Stanza},
     things::{Action, Order, Owner, Readout, Rule, RunningThing, Scope, Search, Selection, Thing, ThingError, Trigger},
 };
 use heronry_node::admin::Broker as _;
@@ -21,6 +21,7 @@ use heronry_xmpp::xep::{
     data_forms::Form,
     iot::{Generation, control},
 };
+use heronry_xmpp::xml::Element;
 use tokio::time::{sleep, timeout};
 
 use crate::broker::{Broker, PATIENCE};
@@ -188,6 +189,29 @@ async fn a_sleeping_thing_is_read_at_its_twin_and_set_when_it_wakes() {
     );
     assert_eq!(set.unwrap(), ["Level"]);
     assert_eq!(values(owner.read(&lamp, &["Level"]).await), ["8"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_control_message_is_ignored_when_it_is_delayed() {
+    let broker = Broker::start().await;
+    let (owner, _thing, lamp) = claimed(&broker).await;
+    let direct = owner.locate(&lamp).await.unwrap();
+    let set = |level: &str| {
+        let ns = "urn:xmpp:iot:control";
+        Element::new("set", ns).with_child(
+            Element::new("int", ns)
+                .with_attr("name", "Level")
+                .with_attr("value", level),
+        )
+    };
+    let delay = Element::new("delay", "urn:xmpp:delay").with_attr("stamp", "2002-09-10T23:08:25Z");
+    for children in [vec![set("5")], vec![set("9"), delay]] {
+        let message = Stanza::message(MessageType::Normal, &children).with_to(direct.clone());
+        owner.client().send(message).await.unwrap();
+        // A request can overtake the message before it.
+        owner.read(direct.clone(), &["Voltage"]).await.unwrap();
+        eventually(async || values(owner.read(direct.clone(), &["Level"]).await) == ["5"]).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
