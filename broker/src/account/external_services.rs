@@ -120,7 +120,7 @@ fn credentials(context: &Context<'_>, query: &Element) -> Result<Element, Stanza
         .external_services
         .servers
         .iter()
-        .filter(|server| server.is_turn() && server.type_ == type_ && server.host.eq_ignore_ascii_case(host))
+        .filter(|server| server.type_ == type_ && server.host.eq_ignore_ascii_case(host))
         .filter(|server| wanted.attr("port").is_none_or(|port| port.parse() == Ok(server.port)))
         .map(|server| server.to_element(context))
         .collect();

@@ -38,6 +38,8 @@ async def turn_credentials_verify_with_the_shared_secret(options):
     assert stun.attrib == {"type": "stun", "host": "relay.example", "port": "3478", "transport": "udp"}
     credentials = f"<credentials xmlns='{EXTDISCO}'><service type='turn' host='%s'/></credentials>"
     [[asked]] = await ask(romeo, credentials % "relay.example")
+    [[unrestricted]] = await ask(romeo, credentials.replace("'turn'", "'stun'") % "relay.example")
+    assert unrestricted.attrib == stun.attrib
     [[selected]] = await ask(romeo, f"<services xmlns='{EXTDISCO}' type='turn'/>")
     for service in (turn, asked, selected):
         username = service.get("username")

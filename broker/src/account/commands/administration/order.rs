@@ -67,8 +67,10 @@ impl Order {
                 subjects.push(jid);
             }
         }
+        let has_field = |var: &str| form.iter().flat_map(|form| &form.fields).any(|field| field.var == var);
         let entries = match task {
             Task::Edit(_) if !subjects.is_empty() => return Err("a list is edited for all accounts".to_owned()),
+            Task::Edit(list) if !has_field(list.field()) => return Err(format!("{} is missing", list.field())),
             Task::Edit(list) => list.parse(&values(list.field()), config)?,
             _ => Vec::new(),
         };
