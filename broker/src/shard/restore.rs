@@ -295,6 +295,7 @@ impl Shard {
                 Phase::Belongings if is_of_room(key) => self.restore_room_row(transaction, key, value, io),
                 Phase::Belongings if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
                 Phase::Belongings if crate::things::is_row(key) => self.restore_thing(key, value, io),
+                Phase::Belongings if is_queued_for_component(key) => Some(()),
                 Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
                 Phase::Accounts => self.restore_account(transaction, key, value, io)?,
                 Phase::Effects => self.restore_afterwards(transaction, key, value, io),
@@ -340,7 +341,7 @@ impl Shard {
                 return Ok(None);
             };
             let Some(stanza) = row.stanza() else { return Ok(None) };
-            if !is_storable(&stanza) || stanza.to.as_ref().is_some_and(|to| self.config.is_foreign(to)) {
+            if !is_storable(&stanza) {
                 // Its sender's session is as gone as its recipient's: there is nobody to tell.
                 return Ok(Some(()));
             }
@@ -463,9 +464,19 @@ impl Shard {
 
 /// Whose row it is.
 fn account_of(key: &[u8]) -> Option<BareJid> {
+    row_owner(key).filter(|owner| owner.local().is_some())
+}
+
+/// Whether a row waits for a connection of a component. It is left out: nothing is stored for a component that is away.
+fn is_queued_for_component(key: &[u8]) -> bool {
+    Table::of_key(key) == Some(Table::Queue) && row_owner(key).is_some_and(|owner| owner.local().is_none())
+}
+
+/// The account or domain that a key begins with, if the key is in its slot.
+fn row_owner(key: &[u8]) -> Option<BareJid> {
     let rest = key.get(3..)?;
     let end = rest.iter().position(|byte| *byte == 0)?;
     let account = BareJid::parse(std::str::from_utf8(rest.get(..end)?).ok()?).ok()?;
     let slot = key.first_chunk::<2>()?;
-    (account.local().is_some() && jid::slot(account.as_str()).to_be_bytes() == *slot).then_some(account)
+    (jid::slot(account.as_str()).to_be_bytes() == *slot).then_some(account)
 }
