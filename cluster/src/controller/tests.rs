@@ -389,7 +389,7 @@ fn a_new_node_at_the_address_of_a_dead_one_takes_its_place_when_nodes_are_replac
     });
     colony.settle();
     assert!((0..8).all(|shard| colony.voters(shard) == [1, 2, 3]));
-    colony.set("replace_after", "30days");
+    colony.set("replace_after", "24h");
     colony.settle().is_as_planned();
     assert!((0..8).all(|shard| colony.voters(shard) == [1, 2, 4]));
     assert_eq!(colony.map.nodes[&NodeId(3)].state, MemberState::Left);
