@@ -107,15 +107,21 @@ async fn tell_addresses(inner: &Inner, map: &ClusterMap) -> Result<(), CommandEr
         please: None,
     };
     let ask = ask.encode();
+    let mut result = Err(nobody());
     for (_, member) in map.members().filter(|(node, _)| *node != me.node) {
         let answer = transport.call_address(&member.address, ask.clone(), CALL_TIMEOUT).await;
         let answer = answer.ok().and_then(|(_, answer)| Answer::decode(&answer).ok());
         if let Some(Answer::Admitted(map)) = answer {
+            let state = map.nodes.get(&me.node).map(|me| me.state);
             super::map::heard(inner, *map);
-            return Ok(());
+            result = Ok(());
+            // A member whose map says that this node drains may not have heard that it has left: the others are asked, too.
+            if state != Some(MemberState::Draining) {
+                break;
+            }
         }
     }
-    Err(nobody())
+    result
 }
 
 /// Whether the map says something else of this member. Who has left or was evicted has nothing to say.
