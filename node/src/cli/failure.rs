@@ -2,7 +2,7 @@
 //!
 //! | code | meaning |
 //! |---|---|
-//! | 1 | failed for a reason that has no code of its own; `status`, and `cluster status --check`: degraded |
+//! | 1 | failed for a reason that has no code of its own; `status`, `cluster status --check` and `cluster check`: degraded |
 //! | 2 | usage or configuration; `status`: the broker cannot be asked |
 //! | 3 | another process uses the data directory |
 //! | 4 | the store, or a backup, is damaged |
