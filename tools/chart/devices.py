@@ -30,8 +30,12 @@ class Devices:
         accounts.write_text(f"jid,mechanism,iterations,salt,stored_key,server_key\n{rows}")
         edges[0].heronry("user", "import", str(accounts))
         first, *others = (f"{edge.ip}:5222" for edge in edges)
-        flags = [f"--server={first}", f"--also={','.join(others)}", f"--domain={domain}", "--tls=starttls"]
-        flags += ["--mechanism=SCRAM-SHA-256", f"--password-template={PASSWORD}", f"--devices={count}"]
+        login = [f"--server={first}", f"--domain={domain}", "--tls=starttls"]
+        login += ["--mechanism=SCRAM-SHA-256", f"--password-template={PASSWORD}"]
+        # A moment in a room first, so that its metrics have samples.
+        room = ["room", *login, "--occupants=3", "--warm-up=1", "--duration=1"]
+        subprocess.run([self.program, *room], check=True, stdout=subprocess.DEVNULL)
+        flags = [*login, f"--also={','.join(others)}", f"--devices={count}"]
         flags += ["--interval=5", "--publish-every=4", "--duration=3600", "--watch"]
         flags += [f"--history={self.history}", f"--json={self.report}"]
         with self.lines.open("w") as lines:
