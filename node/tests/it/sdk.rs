@@ -272,6 +272,8 @@ async fn a_kept_roster_is_brought_up_to_date_by_its_changes() {
         names,
         BTreeSet::from(["nurse@localhost".to_owned(), "romeo@localhost".to_owned()])
     );
+    // The cache is written after the roster in memory.
+    second.close().await;
     assert_eq!(kept.0.lock().unwrap().0.contacts.len(), 2);
 }
 
