@@ -62,7 +62,7 @@ start
 expect 'accounts are there after an upgrade' "$(within heronry user list "${flags[@]}")" juliet@localhost
 stop
 expect 'a changed configuration stays' "$(tail -n 1 "$root/etc/heronry/heronry.toml")" '# mine'
-expect 'nobody else can read the data' "$(stat -c '%U %a' "$root/var/lib/heronry" | sed 's/^UNKNOWN/heronry/; s/^[a-z_-]* /heronry /')" 'heronry 700'
+expect 'nobody else can read the data' "$(within stat -c '%U %a' /var/lib/heronry)" 'heronry 700'
 expect 'the manual and the service are there' \
   "$(cd "$root" && find usr/share/man/man1/heronry.1.gz usr/lib/systemd/system lib/systemd/system -name 'heronry*' 2>/dev/null | sed 's|.*/||' | sort -u | tr '\n' ' ')" 'heronry.1.gz heronry.service '
 dpkg_ -r heronry
@@ -72,6 +72,6 @@ expect 'a purged one does not' "$([ -d "$root/var/lib/heronry/" ] || echo gone)"
 if command -v systemd-analyze >/dev/null; then
   unit=$(find "$work/next" -name heronry.service)
   sed 's|^ExecStart=.*|ExecStart=/bin/true|' "$unit" >"$work/heronry.service"
-  systemd-analyze verify "$work/heronry.service" 2>&1 | grep -F heronry.service && { say "the service's unit has mistakes"; exit 1; }
+  expect "the service's unit has no mistakes" "$(systemd-analyze verify --man=no "$work/heronry.service" 2>&1 | grep -F heronry.service || true)" ''
   echo "ok      $(systemd-analyze security --offline=true "$work/heronry.service" 2>/dev/null | tail -n 1 || true)"
 fi
