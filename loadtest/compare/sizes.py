@@ -261,7 +261,7 @@ def write_accounts(file, count):
 
 
 def table(run, binary):
-    version = Heronry(binary).version() + (", a development build" if "debug" in pathlib.Path(binary).parts else "")
+    version = f"{Heronry(binary).version()}, profile `{pathlib.Path(binary).parent.name}`"
     lines = ["| | usual | " + " | ".join(f"× {step}" for step in run.steps[1:]) + " |", "|---" * (len(run.steps) + 1) + "|"]
     for what, cells in run.rows:
         lines.append(f"| {what} | " + " | ".join(cells + [""] * (len(run.steps) - len(cells))) + " |")
