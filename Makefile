@@ -70,7 +70,7 @@ test: setup check test-rust test-operations
 	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
 	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
 
-check: setup_for := tests
+check: setup_for := lints
 check: setup
 	@cargo fmt --all --check
 	@tools/lint.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# setup.sh [tests]: installs what building needs, or testing, too, and this machine does not have: Debian packages, and Rust when there is no cargo.
+# setup.sh [lints|tests]: installs what building needs, or linting or testing, too, and this machine does not have: Debian packages, and Rust when there is no cargo.
 # Says what it installs; says nothing when everything is there.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,9 +17,11 @@ needed=(g++ make curl ca-certificates clang libclang-dev)
 # A gateway that connects as a component.
 [ "${1:-}" != tests ] || needed+=(biboumi)
 # For the interoperability tests, and for those that cut wires and freeze disks.
-[ "${1:-}" != tests ] || needed+=(python3-venv chromium iproute2 nftables e2fsprogs)
-# For the image, and for linting scripts.
-[ "${1:-}" != tests ] || needed+=(buildah shellcheck)
+[ "${1:-}" != tests ] || needed+=(chromium iproute2 nftables e2fsprogs)
+# For the linters, which tests run too.
+[ -z "${1:-}" ] || needed+=(python3-venv shellcheck)
+# For the image.
+[ "${1:-}" != tests ] || needed+=(buildah)
 # A chat client in a terminal, for rooms.
 [ "${1:-}" != tests ] || needed+=(profanity tmux)
 if command -v dpkg-query >/dev/null; then
