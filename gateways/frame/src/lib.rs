@@ -1,0 +1,1 @@
+//! What all gateways share: sessions of devices, topics and payloads.

@@ -1,0 +1,1 @@
+//! The oneM2M and ETSI M2M gateway.

@@ -1,0 +1,1 @@
+//! The O-MI and O-DF gateway.
