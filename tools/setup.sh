@@ -22,6 +22,8 @@ needed=(g++ make curl ca-certificates clang libclang-dev)
 [ -z "${1:-}" ] || needed+=(python3-venv shellcheck)
 # For the image.
 [ "${1:-}" != tests ] || needed+=(buildah)
+# Clients of the gateways, and the counter of instructions.
+[ "${1:-}" != tests ] || needed+=(mosquitto-clients libcoap3-bin libxml2-utils valgrind)
 # A chat client in a terminal, for rooms.
 [ "${1:-}" != tests ] || needed+=(profanity tmux)
 if command -v dpkg-query >/dev/null; then
