@@ -20,6 +20,9 @@ use crate::{admin::BrokerError, config::Role, edge::Network};
 /// How long a cluster that is founded may take to be on the disk.
 const FOUND_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How long an upgrade waits for nodes that have just started: they serve clients before the map has their new feature level.
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// Nodes that a refusal lists.
 const NODES_LISTED_MAX: usize = 8;
 
@@ -176,6 +179,10 @@ pub(super) async fn upgrade(member: &Member) -> Result<ClusterUpgradeReply, Brok
     };
     let before = map.feature_level;
     let command = Command::RaiseFeatureLevel(feature_level().max(before));
+    let mut maps = member.map();
+    let allowed = maps.wait_for(|map| map.as_ref().is_some_and(|map| command.evaluate(map).is_ok()));
+    drop(tokio::time::timeout(INTRODUCTION_TIMEOUT, allowed).await);
+    let map = maps.borrow().clone().unwrap_or(map);
     // What the map forbids is known here, with the sentence.
     if let Err(error) = command.evaluate(&map) {
         return Err(BrokerError::Refused(error.to_string()));
