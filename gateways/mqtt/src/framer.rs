@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::field::varint;
+use crate::packet::kind;
 use crate::{Error, Reason};
 
 /// One packet, not yet decoded.
@@ -14,6 +15,11 @@ pub struct Frame {
     pub body: Bytes,
 }
 
+impl Frame {
+    /// The header of CONNECT, and so the first byte that any client sends.
+    pub const CONNECT: u8 = kind::header(kind::CONNECT);
+}
+
 /// Puts packets together, however their bytes arrive. It holds no memory between packets, and never more than has arrived.
 #[derive(Debug, Default)]
 pub struct Framer(Option<Box<Partial>>);
@@ -23,6 +29,11 @@ pub struct Framer(Option<Box<Partial>>);
 struct Partial(Vec<u8>);
 
 impl Framer {
+    /// Whether the next byte begins a packet.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Takes bytes from `input` up to the end of one packet. Returns `None` when `input` ends before.
     ///
     /// # Errors

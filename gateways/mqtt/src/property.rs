@@ -178,11 +178,20 @@ impl Properties {
 
 impl FromIterator<Property> for Properties {
     fn from_iter<I: IntoIterator<Item = Property>>(properties: I) -> Self {
-        let mut bytes = Vec::new();
-        for property in properties {
-            property.write(&mut bytes);
+        let mut all = Self::default();
+        all.extend(properties);
+        all
+    }
+}
+
+impl Extend<Property> for Properties {
+    fn extend<I: IntoIterator<Item = Property>>(&mut self, properties: I) {
+        let mut properties = properties.into_iter().peekable();
+        if properties.peek().is_some() {
+            let mut bytes = self.0.to_vec();
+            properties.for_each(|property| property.write(&mut bytes));
+            self.0 = bytes.into();
         }
-        Self(bytes.into())
     }
 }
 
