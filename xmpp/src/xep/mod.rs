@@ -26,6 +26,7 @@ pub mod iot;
 pub mod mam;
 pub mod muc;
 pub mod offline;
+pub mod payload;
 pub mod pubsub;
 pub mod push;
 pub mod registration;

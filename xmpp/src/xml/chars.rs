@@ -74,7 +74,7 @@ pub(crate) fn is_plain(text: &str) -> bool {
 }
 
 /// Whether all characters of `text` are XML characters.
-pub(crate) fn are_chars(text: &str) -> bool {
+pub fn are_chars(text: &str) -> bool {
     // Valid UTF-8 leaves only C0 controls, U+FFFE and U+FFFF to refuse; the latter begin with this byte.
     let suspicious = |byte: u8| ((byte < 0x20) & (byte != b'\t') & (byte != b'\n') & (byte != b'\r')) | (byte == 0xEF);
     !any(text.as_bytes(), suspicious) || text.chars().all(is_char)

@@ -20,6 +20,7 @@ mod scope;
 mod tokenizer;
 mod verbatim;
 
+pub use chars::are_chars;
 pub use element::{Attribute, Element, Node};
 pub use error::{Excess, XmlError};
 pub(crate) use escape::escape_attr_bytes;

@@ -1,0 +1,198 @@
+//! Payloads of other protocols, Heronry's own element: bytes with their media type and properties, in a pubsub item or a message.
+//!
+//! ```xml
+//! <payload xmlns='urn:heronry:payload:0' type='application/json' retain='true'>{"t": 21.5}</payload>
+//! <payload xmlns='urn:heronry:payload:0' type='image/png' encoding='base64'>iVBORw==<property name='camera' value='7'/></payload>
+//! ```
+//!
+//! All gateways read and write this element, so a value has the same bytes in every protocol.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+
+use crate::xml::{Element, Limits, are_chars};
+
+/// The namespace of `<payload/>`.
+pub const NS: &str = "urn:heronry:payload:0";
+
+/// The item id under which a node's retained value is read (XEP-0060 §12.20). An item that is published with this id is retained.
+pub const RETAINED_ITEM: &str = "current";
+
+/// The boolean field of a node configuration or of publish options that makes a new node a topic.
+pub const TOPIC_FIELD: &str = "heronry#topic";
+
+/// XEP-0335.
+const NS_JSON: &str = "urn:xmpp:json:0";
+
+/// Bytes, and what their sender says about them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Payload {
+    /// The content.
+    pub bytes: Bytes,
+    /// Its media type, if the sender named one.
+    pub media_type: Option<String>,
+    /// Whether it replaces the retained value of its node; without bytes it deletes that value.
+    pub retain: bool,
+    /// Seconds after which it is no longer delivered to MQTT clients.
+    pub expiry: Option<u32>,
+    /// The topic for a response (MQTT 5 §4.10).
+    pub response_topic: Option<String>,
+    /// What a response repeats to name its request.
+    pub correlation: Option<Bytes>,
+    /// Names and values of the application, in order; a name may repeat.
+    pub properties: Vec<(String, String)>,
+}
+
+impl Payload {
+    /// Bytes with a media type or without.
+    pub fn new(bytes: impl Into<Bytes>, media_type: Option<&str>) -> Self {
+        Self {
+            bytes: bytes.into(),
+            media_type: media_type.map(str::to_owned),
+            ..Self::default()
+        }
+    }
+
+    /// The content, if it is text that XML can carry.
+    pub fn text(&self) -> Option<&str> {
+        std::str::from_utf8(&self.bytes).ok().filter(|text| are_chars(text))
+    }
+
+    /// The media type for protocols that need one: the sender's, or what the bytes are.
+    pub fn media_type_or_default(&self) -> &str {
+        self.media_type.as_deref().unwrap_or_else(|| match self.text() {
+            Some(_) => "text/plain; charset=utf-8",
+            None => "application/octet-stream",
+        })
+    }
+
+    /// The element: text stays text, other bytes become base64. In attributes U+FFFD replaces the characters that XML does not have.
+    pub fn to_element(&self) -> Element {
+        let element = Element::new("payload", NS);
+        let mut element = match self.text() {
+            Some(text) => element.with_text(text),
+            None => element
+                .with_attr("encoding", "base64")
+                .with_text(STANDARD.encode(&self.bytes)),
+        };
+        for (name, value) in [
+            ("type", self.media_type.as_deref().map(printable)),
+            ("retain", self.retain.then(|| "true".to_owned())),
+            ("expiry", self.expiry.map(|seconds| seconds.to_string())),
+            ("response-topic", self.response_topic.as_deref().map(printable)),
+            ("correlation", self.correlation.as_ref().map(|id| STANDARD.encode(id))),
+        ] {
+            if let Some(value) = value {
+                element.set_attr(name, value);
+            }
+        }
+        element.with_children(self.properties.iter().map(|(name, value)| {
+            Element::new("property", NS)
+                .with_attr("name", printable(name))
+                .with_attr("value", printable(value))
+        }))
+    }
+
+    /// Reads a `<payload/>`; `None` for another element, an unknown encoding or a malformed value.
+    pub fn parse(element: &Element) -> Option<Self> {
+        if !element.is("payload", NS) {
+            return None;
+        }
+        let bytes = match element.attr("encoding") {
+            None => element.text().into(),
+            Some("base64") => decode(&element.text()).ok()?,
+            Some(_) => return None,
+        };
+        let properties = element.children().filter(|child| child.is("property", NS));
+        let properties =
+            properties.map(|child| Some((child.attr("name")?.to_owned(), child.attr("value")?.to_owned())));
+        Some(Self {
+            bytes,
+            media_type: element.attr("type").map(str::to_owned),
+            retain: matches!(element.attr("retain"), Some("true" | "1")),
+            expiry: element.attr("expiry").map(str::parse).transpose().ok()?,
+            response_topic: element.attr("response-topic").map(str::to_owned),
+            correlation: element.attr("correlation").map(decode).transpose().ok()?,
+            properties: properties.collect::<Option<_>>()?,
+        })
+    }
+
+    /// The payload of any item as bytes: the content of a `<payload/>`, the JSON of XEP-0335, and any other element as `application/xml`.
+    pub fn from_element(element: &Element) -> Self {
+        Self::unwrapped(element).unwrap_or_else(|| Self::new(element.to_bytes(), Some("application/xml")))
+    }
+
+    /// As [`from_element`](Self::from_element), for the text of an item that a broker has accepted. Other XML keeps its bytes.
+    pub fn from_xml(xml: &str) -> Self {
+        let may_be_wrapped = xml.contains(NS) || xml.contains(NS_JSON);
+        may_be_wrapped
+            .then(|| Self::unwrapped(&Element::parse(xml, &Limits::trusted()).ok()?))
+            .flatten()
+            .unwrap_or_else(|| Self::new(xml.to_owned(), (!xml.is_empty()).then_some("application/xml")))
+    }
+
+    fn unwrapped(element: &Element) -> Option<Self> {
+        if element.is("json", NS_JSON) {
+            return Some(Self::new(element.text(), Some("application/json")));
+        }
+        Self::parse(element)
+    }
+}
+
+fn decode(text: &str) -> Result<Bytes, base64::DecodeError> {
+    let compact: String = text.split_ascii_whitespace().collect();
+    STANDARD.decode(compact).map(Bytes::from)
+}
+
+fn printable(text: &str) -> String {
+    text.replace(|c: char| !are_chars(c.encode_utf8(&mut [0; 4])), "\u{FFFD}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn xml(payload: &Payload) -> String {
+        String::from_utf8(payload.to_element().to_bytes().to_vec()).expect("XML is text")
+    }
+
+    #[test]
+    fn text_stays_text_and_other_bytes_become_base64() {
+        assert_eq!(
+            xml(&Payload::new("1 < 2", None)),
+            "<payload xmlns='urn:heronry:payload:0'>1 &lt; 2</payload>"
+        );
+        assert_eq!(
+            xml(&Payload::new(vec![0, 1], Some("a/b"))),
+            "<payload xmlns='urn:heronry:payload:0' encoding='base64' type='a/b'>AAE=</payload>"
+        );
+    }
+
+    #[test]
+    fn every_byte_and_property_is_read_back() {
+        for bytes in [&b""[..], b" a\r\n\t]]> ", b"\xFF\x00", "\u{FFFE}".as_bytes()] {
+            let payload = Payload {
+                retain: true,
+                expiry: Some(7),
+                response_topic: Some("a/'b'".to_owned()),
+                correlation: Some(Bytes::from_static(b"\x00")),
+                properties: vec![("a".to_owned(), "1\n".to_owned()), ("a".to_owned(), String::new())],
+                ..Payload::new(bytes, Some("a/b"))
+            };
+            assert_eq!(Payload::from_xml(&xml(&payload)), payload);
+        }
+    }
+
+    #[test]
+    fn other_elements_are_json_or_their_own_text() {
+        let json = Payload::from_xml("<json xmlns='urn:xmpp:json:0'>[1]</json>");
+        assert_eq!(json, Payload::new("[1]", Some("application/json")));
+        for other in [
+            "<t:a xmlns:t=\"urn:t\" />",
+            "<payload xmlns='urn:heronry:payload:0' encoding='base64'>?</payload>",
+        ] {
+            assert_eq!(Payload::from_xml(other), Payload::new(other, Some("application/xml")));
+        }
+    }
+}
