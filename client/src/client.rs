@@ -10,6 +10,7 @@ use std::{
 
 use heronry_xmpp::{
     jid::{FullJid, Jid},
+    sasl::ClientKeys,
     stanza::{IqType, Stanza},
     xml::Element,
 };
@@ -52,6 +53,8 @@ pub(crate) struct Shared {
     /// Set when the session is to end.
     pub(crate) closing: CancellationToken,
     next_id: AtomicU64,
+    /// Of the first login.
+    keys: Option<ClientKeys>,
     /// Permits for requests that wait.
     requests: Semaphore,
     /// There when messages are delivered reliably.
@@ -138,6 +141,7 @@ impl Client {
             jid: Mutex::new(session.jid.clone()),
             closing: closing.clone(),
             next_id: AtomicU64::new(0),
+            keys: identity.secret.kept().cloned(),
             requests: Semaphore::new(options.limits.requests_max.max(1)),
             courier: OnceLock::new(),
             roster: OnceLock::new(),
@@ -162,6 +166,11 @@ impl Client {
     /// Our address.
     pub fn jid(&self) -> FullJid {
         self.shared.jid.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The keys that the first login has derived from the password, if it used SCRAM; for [`Secret::with_keys`](crate::Secret::with_keys).
+    pub fn keys(&self) -> Option<&ClientKeys> {
+        self.shared.keys.as_ref()
     }
 
     /// Sends a message or a presence. Returns when the stanza is kept for sending, and with stream management until the server

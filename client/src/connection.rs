@@ -291,6 +291,9 @@ async fn negotiate_at(options: &Options, wanted: Wanted, place: Candidate) -> Re
         trust.ok_or(ConnectError::Protocol("TLS begins where none is wanted"))
     };
     let mut transport = Transport::connect(place.address, options.source, options.connect_timeout / 3).await?;
+    say(&mut transport, &options.preamble)
+        .await
+        .map_err(ConnectError::Lost)?;
     if encryption == Encryption::Direct {
         transport = transport.encrypt(trust()?, domain, true).await?;
     }
@@ -394,8 +397,8 @@ impl Negotiation {
             Encryption::None => TlsDemand::Never,
             Encryption::StartTls | Encryption::Direct => TlsDemand::Required,
         };
-        if let Some(mechanism) = options.mechanism {
-            config.mechanisms = vec![mechanism];
+        if let Some(mechanisms) = &options.mechanisms {
+            config.mechanisms.clone_from(mechanisms);
         }
         config.management = wanted.management.then_some(Enable {
             resume: true,

@@ -120,7 +120,7 @@ impl Identity {
     /// What is asked for together with the authentication (XEP-0388); `None` when that is not wanted.
     pub(crate) fn at_once(&self, options: &Options) -> Option<AtOnce> {
         // Who demands a mechanism does not want another.
-        let tokens = options.tokens && options.mechanism.is_none();
+        let tokens = options.tokens && options.mechanisms.is_none();
         options.sasl2.then(|| AtOnce {
             agent: Some(self.login.agent.clone()),
             tag: None,

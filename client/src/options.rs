@@ -89,7 +89,8 @@ pub struct Options {
     pub(crate) name_servers: Vec<SocketAddr>,
     pub(crate) tls: Tls,
     pub(crate) resource: Option<String>,
-    pub(crate) mechanism: Option<Mechanism>,
+    pub(crate) mechanisms: Option<Vec<Mechanism>>,
+    pub(crate) preamble: Vec<u8>,
     pub(crate) channel_binding: bool,
     pub(crate) source: Option<IpAddr>,
     pub(crate) stream_management: bool,
@@ -183,7 +184,8 @@ impl Options {
             name_servers: Vec::new(),
             tls: Tls::Any(Trust::by_default()),
             resource: None,
-            mechanism: None,
+            mechanisms: None,
+            preamble: Vec::new(),
             channel_binding: true,
             source: None,
             stream_management: true,
@@ -245,8 +247,21 @@ impl Options {
 
     /// Authenticate with this mechanism only, instead of the strongest that the server offers.
     #[must_use]
-    pub fn mechanism(mut self, mechanism: Mechanism) -> Self {
-        self.mechanism = Some(mechanism);
+    pub fn mechanism(self, mechanism: Mechanism) -> Self {
+        self.mechanisms([mechanism])
+    }
+
+    /// Authenticate with the strongest of these mechanisms that the server offers, and with no other.
+    #[must_use]
+    pub fn mechanisms(mut self, mechanisms: impl IntoIterator<Item = Mechanism>) -> Self {
+        self.mechanisms = Some(mechanisms.into_iter().collect());
+        self
+    }
+
+    /// Bytes that begin each connection of a session, before TLS: a PROXY protocol header, for example.
+    #[must_use]
+    pub fn preamble(mut self, bytes: Vec<u8>) -> Self {
+        self.preamble = bytes;
         self
     }
 

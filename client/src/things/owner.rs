@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use heronry_xmpp::{
     jid::BareJid,
-    stanza::StanzaError,
+    stanza::{Stanza, StanzaError},
     xep::iot::{
         Generation, Interface, NodeRef, Tags,
         provisioning::{Question, Rule},
@@ -40,12 +40,9 @@ impl Owner {
         if options.reconnect == Reconnect::OnDemand {
             options.reconnect = Reconnect::default();
         }
-        let service = super::service_of(&options)?;
-        let routes = Routes::default();
-        let questions = routes.open(Topic::Questions(service.clone()), options.limits.events_max);
         let (client, events) = Client::connect(options).await?;
-        tokio::spawn(routes.clone().distribute(events));
-        let presences = client.presence();
+        let owner = Self::attach(client.clone())?;
+        tokio::spawn(owner.routes.clone().distribute(events));
         // RFC 6121 §3.2.3: only a resource that has asked for the roster hears that a subscription is denied.
         client
             .roster()
@@ -55,13 +52,30 @@ impl Owner {
             .set_presence(&Presence::available())
             .await
             .map_err(|_| ConnectError::Closed)?;
+        Ok(owner)
+    }
+
+    /// An owner in a session whose events the application reads itself: it passes messages to [`receive`](Self::receive). To be called before
+    /// the first presence. [`locate`](Self::locate) needs the [roster](Client::roster) to notice a refusal.
+    ///
+    /// # Errors
+    /// [`ConnectError::NoService`] when the account's domain cannot have a things service.
+    pub fn attach(client: Client) -> Result<Self, ConnectError> {
+        let service = super::service_of(client.options())?;
+        let routes = Routes::default();
+        let questions = routes.open(Topic::Questions(service.clone()), client.options().limits.events_max);
         Ok(Self {
+            _presences: Arc::new(client.presence()),
             client,
             routes,
             service,
             questions: Arc::new(Mutex::new(questions)),
-            _presences: Arc::new(presences),
         })
+    }
+
+    /// Hands a message to the calls of an [attached](Self::attach) owner that wait for it.
+    pub fn receive(&self, message: &Stanza) {
+        self.routes.receive(message);
     }
 
     /// The session, for pubsub and other requests.

@@ -7,6 +7,7 @@ use std::{
 
 use heronry_xmpp::{
     jid::BareJid,
+    stanza::Stanza,
     xep::iot::{Generation, Interface, NS_HERONRY, sensor_data},
     xml::Element,
 };
@@ -57,12 +58,7 @@ impl Routes {
     pub(super) async fn distribute(self, mut events: Events) {
         while let Some(event) = events.next().await {
             match event {
-                Event::Message(message) if !message.kind.is_error() => {
-                    if let (Some(from), Ok(root)) = (&message.from, message.root_element()) {
-                        root.children()
-                            .for_each(|payload| self.deliver(&from.to_bare(), payload));
-                    }
-                }
+                Event::Message(message) => self.receive(&message),
                 // Sensor data is sent to the former session.
                 Event::Reconnected(Resumption::NewSession { .. }) => {
                     self.senders().retain(|topic, _| !matches!(topic, Topic::Data(..)));
@@ -72,6 +68,13 @@ impl Routes {
             }
         }
         self.senders().clear();
+    }
+
+    pub(super) fn receive(&self, message: &Stanza) {
+        if let (false, Some(from), Ok(root)) = (message.kind.is_error(), &message.from, message.root_element()) {
+            root.children()
+                .for_each(|payload| self.deliver(&from.to_bare(), payload));
+        }
     }
 
     fn deliver(&self, from: &BareJid, payload: &Element) {

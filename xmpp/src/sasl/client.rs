@@ -32,7 +32,8 @@ impl Secret {
         &self.password
     }
 
-    pub(super) const fn kept(&self) -> Option<&ClientKeys> {
+    /// The keys of an earlier exchange.
+    pub const fn kept(&self) -> Option<&ClientKeys> {
         self.kept.as_ref()
     }
 }

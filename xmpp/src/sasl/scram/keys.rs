@@ -1,5 +1,7 @@
 //! SCRAM keys: what each side keeps instead of the password.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq as _;
 
 use super::super::{Password, ScramHash};
@@ -169,6 +171,31 @@ impl ClientKeys {
             client_key,
             server_key,
         }
+    }
+
+    /// The keys as a line of text, for where secrets are kept.
+    pub fn expose(&self) -> String {
+        let parts = [&self.salt, self.client_key.as_slice(), self.server_key.as_slice()];
+        let parts = parts.map(|part| STANDARD.encode(part)).join(" ");
+        format!("{} {} {parts}", self.hash.name(), self.iterations)
+    }
+
+    /// Reads what [`expose`](Self::expose) has given; `None` for anything else.
+    pub fn read(text: &str) -> Option<Self> {
+        let [hash, iterations, salt, client_key, server_key] = text.split(' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let hash = ScramHash::from_name(hash)?;
+        let (salt, iterations) = (STANDARD.decode(salt).ok()?, iterations.parse().ok()?);
+        check(&salt, iterations).ok()?;
+        let key = |text| Digest::of(hash, &STANDARD.decode(text).ok()?);
+        Some(Self {
+            hash,
+            salt: salt.into(),
+            iterations,
+            client_key: key(client_key)?,
+            server_key: key(server_key)?,
+        })
     }
 
     /// What a server stores of the same password.
