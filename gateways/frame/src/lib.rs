@@ -1,1 +1,62 @@
-//! What all gateways share: sessions of devices, topics and payloads.
+//! The frame of all gateways: logins, sessions, topics, durable state, listeners and callbacks.
+//!
+//! A gateway translates one protocol. It logs each device in with the device's own [`Credentials`] and acts through that [`Session`], so the
+//! broker's rights and limits apply. What must outlive the process is in the broker: a [`Store`] for records, [`Jobs`] for work.
+//! `gateways/README.md` shows how to write one.
+
+mod callback;
+mod claims;
+mod config;
+mod credentials;
+mod error;
+mod feed;
+mod gateway;
+mod history;
+mod jobs;
+mod link;
+mod listener;
+mod messages;
+pub mod metrics;
+mod payload;
+mod peers;
+mod pool;
+mod retry;
+mod secret;
+pub mod server;
+mod session;
+mod store;
+mod subscription;
+mod targets;
+mod tokens;
+mod topic;
+pub mod units;
+
+pub use heronry_client::pubsub::Position;
+
+pub use self::{
+    callback::{HttpClient, Outgoing, Reply},
+    config::{Callbacks, Config, Limits, TlsSource},
+    credentials::{Credentials, Grant},
+    error::{Error, ErrorKind, StartError},
+    feed::Feed,
+    gateway::Gateway,
+    history::History,
+    jobs::{Job, Jobs},
+    link::Tap,
+    messages::{Connection, Connections, Inbox, Message},
+    metrics::Protocol,
+    payload::{Payload, Value},
+    secret::{Origin, Secret, random_id},
+    server::Peer,
+    session::Session,
+    store::{Record, Store},
+    subscription::Subscription,
+    targets::Network,
+    tokens::{NewToken, Psk, TokenInfo},
+    topic::Topic,
+};
+
+/// Locks state that stays consistent when a holder panics.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

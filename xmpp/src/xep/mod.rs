@@ -18,6 +18,7 @@ pub mod delay;
 pub mod dialback;
 pub mod disco;
 pub mod fast;
+pub mod gateway_store;
 pub mod hints;
 pub mod host_meta;
 pub mod http_upload;

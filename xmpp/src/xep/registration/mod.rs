@@ -4,6 +4,7 @@ use crate::jid::BareJid;
 use crate::sasl::{Password, is_reserved};
 use crate::stanza::StanzaError;
 use crate::xep::data_forms::{self, Field, FieldType, Form};
+use crate::xep::gateway_store::SERVICE_ACCOUNT;
 use crate::xml::Element;
 
 /// The namespace of XEP-0077.
@@ -60,7 +61,11 @@ pub(crate) fn registration(query: &Element, domain: &str) -> Result<(BareJid, Pa
     let password = text(query, "password").ok_or_else(missing)?;
     let account = BareJid::new(Some(&username), domain).ok();
     let account = account
-        .filter(|account| account.local().is_some_and(|local| !is_reserved(local)))
+        .filter(|account| {
+            account
+                .local()
+                .is_some_and(|local| !is_reserved(local) && local != SERVICE_ACCOUNT)
+        })
         .ok_or_else(|| StanzaError::not_acceptable().with_text("this cannot be a username"))?;
     Ok((account, prepared(&password)?))
 }

@@ -1,0 +1,108 @@
+//! Credentials: a password, a token, or a grant that an earlier login has left.
+
+use axum::http::{HeaderMap, header::AUTHORIZATION};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use heronry_client::{ClientKeys, jid::BareJid};
+use serde::{Deserialize, Serialize};
+
+use crate::{Error, ErrorKind, Secret, tokens::Token};
+
+/// What a client logs in with. `Debug` shows nothing of it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Credentials(pub(crate) Form);
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Form {
+    Password { user: String, password: String },
+    Token(String),
+    Grant(Grant),
+}
+
+/// The right to log in to an account until its password changes: its SCRAM client keys, encrypted with the gateways' secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant(String);
+
+impl Credentials {
+    /// An account's JID, or its name in the first domain, and its password. If the password is a token, that names the account.
+    pub fn password(user: impl Into<String>, password: impl Into<String>) -> Self {
+        let (user, password) = (user.into(), password.into());
+        match Token::parse(&password) {
+            Some(_) => Self::token(password),
+            None => Self(Form::Password { user, password }),
+        }
+    }
+
+    /// A token of [`Session::create_token`](crate::Session::create_token).
+    pub fn token(token: impl Into<String>) -> Self {
+        Self(Form::Token(token.into()))
+    }
+
+    /// A grant of [`Session::grant`](crate::Session::grant).
+    pub const fn grant(grant: Grant) -> Self {
+        Self(Form::Grant(grant))
+    }
+
+    /// Reads `Authorization`: Basic (RFC 7617) or Bearer (RFC 6750).
+    ///
+    /// # Errors
+    /// `Unauthorized` when the header is missing or malformed.
+    pub fn from_headers(headers: &HeaderMap) -> Result<Self, Error> {
+        let text = "an Authorization header with Basic or Bearer credentials is required";
+        headers
+            .get(AUTHORIZATION)
+            .and_then(|value| Self::from_authorization(value.to_str().ok()?))
+            .ok_or_else(|| Error::new(ErrorKind::Unauthorized, text))
+    }
+
+    fn from_authorization(value: &str) -> Option<Self> {
+        let (scheme, rest) = value.split_once(' ')?;
+        match &*scheme.to_ascii_lowercase() {
+            "bearer" => Some(Self::token(rest.trim())),
+            "basic" => {
+                let pair = String::from_utf8(STANDARD.decode(rest.trim()).ok()?).ok()?;
+                pair.split_once(':')
+                    .map(|(user, password)| Self::password(user, password))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
+
+impl Grant {
+    pub(crate) fn seal(secret: &Secret, account: &BareJid, keys: &ClientKeys) -> Self {
+        Self(secret.seal("grant", format!("{account} {}", keys.expose()).into_bytes()))
+    }
+
+    pub(crate) fn open(&self, secret: &Secret) -> Option<(BareJid, ClientKeys)> {
+        let text = String::from_utf8(secret.unseal("grant", &self.0)?).ok()?;
+        let (account, keys) = text.split_once(' ')?;
+        Some((BareJid::parse(account).ok()?, ClientKeys::read(keys)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authorization_headers_are_read() {
+        let basic = format!("bAsIc  {}", STANDARD.encode("jülie:a:b"));
+        assert_eq!(
+            Credentials::from_authorization(&basic),
+            Some(Credentials::password("jülie", "a:b"))
+        );
+        assert_eq!(
+            Credentials::from_authorization("Bearer t"),
+            Some(Credentials::token("t"))
+        );
+        for malformed in ["", "Basic", "Basic !", "Basic YQ==", "Digest YTpi"] {
+            assert_eq!(Credentials::from_authorization(malformed), None, "{malformed}");
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Messages between devices, and the events of devices that connect and disconnect.
+
+use std::{collections::HashSet, sync::Arc, time::SystemTime};
+
+use heronry_client::{
+    Presence, Request, RequestError,
+    jid::Jid,
+    stanza::{Kind, MessageType, PresenceType, Stanza},
+    xml::{CLIENT, Element},
+};
+use heronry_xmpp::xep::{delay, payload};
+
+use crate::{Error, Payload, Session, Tap, link::NOT_READING, random_id};
+
+/// Devices that one reader knows to be connected. Full: a change of status of another is reported as a connection.
+const CONNECTED_MAX: usize = 1 << 20;
+
+/// A message for a device.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// The sender, as the broker has stamped it.
+    pub from: Jid,
+    /// The sender's id for it.
+    pub id: Option<String>,
+    /// Its `<payload/>`, else its body, else its first element as XML.
+    pub payload: Payload,
+    /// All of it.
+    pub stanza: Stanza,
+}
+
+/// The messages of an account, stored ones first. Each is delivered at most once; without an inbox the broker stores them.
+#[derive(Debug)]
+pub struct Inbox(Tap);
+
+/// A device has connected or disconnected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Connection {
+    /// The device's session.
+    pub jid: Jid,
+    /// Whether it is available now.
+    pub connected: bool,
+    /// When the event was read.
+    pub time: SystemTime,
+}
+
+/// The [`Connection`] events of the devices whose presence an account may see.
+#[derive(Debug)]
+pub struct Connections {
+    tap: Tap,
+    connected: HashSet<Jid>,
+}
+
+impl Session {
+    /// Sends a message, and returns when the broker has routed it. Text is also its body, for chat clients.
+    pub async fn send(&self, to: impl Into<Jid>, payload: &Payload) -> Result<(), Error> {
+        let (to, id): (Jid, _) = (to.into(), random_id());
+        let element = payload.to_element(false, self.gateway.limits())?;
+        let body = payload
+            .as_text()
+            .map(|text| Element::new("body", CLIENT).with_text(text));
+        let message = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
+        let message = message.with_to(to.clone()).with_id(&*id);
+        crate::payload::check_size(message.size())?;
+        // Stanzas to one account keep their order, so a bounce comes before the answer to the query, and that before the echo.
+        let echo = Stanza::message(MessageType::Headline, [])
+            .with_to(self.jid())
+            .with_id(&*id);
+        let mut outcome = self.tap(move |stanza| stanza.id.as_deref() == Some(&id));
+        self.client().send(message).await?;
+        let query = Request::get(Element::new("query", "http://jabber.org/protocol/disco#info"));
+        match self.client().request(query.to(to.to_bare())).await {
+            Ok(_) | Err(RequestError::Refused(_)) => self.client().send(echo).await?,
+            Err(error) => return Err(error.into()),
+        }
+        let first = tokio::time::timeout(self.gateway.limits().request_timeout, outcome.next()).await?;
+        let bounce = first.ok_or_else(Error::disconnected)?.stanza_error();
+        bounce.map_or(Ok(()), |error| Err(Error::from(&error)))
+    }
+
+    /// Opens an inbox. Every inbox of the account gets every message.
+    pub async fn messages(&self) -> Result<Inbox, Error> {
+        let mut inboxes = self.link.inboxes.lock().await;
+        *inboxes += 1;
+        let inbox = Inbox(self.tap(|stanza| {
+            let is_own = stanza
+                .payload()
+                .is_some_and(|first| FOR_THE_GATEWAY.contains(&first.ns));
+            matches!(stanza.kind, Kind::Message(_)) && !stanza.kind.is_error() && !is_own
+        }));
+        self.client().set_presence(&Presence::available()).await?;
+        self.link.ping().await?;
+        Ok(inbox)
+    }
+
+    /// Follows the account's other sessions and its contacts; for an account in `gateway.presence_observers`, all devices.
+    pub fn connections(&self) -> Connections {
+        let own = Jid::from(self.jid());
+        let tap = self.tap(move |stanza| {
+            matches!(
+                stanza.kind,
+                Kind::Presence(PresenceType::Available | PresenceType::Unavailable)
+            ) && stanza.from.as_ref().is_some_and(|from| !from.is_bare() && *from != own)
+        });
+        Connections {
+            tap,
+            connected: HashSet::new(),
+        }
+    }
+}
+
+/// Namespaces of messages that answer the gateway's own requests.
+const FOR_THE_GATEWAY: [&str; 4] = [
+    heronry_xmpp::xep::pubsub::NS_EVENT,
+    heronry_xmpp::xep::mam::NS,
+    "urn:xmpp:iot:sensordata",
+    "urn:xmpp:http",
+];
+
+impl Inbox {
+    /// The next message; `None` as for [`Tap::next`]. Cancel safe.
+    pub async fn next(&mut self) -> Option<Message> {
+        loop {
+            if let Some(message) = Message::read(self.0.next().await?) {
+                return Some(message);
+            }
+        }
+    }
+}
+
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        let link = Arc::clone(&self.0.session.link);
+        self.0.session.gateway.spawn(async move {
+            let mut inboxes = link.inboxes.lock().await;
+            *inboxes -= 1;
+            if *inboxes == 0 {
+                // A session that has ended gets no messages either.
+                let _ = link
+                    .owner
+                    .client()
+                    .set_presence(&Presence::available().priority(NOT_READING))
+                    .await;
+            }
+        });
+    }
+}
+
+impl Message {
+    fn read(stanza: Stanza) -> Option<Self> {
+        let root = stanza.root_element().ok()?;
+        let payload = match (root.child("payload", payload::NS), root.child("body", CLIENT)) {
+            (Some(element), _) => Payload::from_element(element),
+            (None, Some(body)) => Payload::text(body.text()),
+            (None, None) => Payload::from_element(root.children().find(|child| !is_annotation(child))?),
+        };
+        Some(Self {
+            from: stanza.from.clone()?,
+            id: stanza.id.as_deref().map(str::to_owned),
+            payload,
+            stanza,
+        })
+    }
+}
+
+/// Whether an element is about a message or a chat, and no content.
+fn is_annotation(element: &Element) -> bool {
+    let chat_states = "http://jabber.org/protocol/chatstates";
+    [
+        CLIENT,
+        delay::NS,
+        chat_states,
+        "urn:xmpp:sid:0",
+        "urn:xmpp:hints",
+        "urn:xmpp:receipts",
+    ]
+    .contains(&element.ns())
+}
+
+impl Connections {
+    /// The next event; `None` as for [`Tap::next`]. Devices that were connected before may be reported at the start. Cancel safe.
+    pub async fn next(&mut self) -> Option<Connection> {
+        loop {
+            let presence = self.tap.next().await?;
+            let connected = presence.kind == Kind::Presence(PresenceType::Available);
+            let jid = presence.from?;
+            if !connected {
+                self.connected.remove(&jid);
+            } else if self.connected.contains(&jid) {
+                continue;
+            } else if self.connected.len() < CONNECTED_MAX {
+                self.connected.insert(jid.clone());
+            }
+            return Some(Connection {
+                jid,
+                connected,
+                time: SystemTime::now(),
+            });
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The HTTP/1.1 server of all gateways. A handler gets a request once it is complete and within the limits.
+
+use std::{
+    convert::Infallible,
+    net::{IpAddr, SocketAddr},
+};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::DefaultBodyLimit,
+    http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header},
+    response::{IntoResponse as _, Response},
+};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::{
+    body::{Body as _, Incoming},
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
+use tokio_util::{either::Either, io::InspectReader, sync::CancellationToken};
+
+use crate::{Gateway, StartError, metrics};
+
+/// Request line and headers. More: status 431.
+const HEAD_BYTES_MAX: usize = 32 << 10;
+
+/// The client's address, as an extension of each request. Behind a trusted proxy it is the one in `X-Forwarded-For`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Peer(pub IpAddr);
+
+/// The decoded parameters of a query, in order.
+pub fn query(uri: &Uri) -> Vec<(String, String)> {
+    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
+        .into_owned()
+        .collect()
+}
+
+impl Gateway {
+    /// Serves a router at the addresses of a configuration key.
+    ///
+    /// # Errors
+    /// An address cannot be bound, or there is no certificate for TLS.
+    pub fn serve(
+        &self,
+        key: &'static str,
+        addresses: &[SocketAddr],
+        tls: bool,
+        router: Router,
+    ) -> Result<(), StartError> {
+        for address in addresses {
+            if tls {
+                self.tls(&[])
+                    .map_err(|error| StartError::Config(format!("{key}: {error}")))?;
+            } else if !address.ip().is_loopback() {
+                tracing::warn!(
+                    "{key} takes passwords and tokens in clear at {address}: use TLS outside trusted networks"
+                );
+            }
+        }
+        let (gateway, router) = (self.clone(), router.layer(DefaultBodyLimit::disable()));
+        self.accept(key, addresses, move |stream, peer| {
+            let (gateway, router) = (gateway.clone(), router.clone());
+            async move {
+                if let Some(stream) = gateway.secure(stream, tls).await {
+                    gateway.serve_connection(stream, peer.ip().to_canonical(), router).await;
+                }
+            }
+        })
+    }
+
+    async fn secure(&self, stream: TcpStream, tls: bool) -> Option<impl AsyncRead + AsyncWrite + Unpin + Send + use<>> {
+        if !tls {
+            return Some(Either::Left(stream));
+        }
+        let handshake = self.tls(&[b"http/1.1"]).ok()?.accept(stream);
+        let stream = timeout(self.limits().request_timeout, handshake).await.ok()?.ok()?;
+        Some(Either::Right(Box::new(stream)))
+    }
+
+    /// Returns when the socket is dropped, so that an upgraded connection keeps its slot.
+    async fn serve_connection(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        peer: IpAddr,
+        router: Router,
+    ) {
+        let dropped = CancellationToken::new();
+        let guard = dropped.clone().drop_guard();
+        let stream = InspectReader::new(stream, move |_: &[u8]| {
+            let _held_by_the_socket = &guard;
+        });
+        let gateway = self.clone();
+        let service = service_fn(move |request| gateway.clone().handle(request, peer, router.clone()));
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.limits().request_timeout)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        if let Err(error) = connection.with_upgrades().await {
+            tracing::debug!(%peer, %error, "a gateway's HTTP connection has failed");
+        }
+        dropped.cancelled().await;
+    }
+
+    async fn handle(self, request: Request<Incoming>, peer: IpAddr, router: Router) -> Result<Response, Infallible> {
+        let (mut head, body) = request.into_parts();
+        let body = match self.read_body(body).await {
+            Ok(body) => Body::from(body),
+            Err((status, text)) => {
+                metrics::limited("body");
+                return Ok((status, [(header::CONNECTION, "close")], text).into_response());
+            }
+        };
+        head.extensions.insert(self.client_address(peer, &head.headers));
+        let mut response = TowerToHyperService::new(router)
+            .call(Request::from_parts(head, body))
+            .await?;
+        // Bodies are what devices have published: no browser may run them in this origin.
+        let headers = response.headers_mut();
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers
+            .entry(header::CONTENT_SECURITY_POLICY)
+            .or_insert_with(|| HeaderValue::from_static("sandbox; default-src 'none'"));
+        Ok(response)
+    }
+
+    async fn read_body(&self, body: Incoming) -> Result<Bytes, (StatusCode, String)> {
+        let max = self.limits().body_bytes_max;
+        let too_large = || {
+            (
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("a body has at most {max} bytes\n"),
+            )
+        };
+        if body.size_hint().lower() > max as u64 {
+            return Err(too_large());
+        }
+        match timeout(self.limits().request_timeout, Limited::new(body, max).collect()).await {
+            Ok(Ok(body)) => Ok(body.to_bytes()),
+            Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
+            Ok(Err(_)) => Err((StatusCode::BAD_REQUEST, "the body is incomplete\n".to_owned())),
+            Err(_) => Err((
+                StatusCode::REQUEST_TIMEOUT,
+                "the body did not arrive in time\n".to_owned(),
+            )),
+        }
+    }
+
+    /// The last address of the chain that is no trusted proxy.
+    fn client_address(&self, mut peer: IpAddr, headers: &HeaderMap) -> Peer {
+        let lines = headers.get_all("x-forwarded-for").iter().rev();
+        let mut chain = lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(','));
+        while self.is_proxy(peer)
+            && let Some(Ok(before)) = chain.next().map(|address| address.trim().parse())
+        {
+            peer = before;
+        }
+        Peer(peer)
+    }
+}

@@ -1,0 +1,114 @@
+//! The operator's rule for callback targets. It is applied to the addresses that are dialed, so a name cannot lead around it.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+use ipnet::IpNet;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use serde::{Deserialize, Serialize};
+
+use crate::{Callbacks, Error, ErrorKind};
+
+/// Loopback, private, shared, link-local, multicast and reserved ranges (RFC 6890), and the IPv6 ranges that embed IPv4 addresses.
+const NOT_PUBLIC: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 \
+    192.168.0.0/16 198.18.0.0/15 224.0.0.0/3 ::/8 2001::/32 2002::/16 fc00::/6";
+
+/// An IP network, written as `192.0.2.0/24` or as a single address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Network(IpNet);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Targets {
+    allow: Arc<[Network]>,
+    deny: Arc<[Network]>,
+}
+
+impl Network {
+    pub(crate) fn contains(self, address: IpAddr) -> bool {
+        self.0.contains(&address.to_canonical())
+    }
+}
+
+impl std::str::FromStr for Network {
+    type Err = ipnet::AddrParseError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse::<IpAddr>()
+            .map(IpNet::from)
+            .or_else(|_| text.parse())
+            .map(Self)
+    }
+}
+
+impl TryFrom<String> for Network {
+    type Error = ipnet::AddrParseError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl From<Network> for String {
+    fn from(network: Network) -> Self {
+        network.0.to_string()
+    }
+}
+
+pub(crate) fn not_public() -> Vec<Network> {
+    NOT_PUBLIC
+        .split(' ')
+        .map(|text| text.parse().expect("the list has networks"))
+        .collect()
+}
+
+impl Targets {
+    pub(crate) fn of(config: &Callbacks) -> Self {
+        Self {
+            allow: config.allow.as_slice().into(),
+            deny: config.deny.as_slice().into(),
+        }
+    }
+
+    /// The permitted addresses of a name or an IP address.
+    pub(crate) async fn addresses(&self, host: &str) -> Result<Vec<SocketAddr>, Error> {
+        let found = tokio::net::lookup_host((host, 0)).await;
+        let found = found.map_err(|_| Error::new(ErrorKind::Unavailable, format!("{host} cannot be resolved")))?;
+        let permitted: Vec<_> = found.filter(|address| self.permits(address.ip())).collect();
+        if permitted.is_empty() {
+            let text = format!("callbacks may not reach {host}: the operator can add it to gateway.callbacks.allow");
+            return Err(Error::new(ErrorKind::Forbidden, text));
+        }
+        Ok(permitted)
+    }
+
+    fn permits(&self, address: IpAddr) -> bool {
+        let is_in = |networks: &[Network]| networks.iter().any(|network| network.contains(address));
+        is_in(&self.allow) || !is_in(&self.deny)
+    }
+}
+
+impl Resolve for Targets {
+    fn resolve(&self, name: Name) -> Resolving {
+        let targets = self.clone();
+        Box::pin(async move { Ok(Box::new(targets.addresses(name.as_str()).await?.into_iter()) as Addrs) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn allow_makes_exceptions_to_deny() {
+        let config = Callbacks {
+            allow: vec!["127.0.0.7".parse().unwrap()],
+            ..Callbacks::default()
+        };
+        let permits = |address: &str| Targets::of(&config).permits(address.parse().unwrap());
+        assert_eq!(["127.0.0.7", "192.0.2.1", "2001:db8::1"].map(permits), [true; 3]);
+        assert_eq!(["127.0.0.8", "::ffff:127.0.0.8", "::1"].map(permits), [false; 3]);
+    }
+}
