@@ -193,6 +193,14 @@ impl ClusterMap {
         concerned.map(|(shard, _)| *shard).collect()
     }
 
+    /// Whether two members ping each other. Pings renew leases, which nodes without replicas have no use for: between all pairs of edges
+    /// their cost would grow with the square of the number of edges.
+    pub(crate) fn exchange_pings(&self, one: NodeId, other: NodeId) -> bool {
+        let may_have_replicas =
+            |node| self.nodes.get(&node).is_none_or(|member| member.roles.core) || !self.shards_of(node).is_empty();
+        may_have_replicas(one) || may_have_replicas(other)
+    }
+
     /// What is set, with defaults for what is not.
     pub fn settings(&self) -> Settings {
         Settings::of(&self.settings)

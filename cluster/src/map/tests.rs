@@ -65,6 +65,17 @@ fn a_cluster_of_one_has_everything_on_its_founder() {
 }
 
 #[test]
+fn edges_ping_cores_but_not_each_other() {
+    let mut map = founded().after(&admit(2)).after(&admit(3)).after(&admit(4));
+    // The founder has given up the role, and still has its replicas.
+    for edge in [1, 3, 4] {
+        map.nodes.get_mut(&NodeId(edge)).unwrap().roles.core = false;
+    }
+    let pings = |(one, other)| map.exchange_pings(NodeId(one), NodeId(other));
+    assert_eq!([(2, 3), (3, 2), (1, 3), (3, 4)].map(pings), [true, true, true, false]);
+}
+
+#[test]
 fn a_map_is_read_from_rows_as_it_was_written() {
     let mut map = founded();
     for node in 2..600 {

@@ -55,7 +55,9 @@ pub(super) async fn follow(inner: Arc<Inner>) {
             );
             transport.set_feature_level_in_use(map.feature_level);
         }
-        inner.groups.know(map.members().map(|(node, _)| node).collect());
+        let members = map.members().map(|(node, _)| node);
+        let pinged = members.filter(|node| map.exchange_pings(inner.id.node, *node));
+        inner.groups.know(pinged.collect());
         if map.version == 0 {
             // It is kept already: this node has founded the cluster.
             continue;

@@ -401,9 +401,12 @@ impl Member {
         self.0.transport.get()?.connected(to)
     }
 
-    /// Whether that node answers.
+    /// Whether that node answers. Edges do not ping each other: for them a working link counts.
     pub fn is_alive(&self, node: NodeId) -> bool {
-        node == self.0.id.node || self.0.groups.is_alive(node)
+        let me = self.0.id.node;
+        let map = self.0.map.borrow().clone();
+        let is_pinged = map.is_none_or(|map| map.exchange_pings(me, node));
+        node == me || self.0.groups.is_alive(node) || (!is_pinged && self.connected(node).is_some())
     }
 
     /// Ends links and groups and closes the store: everything that was committed is durable when this returns.
