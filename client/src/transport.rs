@@ -30,19 +30,21 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Connects without delaying small writes (`TCP_NODELAY`).
-    pub(crate) async fn connect(
-        address: SocketAddr,
-        from: Option<IpAddr>,
-        patience: Duration,
-    ) -> Result<Self, ConnectError> {
+    /// Connects without delaying small writes (`TCP_NODELAY`), from the local address `from` if one is given.
+    ///
+    /// # Errors
+    /// [`ConnectError::Unreachable`], also when it takes longer than `patience`.
+    pub async fn connect(address: SocketAddr, from: Option<IpAddr>, patience: Duration) -> Result<Self, ConnectError> {
         let stream = timeout(patience, connect_to(address, from));
         let stream = stream.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         stream.map(Self::Plain).map_err(ConnectError::Unreachable)
     }
 
-    /// Does the TLS handshake, for `domain` (RFC 6120 §13.7.2.1).
-    pub(crate) async fn encrypt(self, trust: &Trust, domain: &str, direct: bool) -> Result<Self, ConnectError> {
+    /// Does the TLS handshake, for `domain` (RFC 6120 §13.7.2.1). `direct` announces XMPP by ALPN (XEP-0368 §3).
+    ///
+    /// # Errors
+    /// When the handshake fails, the certificate is not trusted, or the connection is encrypted already.
+    pub async fn encrypt(self, trust: &Trust, domain: &str, direct: bool) -> Result<Self, ConnectError> {
         let Self::Plain(stream) = self else {
             return Err(ConnectError::Protocol("TLS begins inside TLS"));
         };
