@@ -97,6 +97,21 @@ impl Fleet {
         Ok(session)
     }
 
+    /// Connects for an account without negotiating anything: for other protocols than XMPP.
+    ///
+    /// # Errors
+    /// When the connection or the TLS handshake fails, and for STARTTLS.
+    pub async fn connect(&self, number: usize) -> anyhow::Result<Transport> {
+        let server = &self.0.server;
+        let source = source_address(number, server.source_addresses);
+        let connect = Transport::connect(server.server, source, PATIENCE);
+        match &self.0.tls {
+            Tls::None => Ok(connect.await?),
+            Tls::Direct(trust) => Ok(connect.await?.encrypt(trust, &server.domain, false).await?),
+            _ => bail!("only XMPP has STARTTLS: use --tls direct"),
+        }
+    }
+
     /// Logs an account in when the server has time for it again: thousands of sessions that have just ended keep it busy.
     ///
     /// # Errors

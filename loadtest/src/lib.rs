@@ -4,6 +4,9 @@
 //! - [`fleet`]: accounts and how they log in; [`traffic`]: the hot path of message scenarios;
 //! - [`pubsub`]: one publisher and many subscribers, many publishers and few subscribers;
 //! - [`contacts`]: accounts that see each other's presence;
+//! - [`crowd`]: cheap resumable sessions, of which `make million` holds a million;
+//! - [`open_loop`]: traffic at a given rate, whether or not the server keeps up;
+//! - [`mqtt`]: MQTT clients; [`plan`]: the capacity model;
 //! - [`attack`]: what a server is to withstand;
 //! - [`bikes`]: a bike rental, built with the SDK's things;
 //! - [`history`]: what devices saw, and whether the server kept its promises;
@@ -17,10 +20,14 @@
 pub mod attack;
 pub mod bikes;
 pub mod contacts;
+pub mod crowd;
 pub mod fleet;
 pub mod history;
 pub mod measure;
+pub mod mqtt;
+pub mod open_loop;
 pub mod options;
+pub mod plan;
 pub mod progress;
 pub mod pubsub;
 pub mod relay;

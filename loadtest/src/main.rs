@@ -5,11 +5,15 @@ use std::{future::Future, io::Write, process::ExitCode};
 use anyhow::Context;
 use clap::Parser;
 use heronry_loadtest::{
-    bikes,
+    bikes, crowd,
     measure::machine,
     options::{Options, OutputOptions, Scenario},
+    plan,
     report::{Report, Tabular},
-    scenario::{check, fanout, floor, hostile, idle, login, messages, mixed, room, steady, storm, telemetry, things},
+    scenario::{
+        check, fanout, floor, hostile, idle, login, messages, mixed, mqtt, overload, room, steady, storm, telemetry,
+        things,
+    },
 };
 use serde::Serialize;
 
@@ -40,6 +44,11 @@ fn run(scenario: Scenario) -> anyhow::Result<()> {
         Scenario::Steady(options) => measured(options.server.pin, &options.output, steady::run(&options)),
         Scenario::Storm(options) => measured(options.server.pin, &options.output, storm::run(&options)),
         Scenario::Hostile(options) => measured(options.server.pin, &options.output, hostile::run(&options)),
+        Scenario::Overload(options) => measured(options.server.pin, &options.output, overload::run(&options)),
+        Scenario::Mqtt(options) => measured(options.server.pin, &options.output, mqtt::run(&options)),
+        Scenario::MqttIdle(options) => measured(options.server.pin, &options.output, mqtt::idle(&options)),
+        Scenario::Crowd(options) => on_one_event_loop(options.server.pin, crowd::run(&options)),
+        Scenario::Plan(options) => plan::run(&options),
         Scenario::Bikes(options) => on_one_event_loop(None, bikes::run(&options)),
         Scenario::Check(options) => check::run(&options),
         Scenario::Relay => floor::relay(),

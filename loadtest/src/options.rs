@@ -8,6 +8,7 @@ use std::{
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::Serialize;
+use tokio::time::{Instant, Interval, interval_at};
 
 /// Simulated devices that measure an XMPP server: any server, by its address and its process id.
 ///
@@ -35,6 +36,15 @@ pub enum Scenario {
     Steady(SteadyOptions),
     Storm(StormOptions),
     Hostile(HostileOptions),
+    Overload(crate::scenario::overload::OverloadOptions),
+    Mqtt(crate::scenario::mqtt::MqttOptions),
+    /// Opens MQTT connections and leaves them idle: bytes of server memory per connection, and its CPU time.
+    #[command(mut_arg("presence", |presence| presence.hide(true)))]
+    #[command(mut_arg("server", |server| server.default_value(crate::mqtt::DEFAULT_SERVER)))]
+    MqttIdle(IdleOptions),
+    Plan(crate::plan::PlanOptions),
+    #[command(hide = true)]
+    Crowd(crate::crowd::CrowdOptions),
     Bikes(crate::bikes::BikesOptions),
     Check(CheckOptions),
     /// The relay that `floor` measures; not meant to be started by hand.
@@ -401,6 +411,9 @@ pub struct TrafficOptions {
     /// Messages of each pair that were sent and not yet received.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub window: u32,
+    /// Messages per second of all pairs together, with window 1. Without it they are sent as fast as they arrive.
+    #[arg(long, conflicts_with = "window", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    pub rate: Option<u32>,
     /// Bytes of text in each body.
     #[arg(long, default_value_t = 100)]
     pub body_bytes: usize,
@@ -486,6 +499,17 @@ impl HostileOptions {
         } else {
             0
         }
+    }
+}
+
+impl TrafficOptions {
+    /// When pair `number` sends, if there is a rate. The pairs' turns are evenly spread.
+    pub fn pace(&self, number: usize) -> Option<Interval> {
+        let gap = Duration::from_secs(1) / self.rate?;
+        Some(interval_at(
+            Instant::now() + gap * number as u32,
+            gap * self.pairs as u32,
+        ))
     }
 }
 

@@ -111,7 +111,8 @@ pub fn bytes(count: f64) -> String {
     match count.abs() {
         size if size < 1024.0 => format!("{count:.0} B"),
         size if size < 1024.0 * 1024.0 => format!("{:.2} KiB", count / 1024.0),
-        _ => format!("{:.1} MiB", count / (1024.0 * 1024.0)),
+        size if size < 1024_f64.powi(3) => format!("{:.1} MiB", count / 1024_f64.powi(2)),
+        _ => format!("{:.1} GiB", count / 1024_f64.powi(3)),
     }
 }
 
@@ -125,7 +126,8 @@ pub fn microseconds(count: f64) -> String {
     }
 }
 
-fn aligned(rows: &Rows) -> String {
+/// Rows as lines, with their second columns lined up.
+pub(crate) fn aligned(rows: &Rows) -> String {
     let width = rows.iter().map(|(what, _)| what.chars().count()).max().unwrap_or(0);
     rows.iter()
         .map(|(what, how_much)| format!("  {what:width$}  {how_much}\n"))

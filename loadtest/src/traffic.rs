@@ -17,8 +17,8 @@ use std::{
 use heronry_xmpp::xml::{Frame, Framer, Limits};
 use memchr::memmem;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
-    time::sleep,
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf},
+    time::{Interval, sleep},
 };
 
 use crate::measure::latency::Latencies;
@@ -61,6 +61,7 @@ pub struct Pair<S> {
     next: u64,
     outbox: Vec<u8>,
     pause: Duration,
+    pace: Option<Interval>,
     tally: Rc<Tally>,
 }
 
@@ -75,7 +76,7 @@ pub enum Stopped {
     Refused(String),
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> End<S> {
+impl<S: AsyncRead + Unpin> End<S> {
     /// An end of which everything up to now was read.
     pub fn new(io: S, framer: Framer) -> Self {
         Self { io, framer }
@@ -111,6 +112,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> End<S> {
             Poll::Ready(Ok(()))
         })
     }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> End<S> {
+    /// Halves for two tasks, so that reading goes on while a write is blocked.
+    pub fn split(self) -> (End<ReadHalf<S>>, WriteHalf<S>) {
+        let (reader, writer) = tokio::io::split(self.io);
+        (End::new(reader, self.framer), writer)
+    }
 
     /// Writes all of it.
     ///
@@ -138,6 +147,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pair<S> {
             next: 0,
             outbox: Vec::new(),
             pause: Duration::ZERO,
+            pace: None,
             tally,
         }
     }
@@ -149,9 +159,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pair<S> {
         self
     }
 
+    /// With a timer that says when the next message is due. For a window of 1.
+    #[must_use]
+    pub fn with_pace(mut self, pace: Option<Interval>) -> Self {
+        self.pace = pace;
+        self
+    }
+
     /// Sends and receives until something goes wrong; dropped when the run is over.
     pub async fn run(mut self) -> Stopped {
         loop {
+            if let Some(pace) = &mut self.pace {
+                pace.tick().await;
+            }
             if let Err(error) = self.fill_window().await {
                 return Stopped::Io(error);
             }
@@ -232,9 +252,14 @@ fn is_refusal(element: &[u8]) -> bool {
 
 /// The number in the `id` of a message of ours.
 fn message_number(element: &[u8]) -> Option<u64> {
+    attribute_number(element, b" id=", b"m")
+}
+
+/// The number after `prefix` in an attribute of the start tag. `name` is written as in ` id=`.
+pub(crate) fn attribute_number(element: &[u8], name: &[u8], prefix: &[u8]) -> Option<u64> {
     let head = &element[..memchr::memchr(b'>', element)?];
-    let id = &head[memmem::find(head, b" id=")? + 4..];
-    let digits = id.strip_prefix(b"'m").or_else(|| id.strip_prefix(b"\"m"))?;
+    let value = head.get(memmem::find(head, name)? + name.len() + 1..)?;
+    let digits = value.strip_prefix(prefix)?;
     let end = digits.iter().position(|byte| !byte.is_ascii_digit())?;
     std::str::from_utf8(&digits[..end]).ok()?.parse().ok()
 }

@@ -1,6 +1,6 @@
 //! Memory and CPU time of a process, or of a process and all its descendants, read from `/proc`.
 
-use std::{collections::HashMap, fs, io, time::Duration};
+use std::{collections::HashMap, ffi::OsString, fs, io, time::Duration};
 
 use serde::Serialize;
 
@@ -70,6 +70,19 @@ impl Process {
     /// As for [`Process::sample`].
     pub fn cpu(&self) -> io::Result<Duration> {
         self.sum(|pid| Ok(Stat::read(pid)?.cpu), |a, b| a + b)
+    }
+
+    /// The CPU time of each thread by its id, to the nanosecond: [`cpu`](Self::cpu) is too coarse for an idle process. Empty where the kernel
+    /// keeps no scheduler statistics.
+    pub fn thread_times(&self) -> HashMap<OsString, Duration> {
+        let time = |thread: fs::DirEntry| {
+            let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            let nanoseconds = text.split(' ').next()?.parse().ok()?;
+            (nanoseconds > 0).then(|| (thread.file_name(), Duration::from_nanos(nanoseconds)))
+        };
+        let pids = self.roots.iter().copied().chain(self.descendants());
+        let threads = pids.filter_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok());
+        threads.flatten().flatten().filter_map(time).collect()
     }
 
     /// Forgets the most memory that it ever had, so that [`peak`](Self::peak) counts from now on. Where the system does not allow that,

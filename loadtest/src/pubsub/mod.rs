@@ -10,6 +10,7 @@ mod room;
 mod sensors;
 mod service;
 
+pub(crate) use self::service::is_error;
 pub use self::{
     audience::{Audience, Fanouts},
     listeners::{Complete, Completed, Heard, listen},

@@ -96,6 +96,12 @@ impl Service {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let asked = self.ask(owner, &Self::creation(node, kind)).await;
+        asked.with_context(|| format!("creating node {node}"))
+    }
+
+    /// The payload of the request of [`create`](Self::create).
+    pub(crate) fn creation(node: &str, kind: NodeKind) -> Element {
         let mut fields = vec![
             ("pubsub#access_model", "open".to_owned()),
             ("pubsub#publish_model", "open".to_owned()),
@@ -109,10 +115,7 @@ impl Service {
         let form = fields.fold(Form::new(Kind::Submit, CONFIG), Form::with);
         let create = Element::new("create", NS).with_attr("node", node);
         let configure = Element::new("configure", NS).with_child(form.to_element());
-        let pubsub = Element::new("pubsub", NS).with_child(create).with_child(configure);
-        self.ask(owner, &pubsub)
-            .await
-            .with_context(|| format!("creating node {node}"))
+        Element::new("pubsub", NS).with_child(create).with_child(configure)
     }
 
     /// Deletes a node.
@@ -138,12 +141,24 @@ impl Service {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let subscribe = Element::new("subscribe", NS)
-            .with_attr("node", node)
-            .with_attr("jid", &*subscriber.jid);
-        let pubsub = Element::new("pubsub", NS).with_child(subscribe);
+        let pubsub = Self::subscription(node, &subscriber.jid);
         let asked = self.ask(subscriber, &pubsub).await;
         asked.with_context(|| format!("{} subscribing to {node}", subscriber.jid))
+    }
+
+    /// The payload of the request of [`subscribe`](Self::subscribe).
+    pub(crate) fn subscription(node: &str, jid: &str) -> Element {
+        let subscribe = Element::new("subscribe", NS).with_attr("node", node);
+        Element::new("pubsub", NS).with_child(subscribe.with_attr("jid", jid))
+    }
+
+    /// A request to this service with that payload.
+    pub(crate) fn request(&self, pubsub: &Element) -> String {
+        let mut request = String::from("<iq type='set' id='setup' to='");
+        heronry_xmpp::xml::escape_attr(&self.address, &mut request);
+        request.push_str("'>");
+        pubsub.write_str(&mut request, "jabber:client");
+        request + "</iq>"
     }
 
     /// What publishes to a node.
@@ -166,12 +181,7 @@ impl Service {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let mut request = String::from("<iq type='set' id='setup' to='");
-        heronry_xmpp::xml::escape_attr(&self.address, &mut request);
-        request.push_str("'>");
-        pubsub.write_str(&mut request, "jabber:client");
-        request.push_str("</iq>");
-        session.end.write(request.as_bytes()).await?;
+        session.end.write(self.request(pubsub).as_bytes()).await?;
         let answer = async {
             let mut refused = None;
             let mut answered = false;
@@ -201,6 +211,18 @@ impl Service {
 }
 
 impl Publication {
+    /// What sends chat messages to `to` instead, with the same ids and payloads.
+    pub fn chat(to: &str, payload: Numbered) -> Self {
+        let mut between_ids = String::from("' to='");
+        heronry_xmpp::xml::escape_attr(to, &mut between_ids);
+        Self {
+            start: "<message type='chat' id='p",
+            between_ids: between_ids + "'><body>reading</body><item xmlns='urn:heronry:loadtest:item' id='i",
+            end: "</item></message>",
+            payload,
+        }
+    }
+
     /// Writes the request that publishes item `number`; [`answered`] knows the answer.
     pub fn write(&self, number: u64, out: &mut String) {
         // Writing to a string does not fail.
@@ -231,7 +253,7 @@ pub(super) fn answer_to(element: &[u8], id: &[u8]) -> bool {
 }
 
 /// Whether an iq or a message is one of type error.
-pub(super) fn is_error(element: &[u8]) -> bool {
+pub(crate) fn is_error(element: &[u8]) -> bool {
     let head = &element[..memchr::memchr(b'>', element).unwrap_or(0)];
     memmem::find(head, b" type='error'").is_some() || memmem::find(head, b" type=\"error\"").is_some()
 }

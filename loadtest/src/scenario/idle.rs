@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
-    fleet::Fleet,
+    fleet::{Fleet, together},
     measure::{
         generator::Watch,
         process::{Process, Sample},
@@ -57,6 +57,21 @@ pub struct Step {
 /// # Errors
 /// When an account cannot log in, steps are not ascending, or sockets do not suffice.
 pub async fn run(options: &IdleOptions) -> anyhow::Result<Report<Idle>> {
+    let presence = options.presence;
+    let open = |fleet: Fleet, number| async move { Ok(stay(fleet.open(number).await?, presence)) };
+    measure("idle", options, open).await
+}
+
+/// The same for any protocol. `open` logs an account in, and gives a future that ends when its connection does.
+pub(super) async fn measure<Opening, Staying>(
+    scenario: &'static str,
+    options: &IdleOptions,
+    open: impl Fn(Fleet, usize) -> Opening,
+) -> anyhow::Result<Report<Idle>>
+where
+    Opening: Future<Output = anyhow::Result<Staying>> + 'static,
+    Staying: Future + 'static,
+{
     let Some(most) = options.steps.last().copied() else {
         bail!("no steps")
     };
@@ -75,9 +90,9 @@ pub async fn run(options: &IdleOptions) -> anyhow::Result<Report<Idle>> {
     let (mut steps, mut opened, mut lost) = (Vec::new(), 0, 0);
     let bar = progress::count("sessions", most as u64);
     for &sessions in &options.steps {
-        let count = |_: &OpenSession| bar.inc(1);
-        for session in fleet.log_in(opened..sessions, options.concurrency, count).await? {
-            idle.spawn_local(stay(session, options.presence));
+        let open = |number| open(fleet.clone(), number);
+        for session in together(opened..sessions, options.concurrency, open, |_| bar.inc(1)).await? {
+            idle.spawn_local(session);
         }
         opened = sessions;
         sleep(options.settle).await;
@@ -97,7 +112,7 @@ pub async fn run(options: &IdleOptions) -> anyhow::Result<Report<Idle>> {
         cpu_us_per_second_before,
         steps,
     };
-    Ok(Report::new("idle", found, verdict))
+    Ok(Report::new(scenario, found, verdict))
 }
 
 /// The CPU time that a process takes, in microseconds each second, for so long.
@@ -106,9 +121,13 @@ async fn watched(process: Option<&Process>, time: Duration) -> anyhow::Result<Op
         return Ok(None);
     };
     let cpu = || process.cpu().context("reading the server's process");
-    let (began, before) = (Instant::now(), cpu()?);
+    let (began, before, threads) = (Instant::now(), cpu()?, process.thread_times());
     sleep(time).await;
-    let took = cpu()?.saturating_sub(before);
+    let since = |(id, time): (_, Duration)| time.saturating_sub(threads.get(&id).copied().unwrap_or_default());
+    let took = match threads.is_empty() {
+        true => cpu()?.saturating_sub(before),
+        false => process.thread_times().into_iter().map(since).sum(),
+    };
     Ok(Some(took.as_secs_f64() * 1e6 / began.elapsed().as_secs_f64()))
 }
 

@@ -97,7 +97,8 @@ pub async fn measure<S: AsyncRead + AsyncWrite + Unpin + 'static>(
     let count = pairs.len();
     let (stopped, mut first_stopped) = mpsc::channel::<Stopped>(1);
     let mut running = JoinSet::new();
-    for pair in pairs {
+    for (number, pair) in pairs.into_iter().enumerate() {
+        let pair = pair.with_pace(traffic.pace(number));
         let stopped = stopped.clone();
         running.spawn_local(async move {
             // Full: another one was the first to stop, and the run ends anyway.
@@ -114,7 +115,8 @@ pub async fn measure<S: AsyncRead + AsyncWrite + Unpin + 'static>(
     Ok((result, verdict))
 }
 
-async fn watch(
+/// Measures what `tally` counts after the warm-up.
+pub(super) async fn watch(
     traffic: &TrafficOptions,
     tally: &Tally,
     process: Option<Process>,

@@ -9,6 +9,8 @@ pub mod login;
 mod measured;
 pub mod messages;
 pub mod mixed;
+pub mod mqtt;
+pub mod overload;
 pub mod room;
 pub mod steady;
 pub mod storm;

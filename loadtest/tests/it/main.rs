@@ -3,6 +3,7 @@
 mod attack;
 mod check;
 mod floor;
+mod plan;
 mod pubsub;
 mod scenarios;
 mod server;
