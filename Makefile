@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build package run cluster cluster-demo bikes simulate fuzz test check test-rust test-operations test-install deny docs clean
+.PHONY: help setup build package run cluster cluster-demo bikes bench million scale-out simulate fuzz test check test-rust test-operations test-measuring test-install deny docs clean
 
 # Where rustup puts cargo, also in the run that installs it.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -16,6 +16,9 @@ help:
 	@echo 'make cluster-demo  kill cores of such a cluster under load, and see that no device notices; a minute'
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
+	@echo 'make bench    costs beside mosquitto and a bare relay, in one run (ARGS="--quick" is shorter)'
+	@echo 'make million  a million sessions on this machine, with an HTML report (SESSIONS=50000 for fewer)'
+	@echo 'make scale-out  what operations cost each process with 1, 2 and 3 cores'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
@@ -56,6 +59,20 @@ bikes: setup
 	@tools/link-binaries.sh quick heronry heronry-loadtest
 	@exec tools/bikes.sh target/quick $(ARGS)
 
+# These measure what `make build` leaves, or the two programs in BIN=DIRECTORY.
+MEASURED = --bin $(or $(BIN),target/release) $(ARGS)
+bench million scale-out: $(if $(BIN),,build)
+
+bench:
+	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
+	@exec loadtest/compare/bench.py $(MEASURED)
+
+million:
+	@exec loadtest/compare/million.py $(if $(SESSIONS),--sessions $(SESSIONS)) $(MEASURED)
+
+scale-out:
+	@exec loadtest/compare/scale_out.py $(MEASURED)
+
 # Whole nodes in virtual time: SEEDS=5000 FIRST=1 TROUBLES=Killed,Mute (all: everything).
 simulate: setup
 	@export HERON_SEEDS=$(or $(SEEDS),1000) HERON_FIRST=$(or $(FIRST),1) $(if $(TROUBLES),HERON_TROUBLES=$(TROUBLES)); \
@@ -66,7 +83,7 @@ fuzz: setup
 	@tools/fuzz.sh "$(or $(TIME),60)" "$(TARGET)"
 
 test: setup_for := tests
-test: setup check test-rust test-operations
+test: setup check test-rust test-measuring test-operations
 	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
 	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
 
@@ -83,6 +100,12 @@ test-rust:
 	@tools/nextest.sh
 	@$(CARGO) nextest run --workspace
 	@$(CARGO) test --workspace --doc --quiet
+
+# Small runs of bench, million and scale-out.
+test-measuring:
+	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
+	@tools/link-binaries.sh debug heronry heronry-loadtest
+	@BIN=target/debug python3 -m unittest discover --quiet --start-directory loadtest/compare
 
 # What runs the broker elsewhere: the chart and its pods, alerts, the Debian package, the image.
 test-operations:

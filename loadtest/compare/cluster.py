@@ -12,6 +12,7 @@ import json
 import math
 import os
 import pathlib
+import random
 import resource
 import shutil
 import signal
@@ -30,6 +31,8 @@ CORES, EDGES, SHARDS = (1, 2, 3), (4, 5), 16
 MANY_SHARDS = 64
 START_SECONDS, PLACE_SECONDS = 120, 120
 SLOTS = 4096
+# Not the default ports, which a broker on this machine may have taken for all addresses.
+C2S_PORTS, TLS_PORTS, PEER_PORT, ADMIN_PORT = range(25220, 25224), range(25230, 25234), 25269, 25280
 
 
 def say(text):
@@ -39,15 +42,16 @@ def say(text):
 class Node:
     def __init__(self, cluster, number, role):
         self.cluster, self.number, self.role, self.process = cluster, number, role, None
-        self.address = f"127.81.0.{number}"
-        seeds = ",".join(f"127.81.0.{core}:5269" for core in cluster.cores)
+        self.address = f"{cluster.network}.{number}"
+        seeds = ",".join(f"{cluster.network}.{core}:{PEER_PORT}" for core in cluster.cores)
         settings = {
-            "roles": role, "admin.listen": f"{self.address}:5280", "edge.c2s": f"{self.address}:5222",
-            "edge.c2s_tls": f"{self.address}:5223", "peer.listen": f"{self.address}:5269", "peer.seeds": seeds,
+            "roles": role, "admin.listen": f"{self.address}:{ADMIN_PORT}", "edge.c2s": ",".join(self.listeners()),
+            "edge.c2s_tls": ",".join(self.listeners(tls=True)), "peer.listen": f"{self.address}:{PEER_PORT}", "peer.seeds": seeds,
             "tls.required": "false", "limits.rate.enabled": "false", "limits.group.shards": cluster.shards,
             # All devices have the same address here.
             "limits.before_auth.connections_per_address_max": 20000, "limits.before_auth.connections_max": 20000,
             "tls.certificate": cluster.directory / "certificate.pem", "tls.key": cluster.directory / "key.pem",
+            **cluster.settings,
         }
         if role == "core":
             settings["peer.bootstrap"] = len(cluster.cores)
@@ -55,15 +59,19 @@ class Node:
         for key, value in settings.items():
             self.flags += ["--set", f"{key}={value}"]
 
-    def start(self):
-        output = open(self.cluster.directory / f"node-{self.number}.log", "ab")
-        self.process = subprocess.Popen(
-            [self.cluster.binary, "run", *self.flags], stdout=output, stderr=output, stdin=subprocess.DEVNULL)
+    def listeners(self, tls=False):
+        """There are several, because connecting gets slow when half of the local ports lead to one."""
+        return [f"{self.address}:{port}" for port in (TLS_PORTS if tls else C2S_PORTS)]
+
+    def start(self, launcher=()):
+        with open(self.cluster.directory / f"node-{self.number}.log", "ab") as output:
+            self.process = subprocess.Popen(
+                [*launcher, self.cluster.binary, "run", *self.flags], stdout=output, stderr=output, stdin=subprocess.DEVNULL)
 
     def serves(self):
         """Whether devices can log in."""
         with socket.socket() as probe:
-            return probe.connect_ex((self.address, 5222)) == 0
+            return probe.connect_ex((self.address, C2S_PORTS[0])) == 0
 
     def ask(self, *arguments):
         done = subprocess.run([self.cluster.binary, *arguments, *self.flags], capture_output=True, text=True)
@@ -83,7 +91,8 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, binary, cores=CORES, edges=EDGES, shards=SHARDS):
+    def __init__(self, binary, cores=CORES, edges=EDGES, shards=SHARDS, settings=None):
+        self.network, self.settings = f"127.81.{random.randrange(256)}", settings or {}
         self.binary, self.cores, self.edges, self.shards = str(pathlib.Path(binary).resolve()), cores, edges, shards
 
     def __enter__(self):
@@ -182,11 +191,11 @@ class Figures:
             f"{core - without:.0f} MiB ({core:.0f} less an edge's {without:.0f})")
 
     def throughput(self, cluster, way):
-        senders, receivers = (cluster.nodes[edge].address for edge in EDGES)
+        senders, receivers = (cluster.nodes[edge].listeners()[0] for edge in EDGES)
         for window in (1, 8):
             before = cluster.cpu_seconds()
             report = self.loadtest(
-                "messages", "--server", f"{senders}:5222", "--receivers", f"{receivers}:5222", "--tls", "none", "--mechanism",
+                "messages", "--server", senders, "--receivers", receivers, "--tls", "none", "--mechanism",
                 "SCRAM-SHA-1", "--pairs", 10, "--first-user", self.options.devices, "--window", window, "--warm-up", 0, "--duration", self.options.seconds)["result"]
             after = cluster.cpu_seconds()
             used = {number: (after[number] - before[number]) * 1e6 / report["messages"] for number in after}
@@ -203,7 +212,7 @@ class Figures:
 
     def steady(self, cluster, devices, seconds, happens):
         """Devices talk while something happens. Gives their reports, and their histories with wall-clock times."""
-        servers = [f"{cluster.nodes[edge].address}:5222" for edge in EDGES]
+        servers = [cluster.nodes[edge].listeners()[0] for edge in EDGES]
         running, half = [], devices // 2
         for part in range(2):
             history, report = cluster.directory / f"history-{part}", cluster.directory / f"report-{part}.json"

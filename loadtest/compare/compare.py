@@ -9,6 +9,8 @@
     loadtest/compare/compare.py --of attackers    # some six minutes: each kind of attackers by itself
     loadtest/compare/compare.py --of subscribers  # some ten minutes: 100 000 at six edges, and a slow one among 10 000
 
+bench.py (`make bench`) measures Heronry beside mosquitto.
+
 These are measured apart: each run replaces its own figures and its own table. The server is pinned to processor 0
 and the generator to processor 1. Every measurement begins with a fresh process, so that none leaves memory behind for the next.
 """
@@ -133,7 +135,7 @@ class Run:
             cluster.start()
             cluster.create_accounts(self.options.at_edges + 1, password="secret")
             before = sum(node.memory() for node in cluster.nodes.values())
-            first, *others = (f"{cluster.nodes[edge].address}:5222" for edge in edges)
+            first, *others = (cluster.nodes[edge].listeners()[0] for edge in edges)
             pids = ",".join(str(node.process.pid) for node in cluster.nodes.values())
             report = self.loadtest(
                 "fanout", "--server", first, "--also", ",".join(others), "--pid", pids, "--mechanism", "SCRAM-SHA-1",
@@ -380,7 +382,8 @@ def main():
         text = table(results, rows_of_sessions(results))
     options.json.write_text(json.dumps(kept, indent=1) + "\n")
     print(text)
-    if options.page.exists():
+    # The manual's table of a storm is that of bench.py.
+    if options.page.exists() and (options.of != "storm" or BEGIN.format(" --of storm") in options.page.read_text()):
         write_page(options.page, options.of, text)
 
 

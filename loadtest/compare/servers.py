@@ -6,6 +6,7 @@ input ends.
 
 import argparse
 import base64
+import getpass
 import hashlib
 import hmac
 import http.client
@@ -72,7 +73,7 @@ class Server:
         while time.monotonic() < deadline and self.process.poll() is None:
             if self.is_ready():
                 return
-            time.sleep(0.2)
+            time.sleep(0.05)
         raise RuntimeError(f"{self.name} did not start:\n" + self.output()[-3000:])
 
     def stop(self):
@@ -192,16 +193,47 @@ class Prosody(Server):
         return package_version("prosody")
 
 
+class Mosquitto(Server):
+    """Of Debian's package. It accepts every name and password."""
+
+    name = "mosquitto"
+
+    def __init__(self, port=18222, cpu=None, settings=()):
+        """`settings` are further lines of mosquitto.conf."""
+        super().__init__(port, cpu)
+        self.port_mqtt, self.port_mqtt_tls, self.settings = self.port, self.port_tls, settings
+
+    def configure(self):
+        (self.directory / "mosquitto.conf").write_text("\n".join([
+            f"user {getpass.getuser()}", "allow_anonymous true", "set_tcp_nodelay true", "log_type error", *self.settings,
+            f"listener {self.port} 127.0.0.1", f"listener {self.port_tls} 127.0.0.1", "certfile certificate.pem", "keyfile key.pem", ""]))
+
+    def command(self):
+        return [shutil.which("mosquitto") or "/usr/sbin/mosquitto", "-c", "mosquitto.conf"]
+
+    def environment(self):
+        return {}
+
+    def is_ready(self):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port_tls)) == 0
+
+    def version(self):
+        usage = subprocess.run([self.command()[0], "-h"], capture_output=True, text=True).stdout
+        return usage.split()[2]
+
+
 class Heronry(Server):
     """One node, edge and core in one process, embedded store."""
 
     name = "heronry"
 
-    def __init__(self, binary, port=16222, cpu=None, rates=False):
+    def __init__(self, binary, port=16222, cpu=None, rates=False, mqtt=False):
         """Without `rates` one machine may open connections and log in as fast as it can; all other bounds are as shipped."""
         super().__init__(port, cpu)
         self.binary = str(pathlib.Path(binary).resolve())
-        self.rates = rates
+        self.rates, self.mqtt = rates, mqtt
+        self.port_mqtt, self.port_mqtt_tls = port + 3, port + 4
 
     def configure(self):
         (self.directory / "heronry.toml").write_text(f"""
@@ -219,7 +251,10 @@ listen = "127.0.0.1:{self.port_http}"
 data = "{self.directory}/data"
 [limits.rate]
 enabled = {str(self.rates).lower()}
-""")
+""" + (f"""[gateway.mqtt]
+listen = "127.0.0.1:{self.port_mqtt}"
+listen_tls = "127.0.0.1:{self.port_mqtt_tls}"
+""" if self.mqtt else ""))
 
     def arguments(self):
         return ["--config", str(self.directory / "heronry.toml")]
@@ -237,9 +272,11 @@ enabled = {str(self.rates).lower()}
             return connection.getresponse().status == 200
         except OSError:
             return False
+        finally:
+            connection.close()
 
-    def create_accounts(self, count):
-        import_accounts(self.binary, self.directory, self.arguments(), count)
+    def create_accounts(self, count, password=None):
+        import_accounts(self.binary, self.directory, self.arguments(), count, password)
 
     def version(self):
         version = subprocess.run([self.binary, "--version"], capture_output=True, text=True, check=True).stdout.split()[-1]

@@ -1,0 +1,90 @@
+"""What bench.py, million.py and scale_out.py share: flags, Markdown tables, and where results are written."""
+
+import argparse
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Any, NoReturn
+
+from servers import machine
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGE = ROOT / "docs/benchmarks.md"
+MEASUREMENTS = ROOT / "loadtest/src/plan/measured.json"
+PASSWORD = "secret"
+# What ends a measurement with a sentence instead of a traceback.
+FAILURES = (RuntimeError, OSError, subprocess.SubprocessError)
+
+
+def parser(description: str | None) -> argparse.ArgumentParser:
+    flags = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    flags.add_argument("--bin", type=programs, default=str(ROOT / "target/release"), help="directory of heronry and heronry-loadtest")
+    flags.add_argument("--out", type=Path, default=ROOT / "target/reports", help="directory for the results (target/reports)")
+    flags.add_argument("--write", action="store_true", help="also replace the figures in the checkout: manual and capacity model")
+    return flags
+
+
+def programs(text: str) -> Path:
+    for name in ("heronry", "heronry-loadtest"):
+        if not os.access(Path(text, name), os.X_OK):
+            raise argparse.ArgumentTypeError(f"there is no {name} in {text}: run `make build`")
+    return Path(text).resolve()
+
+
+def at_least(minimum: int) -> Callable[[str], int]:
+    def integer(text: str) -> int:
+        if int(text) < minimum:
+            raise argparse.ArgumentTypeError(f"must be at least {minimum}")
+        return int(text)
+    return integer
+
+
+def run(main: Callable[[argparse.Namespace], bool], flags: argparse.ArgumentParser) -> NoReturn:
+    """Exits with 0 if `main` says that all went well. SIGTERM and SIGHUP act like Ctrl-C, so that it cleans up."""
+    options = flags.parse_args()
+    for signal_number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(signal_number) != signal.SIG_IGN:
+            signal.signal(signal_number, signal.default_int_handler)
+    try:
+        options.out.mkdir(parents=True, exist_ok=True)
+        sys.exit(0 if main(options) else 1)
+    except (*FAILURES, KeyboardInterrupt) as error:
+        sys.exit(f"{flags.prog}: {str(error) or 'interrupted'}")
+
+
+def number(value: float) -> str:
+    """With three significant digits, or all that are before the point."""
+    return f"{value:,.0f}".replace(",", " ") if abs(value) >= 100 else f"{round(value, 3):.3g}"
+
+
+def markdown(rows: Iterable[Sequence[str]]) -> str:
+    head, *body = rows
+    lines = ["| " + " | ".join(row) + " |" for row in (head, *body)]
+    return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])
+
+
+def this_machine() -> str:
+    return "{processors} × {cpu}, {memory_gib} GiB, Linux {kernel}".format(**machine())
+
+
+def write_json(file: Path, value: Any) -> None:
+    file.write_text(json.dumps(value, indent=1, ensure_ascii=False) + "\n")
+
+
+def write_section(name: str, text: str) -> None:
+    """Replaces what is between the marks of that name in docs/benchmarks.md."""
+    begin, end = f"<!-- written by {name}: begin -->", "<!-- end -->"
+    before, found, rest = PAGE.read_text().partition(begin)
+    if not found:
+        raise RuntimeError(f"{PAGE} has no line {begin}")
+    PAGE.write_text(f"{before}{begin}\n{text}\n{end}{rest.partition(end)[2]}")
+
+
+def write_measurements(options: argparse.Namespace, part: str, values: dict[str, Any]) -> None:
+    """Replaces one part of the input of `heronry-loadtest plan`. A new file has the built-in values for the other."""
+    for file in [options.out / MEASUREMENTS.name] + ([MEASUREMENTS] if options.write else []):
+        write_json(file, json.loads((file if file.exists() else MEASUREMENTS).read_text()) | {part: values})

@@ -1,0 +1,87 @@
+"""Small runs of million.py, scale_out.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
+
+import argparse
+import json
+import os
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+from xml.etree import ElementTree
+
+import bench
+import command
+import million_report
+from bench_tables import Target, row
+from million_result import Result
+
+BIN = command.ROOT / os.environ.get("BIN", "target/debug")
+
+
+class Runs(unittest.TestCase):
+    def setUp(self) -> None:
+        self.out = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def script(self, line: str, exit_code: int = 0) -> None:
+        """Runs a script, which must leave no data. Its generators hold its standard error, so they have ended, too."""
+        name, *flags = line.split()
+        with tempfile.TemporaryDirectory() as data:
+            done = subprocess.run([str(Path(__file__).with_name(name)), "--bin", str(BIN), "--out", str(self.out), *flags],
+                                  env=os.environ | {"TMPDIR": data}, capture_output=True, text=True, timeout=900)
+            self.assertEqual(done.returncode, exit_code, done.stdout + done.stderr)
+            self.assertEqual(os.listdir(data), [])
+
+    def plan(self) -> str:
+        return subprocess.check_output([BIN / "heronry-loadtest", "plan", "--devices", "9", "--measurements", self.out / "measured.json"], text=True)
+
+    def test_half_of_the_sessions_are_cut_and_get_what_they_missed(self) -> None:
+        self.script("million.py --sessions 240 --per-edge 100 --idle-seconds 0")
+        result = json.loads((self.out / "million.json").read_text())
+        self.assertEqual((result["edges"], result["resumed"], result["waiting"]), (3, 120, 15))
+        self.assertEqual((result["counts"]["connected"], result["counts"]["missing"]), (240, 0))
+        page = (self.out / "million.html").read_text()
+        plot = ElementTree.fromstring(page[page.index("<svg"):page.index("</svg>")] + "</svg>")
+        self.assertGreaterEqual(len(plot.findall("{*}circle")), 3)
+        self.assertIn("make million, 240 sessions", self.plan())
+
+    def test_a_run_stops_at_its_memory_limit_and_still_reports(self) -> None:
+        self.script("million.py --sessions 2 --idle-seconds 0 --memory-gib 0.001", exit_code=1)
+        self.assertIn("Stopped early: the run uses", (self.out / "million.html").read_text())
+
+    def test_scale_out_accounts_for_each_process(self) -> None:
+        self.script("scale_out.py --cores 3 --sessions 40")
+        phases = json.loads((self.out / "scale-out.json").read_text())["3"]["phases"]
+        self.assertEqual([(phase["operations"], len(phase["edge_seconds"]), len(phase["core_seconds"])) for phase in phases],
+                         [(32, 2, 3), (80, 2, 3), (40, 2, 3)])
+        self.assertIn("3 cores, 40 sessions", self.plan())
+
+
+class Scenarios(unittest.TestCase):
+    def setUp(self) -> None:
+        size = bench.Size(warm_up=0, duration=1, overload=1, settle=0, watch=0.1, idle_sessions=10, pairs=2, publishers=4)
+        self.bench = bench.Bench(argparse.Namespace(bin=BIN), size)
+
+    def test_mqtt_clients_work_with_mosquitto(self) -> None:
+        self.assertGreater(self.bench.fanout("mosquitto", 3)["messages"], 3)
+        self.assertGreater(self.bench.publishes("mosquitto-persistent")["messages"], 4)
+        self.assertEqual(self.bench.idle("mosquitto", "direct")["sessions"], 10)
+
+    def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
+        result = self.bench.overload()
+        self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 4)
+        due = 1.5 * result["capacity_per_second"]
+        self.assertAlmostEqual(result["phases"][1]["offered"], due, delta=4 + due / 10)
+
+
+class Verdicts(unittest.TestCase):
+    def test_a_loss_fails_the_run(self) -> None:
+        counts = {"connected": 2, "acknowledged": 1, "missing": 0, "misplaced": 0, "retries": 0}
+        self.assertTrue(Result(2, 1, False, "", counts=counts).passed())
+        for count in ("connected", "missing", "misplaced"):
+            self.assertFalse(Result(2, 1, False, "", counts=counts | {count: 1}).passed(), count)
+        self.assertIn("&lt;iq&gt;", million_report.page(Result(2, 1, False, "", stopped="<iq>", counts=counts)))
+
+    def test_targets_are_judged_by_ratio_and_never_without_a_figure(self) -> None:
+        self.assertEqual(row("", 20, Target(1, "mosquitto"), Target(1.5, "relay"), mosquitto=25, relay=10)[1:],
+                         ["20", "25 (0.80 ×)", "10 (2.00 ×)", "≤ 1 × mosquitto: met; ≤ 1.5 × relay: **missed**"])
+        self.assertEqual(row("", None, Target(5, at_least=True))[1:], ["failed", "–", "–", "≥ 5"])
