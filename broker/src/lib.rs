@@ -8,6 +8,7 @@
 //! - [`account`]: what an account does: roster, presence, messages, and the extensions that it answers;
 //! - [`archive`]: the message archives of accounts and rooms;
 //! - [`pubsub`]: pubsub nodes, and who is notified of their items;
+//! - [`mqtt`]: sessions of MQTT clients, and pubsub nodes as their topics;
 //! - `foreign`: routing for addresses of other domains; [`component`]: those that components serve;
 //! - [`federation`]: streams with other servers, and the queues that wait for them;
 //! - [`things`]: registry, provisioning, and the bridge and twins of things;
@@ -25,6 +26,7 @@ pub mod feature;
 pub mod federation;
 mod foreign;
 pub mod link;
+pub mod mqtt;
 pub mod muc;
 pub mod pubsub;
 pub mod rows;

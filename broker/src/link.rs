@@ -25,6 +25,7 @@ pub use delivery::{Addressee, Delivery, Fanout, Recipient};
 
 use crate::account::registration::keys::{KeyRequest, RegistrationEffect};
 use crate::federation::{Pair, Report};
+use crate::mqtt;
 use crate::muc::dispatch::{Dispatch, Inbound};
 use crate::pubsub::RosterRelation;
 use crate::pubsub::effect::PubsubEffect;
@@ -282,6 +283,13 @@ pub enum ToShard {
         /// The news.
         report: Box<Report>,
     },
+    /// What an MQTT client wants. Not below feature level 8.
+    Mqtt {
+        /// Its connection.
+        conn: Conn,
+        /// The request.
+        request: Box<mqtt::link::Request>,
+    },
     /// The answer to [`ToEdge::Lead`]: everything this edge holds of the shard.
     Attach {
         /// Its sessions, a part of them.
@@ -482,6 +490,15 @@ pub enum ToEdge {
         /// The stream's connection.
         conn: Conn,
     },
+    /// For an MQTT client. Not below feature level 8.
+    Mqtt {
+        /// Its connection.
+        conn: Conn,
+        /// An answer or a delivery.
+        notice: Box<mqtt::link::Notice>,
+    },
+    /// For many MQTT clients. Not below feature level 8.
+    MqttFanout(Box<mqtt::link::Fanout>),
     /// Answers [`ToShard::Detach`]: the edge may forget the session.
     Detached {
         /// The connection that was.

@@ -412,6 +412,7 @@ impl Shard {
             } => {
                 self.socket_gone(edge, conn, session, released, &voided, clean, io);
             }
+            ToShard::Mqtt { .. } => {}
             ToShard::Federation { conn, report } => self.stream_reported(edge, conn, *report, io),
             ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
         }

@@ -477,6 +477,13 @@ impl Lone {
                 }
                 return;
             }
+            ToEdge::MqttFanout(fanout) => {
+                for (conn, notice) in fanout.notices() {
+                    let message = ToEdge::Mqtt { conn, notice };
+                    self.with_connection(conn, |connection, io| connection.from_shard(message, io));
+                }
+                return;
+            }
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
             | ToEdge::Redeemed { conn, .. }
@@ -486,6 +493,7 @@ impl Lone {
             | ToEdge::Resumed { conn, .. }
             | ToEdge::Managed { conn, .. }
             | ToEdge::Deliver { conn, .. }
+            | ToEdge::Mqtt { conn, .. }
             | ToEdge::Detached { conn }
             | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,

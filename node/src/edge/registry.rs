@@ -275,6 +275,13 @@ impl ConnectionRegistry {
                 }
                 return;
             }
+            ToEdge::MqttFanout(fanout) => {
+                for (conn, notice) in fanout.notices() {
+                    let message = ToConnection::Shard(ToEdge::Mqtt { conn, notice });
+                    woken.extend(self.connections.mailbox(conn).filter(|mailbox| mailbox.put(message)));
+                }
+                return;
+            }
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
             | ToEdge::Redeemed { conn, .. }
@@ -284,6 +291,7 @@ impl ConnectionRegistry {
             | ToEdge::Managed { conn, .. }
             | ToEdge::Remember { conn, .. }
             | ToEdge::Deliver { conn, .. }
+            | ToEdge::Mqtt { conn, .. }
             | ToEdge::Detached { conn }
             | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,

@@ -398,6 +398,7 @@ pub(crate) fn bytes_of(message: &ToShard) -> usize {
     const BASE: usize = 128;
     match message {
         ToShard::Submit { stanza, .. } => BASE + stanza.size(),
+        ToShard::Mqtt { request, .. } => BASE + prost::Message::encoded_len(request),
         _ => BASE,
     }
 }

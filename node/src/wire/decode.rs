@@ -26,7 +26,7 @@ use heronry_xmpp::{
     xml::{Element, Limits},
 };
 
-use super::{Item, WireError, federation};
+use super::{Item, WireError, federation, mqtt};
 
 type Read<T> = Result<T, WireError>;
 
@@ -197,6 +197,10 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             voided: detach.voided,
             clean: detach.clean,
         },
+        Some(to_shard::Message::Mqtt(request)) => ToShard::Mqtt {
+            conn,
+            request: mqtt::decode(&request)?,
+        },
         Some(to_shard::Message::Federation(report)) => ToShard::Federation {
             conn,
             report: Box::new(federation::report(report)?),
@@ -350,6 +354,11 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
             conn,
             flags: remember.flags.as_ref().map(flags).transpose()?,
         },
+        Some(to_edge::Message::Mqtt(notice)) => ToEdge::Mqtt {
+            conn,
+            notice: mqtt::decode_notice(&notice)?,
+        },
+        Some(to_edge::Message::MqttFanout(fanout)) => ToEdge::MqttFanout(mqtt::decode(&fanout)?),
         Some(to_edge::Message::Dial(pair)) => ToEdge::Dial(Box::new(federation::pair(&pair)?)),
         Some(to_edge::Message::Declined(_)) => ToEdge::Declined { conn },
         Some(to_edge::Message::Detached(_)) => ToEdge::Detached { conn },
@@ -393,6 +402,7 @@ fn to_peer(message: proto::ToPeer) -> Read<ToPeer> {
             nodes: want.nodes.into_iter().map(Into::into).collect(),
         })),
         Some(to_peer::Message::Last(item)) => ToPeer::LastItem(stanza(&item)?),
+        Some(to_peer::Message::Mqtt(_)) => return no("an unknown message"),
         Some(to_peer::Message::Told(number)) => ToPeer::Acknowledged { number },
         Some(to_peer::Message::Durable(durable)) => ToPeer::Durable {
             number: durable.number,

@@ -15,7 +15,7 @@ use heronry_xmpp::{
     xml::{Element, STREAM, STREAMS},
 };
 
-use super::{Item, federation};
+use super::{Item, federation, mqtt};
 
 pub(super) fn item(item: &Item) -> proto::Item {
     let (shard, term, message) = match item {
@@ -210,6 +210,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             };
             (conn.0, to_shard::Message::Detach(detach))
         }
+        ToShard::Mqtt { conn, request } => (conn.0, to_shard::Message::Mqtt(mqtt::encode(request))),
         ToShard::Federation { conn, report } => (conn.0, to_shard::Message::Federation(federation::report_of(report))),
         ToShard::Attach { sessions, asking, last } => {
             let attach = to_shard::Attach {
@@ -340,6 +341,8 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
             let flags = flags.as_deref().map(flags_of);
             (conn.0, to_edge::Message::Remember(to_edge::Remember { flags }))
         }
+        ToEdge::Mqtt { conn, notice } => (conn.0, to_edge::Message::Mqtt(mqtt::encode_notice(notice))),
+        ToEdge::MqttFanout(fanout) => (0, to_edge::Message::MqttFanout(mqtt::encode(fanout))),
         ToEdge::Dial(pair) => (0, to_edge::Message::Dial(federation::pair_of(pair))),
         ToEdge::Declined { conn } => (conn.0, to_edge::Message::Declined(proto::Empty {})),
         ToEdge::Detached { conn } => (conn.0, to_edge::Message::Detached(proto::Empty {})),

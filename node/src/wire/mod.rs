@@ -9,6 +9,7 @@ mod decode;
 mod encode;
 pub(crate) mod federation;
 pub(crate) mod keys;
+mod mqtt;
 #[cfg(test)]
 mod tests;
 

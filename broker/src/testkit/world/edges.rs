@@ -257,6 +257,11 @@ impl World {
                     self.feed(place, conn);
                 }
             }
+            ToEdge::MqttFanout(fanout) => {
+                for (conn, notice) in fanout.notices() {
+                    self.from_shard(place, shard, term, ToEdge::Mqtt { conn, notice });
+                }
+            }
             // The world has no other servers.
             ToEdge::Dial(_) | ToEdge::Declined { .. } => {}
             ToEdge::Credentials { conn, .. }
@@ -268,6 +273,7 @@ impl World {
             | ToEdge::Managed { conn, .. }
             | ToEdge::Remember { conn, .. }
             | ToEdge::Deliver { conn, .. }
+            | ToEdge::Mqtt { conn, .. }
             | ToEdge::Detached { conn }
             | ToEdge::Close { conn, .. } => {
                 self.with_connection(place, conn, |connection, io| connection.from_shard(message, io));

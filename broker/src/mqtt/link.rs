@@ -1,0 +1,272 @@
+//! MQTT's part of the link protocol: what an edge and the shard of a client's account say to each other. Not below feature level 8.
+//!
+//! The edge has authenticated the client and validated every topic, filter and property. When the shard gets a new leader the edge names the
+//! connection as [asking](crate::edge::Attach::Asking); after `Leading` it repeats an unanswered [`Connect`], or sends [`Action::Resume`] and then
+//! repeats its unanswered frames and its [`Disconnect`]. Publishes with QoS 0 that are not retained are never repeated.
+
+use bytes::Bytes;
+
+use crate::link::Conn;
+
+/// An application message (MQTT 5 §1.2).
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Message {
+    /// The topic name.
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    /// The content.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub payload: Bytes,
+    /// 0, 1 or 2.
+    #[prost(uint32, tag = "3")]
+    pub qos: u32,
+    /// The RETAIN flag.
+    #[prost(bool, tag = "4")]
+    pub retain: bool,
+    /// The properties that are forwarded unchanged, as on the wire: no alias, expiry, will delay or subscription identifier.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub properties: Bytes,
+    /// Seconds until it expires (§3.3.2.3.3).
+    #[prost(uint32, optional, tag = "6")]
+    pub expiry: Option<u32>,
+}
+
+/// From a connection to its shard.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Request {
+    /// The client's prepared full JID: its account, and its client identifier as the resource.
+    #[prost(string, tag = "1")]
+    pub client: String,
+    /// Numbers publishes, releases, subscribes and unsubscribes of a connection, ascending from 1; each is answered by [`Done`], in order.
+    /// 0 for all else, and for a publish with QoS 0 that is not retained and needs no answer.
+    #[prost(uint64, tag = "2")]
+    pub frame: u64,
+    /// Whether the frame was sent to a former leader.
+    #[prost(bool, tag = "3")]
+    pub repeat: bool,
+    /// What the client wants.
+    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    pub action: Option<Action>,
+}
+
+/// Unanswered frames of one connection at most.
+pub const FRAMES_MAX: usize = 128;
+
+/// What a client wants.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum Action {
+    /// Answered by [`Notice::Connected`] or [`Notice::Closed`]; nothing but [`Disconnect`] is sent until then.
+    #[prost(message, tag = "4")]
+    Connect(Box<Connect>),
+    /// The connection is still there, and this is the highest [`Delivery::seq`] that it has had.
+    #[prost(uint64, tag = "5")]
+    Resume(u64),
+    /// PUBLISH.
+    #[prost(message, tag = "6")]
+    Publish(Publish),
+    /// PUBREL, with its packet identifier.
+    #[prost(uint32, tag = "7")]
+    Release(u32),
+    /// SUBSCRIBE.
+    #[prost(message, tag = "8")]
+    Subscribe(Filters),
+    /// UNSUBSCRIBE; options are ignored.
+    #[prost(message, tag = "9")]
+    Unsubscribe(Filters),
+    /// PUBREC for the delivery with this `seq`; answered by a [`Delivery`] without a message.
+    #[prost(uint64, tag = "10")]
+    Received(u64),
+    /// These deliveries are complete: PUBACK, PUBCOMP, a PUBREC with an error, or too large for the client.
+    #[prost(message, tag = "11")]
+    Acknowledged(Acknowledged),
+    /// Answers [`Notice::Flush`].
+    #[prost(message, tag = "12")]
+    Flushed(()),
+    /// The socket is gone; answered by [`Notice::Closed`] once the frames before it are done.
+    #[prost(message, tag = "13")]
+    Disconnect(Disconnect),
+}
+
+/// CONNECT.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Connect {
+    /// The version of the credentials that were verified.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// Whether a former session is discarded.
+    #[prost(bool, tag = "2")]
+    pub clean_start: bool,
+    /// Seconds that the session outlives the connection; `u32::MAX` for 3.1.1 without Clean Session.
+    #[prost(uint32, tag = "3")]
+    pub session_expiry: u32,
+    /// The client's Receive Maximum, which the shard observes; 0 if it named none.
+    #[prost(uint32, tag = "4")]
+    pub receive_maximum: u32,
+    /// The will.
+    #[prost(message, optional, tag = "5")]
+    pub will: Option<Message>,
+    /// Seconds that the will waits for the client to come back.
+    #[prost(uint32, tag = "6")]
+    pub will_delay: u32,
+}
+
+/// PUBLISH from a client.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Publish {
+    /// The packet identifier, by which the shard recognizes a repeat with QoS 2.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// What is published.
+    #[prost(message, required, tag = "2")]
+    pub message: Message,
+}
+
+/// The filters of a SUBSCRIBE or UNSUBSCRIBE.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Filters {
+    /// In the packet's order.
+    #[prost(message, repeated, tag = "1")]
+    pub filters: Vec<Filter>,
+}
+
+/// A topic filter with its options.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Filter {
+    /// As the client wrote it, `$share/group/` included.
+    #[prost(string, tag = "1")]
+    pub filter: String,
+    /// How messages are delivered.
+    #[prost(message, required, tag = "2")]
+    pub options: Options,
+}
+
+/// Subscription options (§3.8.3.1).
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Options {
+    /// The highest QoS.
+    #[prost(uint32, tag = "1")]
+    pub qos: u32,
+    /// The client's own publishes are left out.
+    #[prost(bool, tag = "2")]
+    pub no_local: bool,
+    /// Forwarded messages keep their RETAIN flag.
+    #[prost(bool, tag = "3")]
+    pub retain_as_published: bool,
+    /// Retained values are sent 0: always, 1: for a new subscription, 2: never.
+    #[prost(uint32, tag = "4")]
+    pub retain_handling: u32,
+    /// The subscription identifier; 0 for none.
+    #[prost(uint32, tag = "5")]
+    pub identifier: u32,
+}
+
+/// Deliveries that are complete.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Acknowledged {
+    /// The `seq` of each.
+    #[prost(uint64, repeated, tag = "1")]
+    pub seqs: Vec<u64>,
+}
+
+/// The end of a connection.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Disconnect {
+    /// The client sent DISCONNECT with reason 0.
+    #[prost(bool, tag = "1")]
+    pub discard_will: bool,
+    /// Another session expiry, in seconds (§3.14.2.2.2).
+    #[prost(uint32, optional, tag = "2")]
+    pub session_expiry: Option<u32>,
+}
+
+/// From a shard to a connection. Reasons are the codes of MQTT 5.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum Notice {
+    /// The session is committed.
+    #[prost(message, tag = "1")]
+    Connected(Connected),
+    /// A frame is done.
+    #[prost(message, tag = "2")]
+    Done(Done),
+    /// PUBLISH or PUBREL for the client.
+    #[prost(message, tag = "3")]
+    Deliver(Delivery),
+    /// More retained values wait: answer [`Action::Flushed`] when everything before is written to the socket.
+    #[prost(message, tag = "4")]
+    Flush(()),
+    /// The connection has no session, for this reason: refused, taken over, or disconnected. The edge may forget it.
+    #[prost(uint32, tag = "5")]
+    Closed(u32),
+}
+
+/// A [`Notice`] as a message of its own.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Envelope {
+    /// `None` if it is of a newer program.
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5")]
+    pub notice: Option<Notice>,
+}
+
+/// CONNACK.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Connected {
+    /// Whether a former session continues.
+    #[prost(bool, tag = "1")]
+    pub session_present: bool,
+    /// The session expiry that was granted, in seconds.
+    #[prost(uint32, tag = "2")]
+    pub session_expiry: u32,
+}
+
+/// The answer to a frame.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Done {
+    /// Which frame.
+    #[prost(uint64, tag = "1")]
+    pub frame: u64,
+    /// One for each filter, or one.
+    #[prost(bytes = "vec", tag = "2")]
+    pub reasons: Vec<u8>,
+}
+
+/// PUBLISH or PUBREL for a client.
+///
+/// A new leader delivers again what it has not heard to be complete. The edge writes no packet twice: for a `seq` that it has had it repeats
+/// [`Action::Received`] or [`Action::Acknowledged`] if the client has come that far.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Delivery {
+    /// Ascending within a session, with gaps; 0 with QoS 0.
+    #[prost(uint64, tag = "1")]
+    pub seq: u64,
+    /// The packet identifier; 0 with QoS 0.
+    #[prost(uint32, tag = "2")]
+    pub id: u32,
+    /// The DUP flag.
+    #[prost(bool, tag = "3")]
+    pub dup: bool,
+    /// With QoS, RETAIN and expiry as this client gets them; `None` for PUBREL.
+    #[prost(message, optional, tag = "4")]
+    pub message: Option<Message>,
+    /// The identifiers of the matching subscriptions.
+    #[prost(uint32, repeated, tag = "5")]
+    pub identifiers: Vec<u32>,
+}
+
+/// One delivery with QoS 0 for many connections of an edge.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Fanout {
+    /// What each gets.
+    #[prost(message, required, tag = "1")]
+    pub delivery: Delivery,
+    /// The connections.
+    #[prost(uint64, repeated, tag = "2")]
+    pub conns: Vec<u64>,
+}
+
+impl Fanout {
+    /// What each connection gets.
+    pub fn notices(&self) -> impl Iterator<Item = (Conn, Box<Notice>)> {
+        let notice = || Box::new(Notice::Deliver(self.delivery.clone()));
+        self.conns.iter().map(move |conn| (Conn(*conn), notice()))
+    }
+}

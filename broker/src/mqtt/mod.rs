@@ -1,0 +1,3 @@
+//! MQTT in the shards.
+
+pub mod link;
