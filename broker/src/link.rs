@@ -596,6 +596,8 @@ pub enum ToPeer {
         /// How long the oldest notification that the shard has not delivered has waited there.
         behind: Duration,
     },
+    /// Between sessions and topics of MQTT. Not below feature level 8.
+    Mqtt(Box<mqtt::peer::PeerMessage>),
     /// Asks what an account of the receiver thinks of somebody. Ephemeral: kept by the sender until answered.
     RelationQuery(Box<RelationQuery>),
     /// Answers a [`Self::RelationQuery`].
@@ -622,6 +624,8 @@ pub enum Durable {
     RoomDispatch(Arc<Dispatch>),
     /// A stanza for a room. Not below feature level 8.
     RoomInbound(Arc<Inbound>),
+    /// Routes and messages of MQTT. Not below feature level 8.
+    Mqtt(Box<mqtt::peer::MqttEffect>),
     /// An account is gone: whoever gets its address next is nothing to anybody. Not below feature level 3.
     Gone(BareJid),
 }
@@ -634,6 +638,7 @@ pub(crate) const ROOM_INBOUND: u8 = 11;
 /// In outboxes only: a reference to the row of a dispatch.
 pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
 const REGISTRATION: u8 = 25;
+const MQTT: u8 = 80;
 
 impl Durable {
     /// As bytes for rows and links.
@@ -646,6 +651,7 @@ impl Durable {
             Self::Pubsub(effect) => Self::pubsub_bytes(&effect.encode()),
             Self::RoomDispatch(dispatch) => [vec![ROOM_DISPATCH], dispatch.encode_to_vec()].concat().into(),
             Self::RoomInbound(inbound) => [vec![ROOM_INBOUND], inbound.encode_to_vec()].concat().into(),
+            Self::Mqtt(effect) => [vec![MQTT], effect.encode_to_vec()].concat().into(),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
     }
@@ -658,6 +664,12 @@ impl Durable {
     /// The encoded effect of pubsub in these bytes, if it is one.
     pub(crate) fn pubsub_in(bytes: &Bytes) -> Option<Bytes> {
         (bytes.first() == Some(&PUBSUB)).then(|| bytes.slice(1..))
+    }
+
+    /// The effect of MQTT in these bytes, if it is one.
+    pub(crate) fn mqtt_in(bytes: &Bytes) -> Option<mqtt::peer::MqttEffect> {
+        bytes.first().filter(|kind| **kind == MQTT)?;
+        Message::decode(bytes.slice(1..)).ok()
     }
 
     /// Reads what [`Self::encode`] wrote; `None` when it is something else.
@@ -675,6 +687,7 @@ impl Durable {
             Some(&ROOM_DISPATCH) => {
                 return Some(Self::RoomDispatch(Arc::new(Dispatch::decode(bytes.slice(1..)).ok()?)));
             }
+            Some(&MQTT) => return Self::mqtt_in(&bytes).map(Box::new).map(Self::Mqtt),
             Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
             _ => {}
         }

@@ -52,6 +52,9 @@ pub struct Request {
 /// Unanswered frames of one connection at most.
 pub const FRAMES_MAX: usize = 128;
 
+/// The Receive Maximum of the server. Unreleased packet identifiers are rows, so a client may use all of them.
+pub const RECEIVE_MAX: u16 = u16::MAX;
+
 /// What a client wants.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Action {

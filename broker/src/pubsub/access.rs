@@ -75,6 +75,7 @@ impl Evaluation<'_> {
             Affiliation::None => {}
         }
         match node.config.access_model() {
+            AccessModel::Open if !self.is_open_to(node, self.origin) => Err(errors::closed_node().into()),
             AccessModel::Open => Ok(Entry::Subscribed),
             AccessModel::Authorize => Ok(Entry::Pending),
             AccessModel::Whitelist => Err(errors::closed_node().into()),
@@ -117,6 +118,7 @@ impl Evaluation<'_> {
             return Ok(());
         }
         match node.config.access_model() {
+            AccessModel::Open if !self.is_open_to(node, self.origin) => Err(errors::closed_node().into()),
             AccessModel::Open => Ok(()),
             AccessModel::Authorize if own.is_empty() => Err(errors::only_for_subscribers().into()),
             AccessModel::Authorize => Ok(()),
@@ -135,7 +137,7 @@ impl Evaluation<'_> {
         }
         let may = match node.config.publish_model() {
             PublishModel::Publishers => false,
-            PublishModel::Open => true,
+            PublishModel::Open => self.is_open_to(node, self.origin),
             PublishModel::Subscribers => {
                 let found = self.subscriptions_of(node, &self.origin.to_bare())?;
                 found.iter().any(|found| !found.row.pending)

@@ -154,7 +154,9 @@ impl Evaluation<'_> {
                 Affiliation::Owner | Affiliation::Publisher | Affiliation::Member if found.row.pending => {
                     self.approve(node, found)?;
                 }
-                Affiliation::None if !node.config.lets_anybody_in() => self.deny(node, &found)?,
+                Affiliation::None if !node.config.lets_anybody_in() || !self.is_open_to(node, &found.jid) => {
+                    self.deny(node, &found)?;
+                }
                 _ => {}
             }
         }

@@ -11,7 +11,8 @@ use crate::pubsub::collection_nodes::{self, Kinship};
 use crate::pubsub::{attachments, pep, social_feed};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
-use heronry_xmpp::xep::data_forms::Form;
+use heronry_xmpp::xep::data_forms::{Form, boolean};
+use heronry_xmpp::xep::payload::TOPIC_FIELD;
 use heronry_xmpp::xep::pubsub::NS;
 use heronry_xmpp::xml::Element;
 
@@ -53,6 +54,7 @@ impl Evaluation<'_> {
         let config = default_config(&self.address.service, self.limits());
         let asked = form.and_then(|form| form.value("pubsub#type"));
         let own = self.address.is_of_account().then(|| self.address.node.as_str());
+        let is_topic = form.and_then(|form| boolean(form.value(TOPIC_FIELD)?)) == Some(true);
         match asked.or(own).filter(|type_| social_feed::is_profile(type_)) {
             Some(profile) => social_feed::configured(config, profile),
             None if own == Some(vcard4::CONTACTS_NODE) => Config {
@@ -60,6 +62,7 @@ impl Evaluation<'_> {
                 max_items: 0,
                 ..config
             },
+            None if is_topic && self.can_be_topic() => self.topic_config(config),
             None => config,
         }
     }
@@ -71,6 +74,10 @@ impl Evaluation<'_> {
         }
         let changed = config.with_submitted(form, self.limits()).map_err(improper)?;
         self.may_be(config.node_type(), changed.node_type())?;
+        if changed.topic && !config.topic {
+            // It may have subscribers of other domains.
+            return Err(StanzaError::not_acceptable().with_text("only a new node of a service can be made a topic"));
+        }
         self.may_aggregate(&changed)?;
         Ok(changed)
     }

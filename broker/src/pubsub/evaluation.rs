@@ -16,6 +16,7 @@ use super::pressure::Pressure;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key, state_key};
 use crate::account::roster::row::ContactRow;
 use crate::link::ShardId;
+use crate::mqtt::topic::AsTopic;
 use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::collection_nodes::relation::{Relatives, Role};
 use crate::pubsub::order_by::{InOrder, OrderReading};
@@ -67,6 +68,8 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) is_closing: bool,
     /// Through how many running totals of aggregators a publish has come here, this one included.
     pub(crate) totals: u32,
+    /// What it means for MQTT.
+    pub(crate) topic: AsTopic<'a>,
 }
 
 /// What somebody is to an account, as the account's roster says (§4.5).
@@ -178,6 +181,7 @@ impl<'a> Evaluation<'a> {
             has_surplus: false,
             is_closing: false,
             totals: 0,
+            topic: AsTopic::default(),
         }
     }
 

@@ -101,7 +101,7 @@ impl Evaluation<'_> {
             let mut fitting = Fitting::new(self.limits());
             for id in &query.ids {
                 // §6.5.9.12: what is not there is left out.
-                if let Some(item) = self.item(node, id)?
+                if let Some(item) = self.item_or_retained(node, id)?
                     && !fitting.takes((id.clone(), item))
                 {
                     break;

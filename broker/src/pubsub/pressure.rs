@@ -24,8 +24,13 @@ impl Evaluation<'_> {
     pub(crate) fn keeps_up(&mut self, node: &Node) -> Result<(), StanzaError> {
         // A delay of half the time would grow to all of it before what is accepted now has its turn.
         let delay_max = node.config.delivery_deadline().map(|deadline| deadline / 2);
-        for followers in &node.state.followers {
-            let pressure = (self.pressure)(ShardId(followers.shard as u16));
+        let followed = node
+            .state
+            .followers
+            .iter()
+            .map(|followers| ShardId(followers.shard as u16));
+        for shard in followed.chain(self.routed_shards()) {
+            let pressure = (self.pressure)(shard);
             let (reason, text) = if pressure.owed >= self.limits().outbox_max {
                 ("outbox-full", "too many notifications wait to be delivered")
             } else if delay_max.is_some_and(|max| pressure.delay > max) {

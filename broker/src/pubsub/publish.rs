@@ -35,7 +35,7 @@ impl Evaluation<'_> {
         let (mut node, affiliation) = match &target {
             // XEP-0470 §4.3: options are ignored.
             Some(target) => self.attachments_node(target)?,
-            None => self.node_to_publish_to(preconditions)?,
+            None => self.node_to_publish_to(items, preconditions)?,
         };
         if let Some(form) = preconditions.filter(|_| target.is_none()) {
             self.compare(&node, form)?;
@@ -113,7 +113,11 @@ impl Evaluation<'_> {
     }
 
     /// The node, made if there is none (§7.1.4, §7.1.5), and what who asks is to it.
-    fn node_to_publish_to(&mut self, preconditions: Option<&Form>) -> Result<(Node, Affiliation), Refusal> {
+    fn node_to_publish_to(
+        &mut self,
+        items: &[NewItem],
+        preconditions: Option<&Form>,
+    ) -> Result<(Node, Affiliation), Refusal> {
         if preconditions.is_some_and(|form| form.form_type() != Some(OPTIONS_FORM_TYPE)) {
             return Err(StanzaError::bad_request().into());
         }
@@ -136,6 +140,9 @@ impl Evaluation<'_> {
             return Err(StanzaError::item_not_found().into());
         }
         let mut config = self.default_config_for(preconditions);
+        if self.makes_topic(items) {
+            config = self.topic_config(config);
+        }
         if let Some(form) = preconditions {
             // Unknown fields are refused here, too.
             config.meets(form, self.limits()).map_err(improper)?;
@@ -309,6 +316,12 @@ impl Evaluation<'_> {
 
     /// §7.1.2.1, §7.1.2.2: everybody is notified of the items, a batch at once.
     fn tell_published(&mut self, node: &mut Node, published: &[(String, ItemRow)]) {
+        self.topic_published(node, published);
+        if node.config.topic && self.can_be_topic() && node.state.followers.is_empty() && node.row.parents.is_empty() {
+            // Nobody would get the notification.
+            node.state.sequence += 1;
+            return;
+        }
         let (config, with_payloads) = (&node.config, node.config.deliver_payloads);
         let entries = published
             .iter()

@@ -26,7 +26,11 @@ impl Evaluation<'_> {
             return Err(StanzaError::forbidden().into());
         }
         for id in ids {
+            let was_retained = self.retract_retained(&node, id, affiliation)?;
             let Some(item) = self.item(&node, id)? else {
+                if was_retained {
+                    continue;
+                }
                 // Who may not publish is not told what there is.
                 self.may_publish(&node)?;
                 return Err(StanzaError::item_not_found().into());
@@ -68,6 +72,7 @@ impl Evaluation<'_> {
     /// All items are gone, and subscribers hear of it (§8.5.2).
     pub(crate) fn purge_node(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         self.drop_items(node)?;
+        self.drop_retained();
         self.attachments_gone(node);
         if node.config.is_aggregator() {
             self.drop_windows(node);
@@ -141,6 +146,7 @@ impl Evaluation<'_> {
             self.end_silently(node, message);
         }
         self.unchain(node);
+        self.drop_retained();
         self.leave_collections(node);
         self.attachments_gone(node);
         let (incarnation, generation) = (node.incarnation(), node.state.generation);

@@ -111,6 +111,7 @@ impl Shard {
         }
         self.restoring = self.is_restoring(io)?;
         self.read_federation_queues(io)?;
+        self.load_mqtt(io)?;
         let mut rows = BTreeMap::new();
         let mut queued = BTreeSet::new();
         let mut unavailables = Vec::new();
@@ -124,7 +125,7 @@ impl Shard {
             for_each_unavailable(io.rows, slot, |account, session| unavailables.push((account, session)))?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
-        let waiting: BTreeSet<EdgeId> = attached.map(Found::edge).collect();
+        let waiting: BTreeSet<EdgeId> = attached.map(Found::edge).chain(self.mqtt.sessions.edges()).collect();
         let deadline = io.elapsed + self.config.limits.attach_timeout;
         self.term = term;
         self.sessions_bound = 0;
@@ -355,6 +356,7 @@ impl Shard {
         for (account, session) in unavailables {
             self.repeat_unavailable(&account, session, io);
         }
+        self.attach_mqtt_clients(&asking, io);
         self.capabilities.begin(io.elapsed);
         self.resume_rooms(io);
         self.go_on_forgetting(io);

@@ -62,6 +62,8 @@ pub struct Config {
     pub pubsub_services: Vec<Box<str>>,
     /// Who may make pubsub nodes.
     pub pubsub_creators: pubsub::Creators,
+    /// Whether a new topic is open to the accounts of its domain, or only to whoever created it.
+    pub topics_are_open: bool,
     /// Pubsub services of other domains that a search reaches on to.
     pub pubsub_partners: Vec<jid::Jid>,
     /// Whether owners may chain their nodes (XEP-0253), or only administrators.
@@ -124,6 +126,7 @@ impl Config {
             muc: muc::Settings::of_domain(domain),
             pubsub_services: vec![format!("pubsub.{domain}").into()],
             pubsub_creators: pubsub::Creators::default(),
+            topics_are_open: true,
             pubsub_partners: Vec::new(),
             owners_chain: true,
             admins: Vec::new(),
@@ -287,6 +290,8 @@ pub struct Limits {
     pub asking_timeout: Duration,
     /// How long the answer to a frame that wrote something is kept for a repeat.
     pub executed_keep: Duration,
+    /// Of MQTT sessions and topics.
+    pub mqtt: crate::mqtt::Limits,
     /// Of rooms.
     pub muc: muc::Limits,
     /// Of the things service.
@@ -332,6 +337,7 @@ impl Default for Limits {
             attach_timeout: Duration::from_secs(2),
             asking_timeout: Duration::from_secs(30),
             executed_keep: Duration::from_secs(600),
+            mqtt: crate::mqtt::Limits::default(),
             muc: muc::Limits::default(),
             things: crate::things::Limits::default(),
             drain_rows: 32,

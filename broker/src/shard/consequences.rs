@@ -39,6 +39,7 @@ impl Shard {
                 }
                 Consequence::Send(stanza) => self.durably(transaction, Arc::new(stanza), io),
                 Consequence::Show(to) => {
+                    self.show_clients(transaction, account, PresenceType::Available, &to, io);
                     for (_, presence) in self.shown_by(account) {
                         self.tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
                     }

@@ -384,6 +384,9 @@ impl Shard {
         let Some((session, replies)) = self.multicasts.gather(session, frame, replies) else {
             return;
         };
+        if self.mqtt_message_answered(session, frame, &replies, io) {
+            return;
+        }
         if self.command_answered(session, frame, &replies, io) {
             return;
         }

@@ -83,6 +83,11 @@ impl Shard {
         let stanza = &forward.stanza;
         let account = to.to_bare();
         let disposition = self.destination(kind, to, stanza, io);
+        if self.message_for_clients(transaction, stanza, io) && !self.is_also_for_sessions(to, &disposition) {
+            let (session, frame) = (forward.session, forward.frame);
+            self.note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+            return transaction.answer(receipt, Vec::new());
+        }
         if let Some(replies) = self.ruled(transaction, to, stanza, &disposition, io) {
             return transaction.answer(receipt, replies);
         }
@@ -120,6 +125,12 @@ impl Shard {
             Disposition::Bounce(condition) => transaction.answer(receipt, error(stanza, &condition)),
             Disposition::Ignore => transaction.answer(receipt, Vec::new()),
         }
+    }
+
+    /// Whether a message that MQTT clients have taken goes to XMPP sessions as well. It is not stored for later ones.
+    pub(super) fn is_also_for_sessions(&self, to: &Jid, disposition: &Disposition<SessionIndex>) -> bool {
+        let is_bound = |resource| self.sessions.of_resource(to.bare_str(), resource).is_some();
+        matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
     }
 
     /// What becomes of a message: [`Self::dispose`], and whether it is worth storing.

@@ -77,6 +77,7 @@ use crate::component::Components;
 use crate::extensions;
 use crate::federation::queue::Queues;
 use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use crate::mqtt::{self, Mqtt};
 use crate::muc::shard::Rooms;
 use crate::pubsub::shard::Pubsub;
 use crate::rows::WorkingRows;
@@ -152,6 +153,8 @@ pub struct Shard {
     pub(crate) rooms: Rooms,
     /// What pubsub has under way.
     pub(crate) pubsub: Pubsub,
+    /// Sessions and topics of MQTT.
+    pub(crate) mqtt: Mqtt,
     /// What administrators have under way.
     pub(crate) commands: Commands,
     /// Multicast stanzas whose copies are not all answered.
@@ -199,6 +202,7 @@ impl Shard {
             components: Components::default(),
             rooms: Rooms::default(),
             pubsub: Pubsub::default(),
+            mqtt: Mqtt::default(),
             commands: Commands::default(),
             multicasts: Multicasts::default(),
             scans: Scans::default(),
@@ -242,9 +246,10 @@ impl Shard {
     /// What is going on.
     pub fn stats(&self) -> Stats {
         let detached = self.sessions.detached();
+        let (connected, disconnected) = self.mqtt.sessions.counts();
         Stats {
-            attached: self.sessions.len() - detached,
-            detached,
+            attached: self.sessions.len() - detached + connected,
+            detached: detached + disconnected,
             component_connections: self.component_connections().sum(),
             components_disconnected: self.component_connections().filter(|count| *count == 0).count(),
             forwards: self.peers.forwards(),
@@ -412,7 +417,7 @@ impl Shard {
             } => {
                 self.socket_gone(edge, conn, session, released, &voided, clean, io);
             }
-            ToShard::Mqtt { .. } => {}
+            ToShard::Mqtt { conn, request } => self.run_mqtt(mqtt::Task::Request(edge, conn, request), io),
             ToShard::Federation { conn, report } => self.stream_reported(edge, conn, *report, io),
             ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
         }
@@ -426,6 +431,7 @@ impl Shard {
         self.peers.leads(peer);
         if self.is_leading() {
             self.send_again(peer, io);
+            self.repeat_mqtt_calls(peer, io);
         }
     }
 
@@ -452,6 +458,7 @@ impl Shard {
             }
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
             ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
+            ToPeer::Mqtt(message) => self.run_mqtt(mqtt::Task::Receive(peer, message), io),
             ToPeer::RelationQuery(ask) => self.ask_arrives(peer, &ask, io),
             ToPeer::RelationReply {
                 number,
@@ -511,6 +518,7 @@ impl Shard {
             }
             Role::Leading => {
                 self.federation.edge_died(edge);
+                self.mqtt_edge_died(edge, io);
                 for place in self.sessions.of_edge(edge) {
                     self.socket_lost(place, io);
                 }
@@ -542,6 +550,7 @@ impl Shard {
                 self.tick_rooms(io);
                 self.tick_components(io);
                 self.tick_pubsub(io);
+                self.run_mqtt(mqtt::Task::Tick, io);
                 self.tick_commands(io);
                 self.answer_late(io);
             }
@@ -607,6 +616,7 @@ impl Shard {
         self.accepted.clear();
         self.rooms = Rooms::default();
         self.pubsub = Pubsub::default();
+        self.mqtt = Mqtt::default();
         self.commands = Commands::default();
         self.multicasts = Multicasts::default();
         self.scans = Scans::default();

@@ -54,7 +54,10 @@ impl Shard {
         let Some(to) = &message.to else { return };
         let account = to.to_bare();
         let mut transaction = Transaction::of(&account);
-        let result = match self.dispose(MessageType::Chat, to, &account, io) {
+        let disposition = self.dispose(MessageType::Chat, to, &account, io);
+        let is_taken = self.message_for_clients(&mut transaction, message, io);
+        let result = match disposition {
+            _ if is_taken && !self.is_also_for_sessions(to, &disposition) => Administered::Done,
             Disposition::Deliver(sessions) => {
                 for session in sessions {
                     self.enqueue_durably(&mut transaction, session, Arc::clone(message), io);

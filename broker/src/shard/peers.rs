@@ -91,6 +91,11 @@ impl Peers {
         self.known.entry(peer).or_default().leads = true;
     }
 
+    /// Whether that shard has said that it leads its newest term.
+    pub(crate) fn is_led(&self, peer: ShardId) -> bool {
+        self.known.get(&peer).is_some_and(|peer| peer.leads)
+    }
+
     /// That shard has told a presence. Returns what waits for it.
     pub(super) fn told(&mut self, peer: ShardId, number: u64) -> Option<PendingBroadcast> {
         let peer = self.known.get_mut(&peer)?;

@@ -99,6 +99,7 @@ impl Shard {
             Effect::Evict(evicting) => self.evict_slice(evicting, io),
             Effect::Scan(asked) => self.scan_begins(*asked, io),
             Effect::Notify(stamp, notification) => self.begin_notifying(stamp, notification, io),
+            Effect::Mqtt(task) => self.perform_mqtt(task, io),
             Effect::Room(task) => self.perform_room_task(task, io),
             Effect::GoOnClosing(address) => self.go_on_closing(&address, io),
             Effect::Forget => self.forget_departed(io),

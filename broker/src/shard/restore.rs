@@ -17,6 +17,7 @@ use super::{Administered, Effect, Io, Shard, ShardMap, Transaction};
 use crate::account::management::AccountRow;
 use crate::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
 use crate::link::{Durable, ShardId};
+use crate::mqtt;
 use crate::muc::shard::{is_of_room, is_room_effect};
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::shard::{RestoredNodes, is_pubsub, node_of_leftover, subscriber_of_digest};
@@ -165,6 +166,9 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
             let of = |address: &str| Some(map.shard_of(jid::slot(address)));
             let shard = match afterwards {
                 Afterwards::Everywhere => None,
+                Afterwards::WithNode if table == Table::MqttRetained => {
+                    of(mqtt::topic_of_retained(key).ok_or_else(damaged)?)
+                }
                 Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
                 Afterwards::Effects if is_room_effect(value) => return Ok(None),
@@ -177,6 +181,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                     },
                     None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
                         Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
+                        // Routes are made anew, and messages between shards are left out as notifications are.
+                        Durable::Mqtt(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
                         // Those of one sender stay in order.
@@ -285,13 +291,16 @@ impl Shard {
         let mut seen = HashSet::new();
         let mut stored = BTreeMap::new();
         let mut nodes = RestoredNodes::default();
-        for (key, value) in rows {
+        // Those of MQTT sessions are batches of their own, which must come before the first durable effect of this one.
+        let (first, others): (Vec<_>, Vec<_>) = rows.iter().partition(|(key, _)| mqtt::is_session_row(key));
+        for (key, value) in first.into_iter().chain(others) {
             let is_ours =
                 |place: RestorePlace| place.phase == phase && place.shard.is_none_or(|shard| shard == self.id);
             if !matches!(place_of(key, value, &self.config.map), Ok(Some(place)) if is_ours(place)) {
                 return Ok(Administered::NotRows);
             }
             let came = match phase {
+                Phase::Belongings if mqtt::is_session_row(key) => self.restore_mqtt_session(key, value, io),
                 Phase::Belongings if is_of_room(key) => self.restore_room_row(transaction, key, value, io),
                 Phase::Belongings if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
                 Phase::Belongings if crate::things::is_row(key) => self.restore_thing(key, value, io),
@@ -410,10 +419,11 @@ impl Shard {
             Table::Outbox => match Durable::decode(value.clone())? {
                 Durable::Stanza(stanza) => self.durably(transaction, stanza, io),
                 Durable::RoomDispatch(_) | Durable::RoomInbound(_) => {}
-                Durable::Registration(_) => return None,
+                Durable::Registration(_) | Durable::Mqtt(_) => return None,
                 Durable::Pubsub(effect) => self.restore_pubsub_effect(transaction, &effect, io),
                 Durable::Gone(account) => self.departs(transaction, account),
             },
+            Table::MqttRetained => self.restore_retained(transaction, key, value)?,
             Table::AccessList => self.restore_access_list(transaction, key, value)?,
             Table::Notice => self.restore_notice(transaction, key, value)?,
             Table::PubsubRooted => self.restore_rooted(transaction, key, value)?,

@@ -92,6 +92,8 @@ pub(crate) enum Effect {
     Scan(Box<super::scans::Asked>),
     /// Subscribers of a pubsub node are notified: the row of this stamp is committed.
     Notify(u64, Arc<PubsubEffect>),
+    /// MQTT continues.
+    Mqtt(crate::mqtt::Task),
     /// Rooms continue.
     Room(RoomTask),
     /// A node is closed on: its last slice is committed.

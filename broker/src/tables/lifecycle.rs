@@ -122,6 +122,11 @@ impl Table {
             | Self::PubsubItem
             | Self::PubsubItemOrder
             | Self::PubsubGrant => OnRestore::Belonging,
+            Self::MqttSession => OnRestore::BelongingFirst,
+            Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRestore::Belonging,
+            Self::MqttRoute => OnRestore::MadeAnew,
+            Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
+            Self::MqttProgress => OnRestore::BeginsAnew,
             Self::Room => OnRestore::BelongingFirst,
             Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
             Self::RoomDirectory | Self::RoomOfUser => OnRestore::MadeAnew,
@@ -205,6 +210,10 @@ impl Table {
             Self::Room | Self::RoomVcard | Self::RoomState | Self::RoomDirectory => OnRemoval::Stay,
             Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRemoval::Stay,
             Self::ArchivePreferences | Self::PushRegistrations => OnRemoval::Deleted,
+            // Its sessions end, and the nodes that it alone owns are deleted.
+            Self::MqttSession | Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRemoval::Forgotten,
+            Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,
+            Self::MqttProgress => OnRemoval::Stay,
             // At their deadline.
             Self::PushPending | Self::PushDeadline => OnRemoval::Forgotten,
             // What it has as a thing, and what it is to other things.

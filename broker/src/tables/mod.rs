@@ -169,6 +169,20 @@ pub enum Table {
     GeoSubscription = 94,
     /// (service, time): a change of an item that is being announced. Written by the things service.
     GeoChange = 95,
+    /// (client): an MQTT session, with its connection and its will. Written by the account.
+    MqttSession = 110,
+    /// (client, filter). Written by the account.
+    MqttSubscription = 111,
+    /// (client, position): a delivery with QoS 1 or 2 that is not complete. Written by the account and by the shard.
+    MqttQueue = 112,
+    /// (client, packet identifier): a message with QoS 2 that the client has not released. Written by the account.
+    MqttReceived = 113,
+    /// (service, filter, shard or member): where subscribers to topics of this shard are. Written by the shard.
+    MqttRoute = 114,
+    /// (service, topic): the retained values of the shard's nodes. Written by the pubsub node.
+    MqttRetained = 115,
+    /// (source shard): how far a delivery is that takes several batches. Written by the shard.
+    MqttProgress = 116,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.

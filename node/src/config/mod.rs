@@ -346,6 +346,9 @@ pub struct Pubsub {
     /// Whether owners may have their nodes repeat nodes of other domains (XEP-0253), or only `auth.admins`. A chain subscribes in the name of the
     /// service, so it reads whatever a partner has opened to that address.
     pub owners_chain: bool,
+    /// Whether all accounts of a domain may publish and subscribe to a topic that MQTT or another gateway has created. Otherwise only its
+    /// creator may, and those whom it affiliates.
+    pub open_topics: bool,
     /// Pubsub services of other domains that a search with `heronry#partners` reaches on to. When not set: `pubsub.DOMAIN` for each domain
     /// that `federation.allow` names at start.
     #[schemars(with = "Option<Vec<units::Domain>>")]
@@ -504,6 +507,7 @@ impl Default for Pubsub {
             service: "pubsub".to_owned(),
             create: Creators::Everybody,
             owners_chain: true,
+            open_topics: true,
             partners: None,
         }
     }

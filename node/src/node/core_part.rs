@@ -41,6 +41,7 @@ impl CorePart {
             components: config.components(),
             pubsub_partners: config.pubsub_partners(),
             owners_chain: config.pubsub.owners_chain,
+            topics_are_open: config.pubsub.open_topics,
             map: routing.map.clone(),
             node: routing.registry.id().node,
             alone: routing.router.is_alone(),

@@ -402,7 +402,7 @@ fn to_peer(message: proto::ToPeer) -> Read<ToPeer> {
             nodes: want.nodes.into_iter().map(Into::into).collect(),
         })),
         Some(to_peer::Message::Last(item)) => ToPeer::LastItem(stanza(&item)?),
-        Some(to_peer::Message::Mqtt(_)) => return no("an unknown message"),
+        Some(to_peer::Message::Mqtt(message)) => ToPeer::Mqtt(mqtt::decode(&message)?),
         Some(to_peer::Message::Told(number)) => ToPeer::Acknowledged { number },
         Some(to_peer::Message::Durable(durable)) => ToPeer::Durable {
             number: durable.number,

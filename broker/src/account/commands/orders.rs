@@ -356,8 +356,9 @@ impl Shard {
                 .collect(),
             None => self.sessions.of_account(account.as_str()).to_vec(),
         };
+        let has_clients = self.disconnect_clients(subject, "ended-by-admin", io);
         if places.is_empty() {
-            if repeat {
+            if repeat || has_clients {
                 return;
             }
             return outcome.fails(format!("{subject} has no session"));
@@ -418,8 +419,14 @@ impl Shard {
                 .map(|(_, session)| session)
                 .filter(|session| !session.is_domain())
         };
+        let clients = || self.mqtt.sessions.connected_accounts();
         let active = || sessions().filter(|session| session.presence.is_some());
-        let active = || active().map(|session| session.full.bare_str()).collect::<HashSet<_>>();
+        let active = || {
+            active()
+                .map(|session| session.full.bare_str())
+                .chain(clients())
+                .collect::<HashSet<_>>()
+        };
         match users {
             Users::Active => active(),
             Users::Idle => {
@@ -427,7 +434,10 @@ impl Shard {
                 let online = sessions().map(|session| session.full.bare_str());
                 online.filter(|account| !active.contains(account)).collect()
             }
-            _ => sessions().map(|session| session.full.bare_str()).collect(),
+            _ => sessions()
+                .map(|session| session.full.bare_str())
+                .chain(clients())
+                .collect(),
         }
     }
 

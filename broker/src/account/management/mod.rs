@@ -319,6 +319,7 @@ impl Shard {
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
+        self.expel_clients(transaction, account, reason, io);
         for place in self.sessions.of_account(account.as_str()).to_vec() {
             self.expel(transaction, place, error.clone(), reason, io);
         }

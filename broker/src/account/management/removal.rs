@@ -17,6 +17,7 @@ const ROWS: usize = 65_536;
 impl Shard {
     /// Removes the account of this turn.
     pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
+        self.remove_clients(account, io);
         self.end_all(
             transaction,
             account,

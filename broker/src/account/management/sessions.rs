@@ -16,6 +16,9 @@ const BOUND_AT_LEVEL: u32 = 8;
 /// Sessions that one page of a list looks at.
 const PAGE: u32 = 2048;
 
+/// The numbers of MQTT sessions in a list begin here.
+const FIRST_CLIENT: u32 = 1 << 31;
+
 /// Stored messages that are dropped at a time.
 const DROPPED: usize = 4096;
 
@@ -67,19 +70,32 @@ impl Shard {
     /// The sessions of one account, or a page of all from that number on.
     pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32) -> Administered {
         let Some(account) = account else {
+            if let Some(skipped) = from.checked_sub(FIRST_CLIENT) {
+                let sessions: Vec<_> = self
+                    .mqtt
+                    .sessions
+                    .listed(skipped as usize)
+                    .take(PAGE as usize)
+                    .collect();
+                let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
+                return Administered::Sessions { sessions, next };
+            }
+            let clients = self.mqtt.sessions.listed(0).next().map(|_| FIRST_CLIENT);
             let sessions = self.sessions.numbered(from..from.saturating_add(PAGE));
             return Administered::Sessions {
                 sessions: sessions.map(SessionInfo::from).collect(),
                 next: self
                     .sessions
                     .is_beyond(from.saturating_add(PAGE))
-                    .then_some(from + PAGE),
+                    .then_some(from + PAGE)
+                    .or(clients),
             };
         };
         let places = self.sessions.of_account(account.as_str()).iter();
         Administered::Sessions {
             sessions: places
                 .filter_map(|place| self.sessions.get(*place).map(SessionInfo::from))
+                .chain(self.mqtt.sessions.listed_of(account).take(PAGE as usize))
                 .collect(),
             next: None,
         }
@@ -93,8 +109,14 @@ impl Shard {
         resource: &str,
         io: &mut Io<'_>,
     ) -> Administered {
+        let client = account.with_resource(resource);
+        let is_client = client.is_ok_and(|client| self.disconnect_clients(&client.into(), "ended-by-operator", io));
         let Some(place) = self.sessions.of_resource(account.as_str(), resource) else {
-            return Administered::Unknown;
+            return if is_client {
+                Administered::Done
+            } else {
+                Administered::Unknown
+            };
         };
         self.expel(transaction, place, StreamError::reset(), "ended-by-operator", io);
         Administered::Done

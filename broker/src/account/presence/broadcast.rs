@@ -232,6 +232,9 @@ impl Shard {
         place: SessionIndex,
         io: &mut Io<'_>,
     ) {
+        for presence in self.available_clients(account.as_str()) {
+            self.show(transaction, place, None, &presence, io);
+        }
         for (other, presence) in self.shown_by(account) {
             if other != place {
                 self.show(transaction, place, None, &presence, io);
@@ -385,6 +388,7 @@ impl Shard {
         }
         match self.state_between(account, prober, io) {
             Ok(state) if state.discloses() => {
+                self.show_clients(transaction, account, PresenceType::Available, prober, io);
                 for (_, presence) in self.shown_by(account) {
                     self.tell(transaction, presence, vec![prober.clone()], Vec::new(), None, io);
                 }
@@ -416,7 +420,7 @@ impl Shard {
             false => self.sessions.of_account(account.as_str()),
         };
         let sessions = places.iter().filter_map(|place| self.sessions.get(*place));
-        let answers: Vec<Stanza> = if sees && to.resource().is_none() {
+        let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
             sessions
                 .filter_map(|session| session.presence.as_deref().cloned())
                 .collect()
@@ -429,6 +433,13 @@ impl Shard {
                 .map(|session| Stanza::presence(PresenceType::Available, []).with_from(&session.full))
                 .collect()
         };
+        if sees && !self.blocks(&account, prober, io) {
+            answers.extend(
+                self.available_clients(to.as_str())
+                    .into_iter()
+                    .map(Arc::unwrap_or_clone),
+            );
+        }
         let answers = if !answers.is_empty() {
             answers
         } else if sees {

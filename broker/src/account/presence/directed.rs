@@ -92,6 +92,7 @@ impl Shard {
             // It has seen them leave.
             return;
         }
+        self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
         for place in self.sessions.of_account(account.as_str()).to_vec() {
             let shown = self.take_back(transaction, place, |shown| blocking::covers(contact, shown), io);
             let is_available = self

@@ -10,7 +10,7 @@ use crate::link::SessionId;
 use crate::shard::{Effect, Io, PendingBroadcast, SessionIndex, Shard, Transaction};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
-use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 
 /// A resource that is gone.
@@ -55,6 +55,38 @@ impl Shard {
         }
     }
 
+    /// A resource without an XMPP session is available, or is not any more because its connection has `ended`.
+    pub(crate) fn announce_resource(
+        &mut self,
+        transaction: &mut Transaction,
+        full: &FullJid,
+        ended: Option<SessionId>,
+        io: &mut Io<'_>,
+    ) {
+        let account = full.bare();
+        let type_ = ended.map_or(PresenceType::Available, |_| PresenceType::Unavailable);
+        let presence = Arc::new(Stanza::presence(type_, []).with_from(full));
+        let mut to = self.those_to_leave(&account, true, Vec::new(), io);
+        to.extend(
+            self.sessions
+                .of_account(account.as_str())
+                .first()
+                .map(|_| Jid::from(&account)),
+        );
+        let noted = ended.filter(|_| !self.alone);
+        let broadcast = noted.map(|id| PendingBroadcast::Unavailable(account.clone(), id));
+        if self.tell(transaction, presence, to, Vec::new(), broadcast.as_ref(), io)
+            && let Some(id) = noted
+        {
+            let row = UnavailableRow {
+                resource: full.resource().to_owned(),
+                was_available: true,
+                directed: Vec::new(),
+            };
+            transaction.put(unavailable_key(&account, id), &row);
+        }
+    }
+
     /// A former leader may not have told everybody that this session has ended.
     pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
         let key = unavailable_key(account, session);
@@ -70,6 +102,7 @@ impl Shard {
         if let (Some(row), Some(full)) = (row, full)
             // What its successor shows has been seen since.
             && self.sessions.of_resource(account.as_str(), full.resource()).is_none()
+            && self.available_clients(full.as_str()).is_empty()
         {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
             let to = self.those_to_leave(account, row.was_available, directed, io);

@@ -96,6 +96,7 @@ impl Shard {
         let at = self.stamp(io);
         let mut transaction = Transaction::of(&account);
         transaction.put(key(&account), &row.with_keys(at.0, keys));
+        self.expel_clients(&mut transaction, &account, "password-changed", io);
         for other in self.sessions.of_account(account.as_str()).to_vec() {
             if other != place {
                 self.expel(&mut transaction, other, StreamError::reset(), "password-changed", io);

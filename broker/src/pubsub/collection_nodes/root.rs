@@ -59,7 +59,8 @@ impl Evaluation<'_> {
     /// The root, if the node is directly below it and anybody listens there. It is open, so nothing else tells it anything (§10.1).
     pub(super) fn root_above(&self, node: &Node) -> Option<(NodeId, u64)> {
         let is_below = node.row.parents.iter().all(|parent| parent.is_aggregator) && !self.address.node.is_root();
-        let is_open = node.config.access_model() == AccessModel::Open;
+        // Anybody may subscribe to the root, and a topic is open to its domain only.
+        let is_open = node.config.access_model() == AccessModel::Open && !node.config.topic;
         let incarnation = self.rooted.filter(|_| is_below && is_open)?;
         Some((NodeId::root(), incarnation))
     }

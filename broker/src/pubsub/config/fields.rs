@@ -242,4 +242,7 @@ fields! {
     aggregate_by: String as Text(
         "heronry#aggregate_by", "The key of the sources' tags key=value by which they are grouped, or #node", told
     );
+
+    #[prost(bool, tag = "80")]
+    topic: bool as Flag("heronry#topic", "Whether `open` means the accounts of the service's own domain");
 }

@@ -20,6 +20,7 @@ use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::compare_and_publish;
 use heronry_rows::Timestamp;
 use heronry_xmpp::xep::data_forms::{Field, Form, Kind};
+use heronry_xmpp::xep::payload::TOPIC_FIELD;
 
 /// What a form about a node's configuration says it is.
 pub(crate) const FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#node_config";
@@ -62,6 +63,7 @@ impl Config {
     /// As programs know it at that feature level: what is newer they would lose.
     pub(crate) fn known_at(&self, feature_level: u32) -> Self {
         let mut config = self.clone();
+        config.topic &= feature_level >= crate::mqtt::FEATURE_LEVEL;
         if feature_level < TRANSFORMATIONS_LEVEL {
             config.body_xslt.clear();
             config.dataform_xslt.clear();
@@ -118,7 +120,8 @@ impl Config {
         let is_leaf = !self.takes_children();
         let fields = FIELDS
             .iter()
-            .filter(|field| !(is_leaf && field.var.starts_with(OF_COLLECTIONS)));
+            .filter(|field| !(is_leaf && field.var.starts_with(OF_COLLECTIONS)))
+            .filter(|field| self.topic || field.var != TOPIC_FIELD);
         let fields = fields.map(|field| field.shown(self, kind));
         fields.fold(Form::new(kind, FORM_TYPE), Form::with)
     }

@@ -120,6 +120,7 @@ impl Shard {
         let Some((receipt, forward, known)) = self.waits_for_closing(&address, (receipt, forward, known), io) else {
             return;
         };
+        self.store_last_message(&address, io);
         let mut transaction = Transaction::of_node(&address);
         if forward.repeat
             && let Some(replies) = self.executed(address.evaluator(), forward.session, forward.frame, io)
@@ -198,6 +199,7 @@ impl Shard {
         evaluation.feature_level = self.feature_level;
         evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
         evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
+        evaluation.topic.topics = Some(&self.mqtt.topics);
         let answer = evaluate(&mut evaluation);
         if let Some(reason) = evaluation.strained {
             io.out.push(Output::Count(Event::Refused(reason)));
@@ -205,6 +207,7 @@ impl Shard {
         if !matches!(answer, Ok(_) | Err(Refusal::Partly(..))) {
             return answer;
         }
+        let for_mqtt = evaluation.topic_outcome()?;
         if evaluation.changes_avatar() {
             self.note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
         }
@@ -221,6 +224,7 @@ impl Shard {
         for effect in effects {
             self.carry_out_for_node(transaction, effect, io);
         }
+        self.topic_evaluated(transaction, address, for_mqtt, io);
         answer
     }
 
@@ -278,6 +282,9 @@ impl Shard {
 
     /// The effect that a row of an outbox holds, or names.
     pub(crate) fn effect_in_row(&self, row: &Value, io: &Io<'_>) -> Option<Durable> {
+        if let Some(effect) = Durable::mqtt_in(row) {
+            return self.with_publication(effect, io);
+        }
         let Some(effect) = Durable::pubsub_in(row) else {
             return Durable::decode(row.clone());
         };

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use prost::Message;
 
 use crate::link::Durable;
+use crate::mqtt::peer::MqttEffect;
 use crate::pubsub::collection_nodes::notice::{CollectionNotice, News, Source};
 use crate::pubsub::collection_nodes::rows::{ChildRow, child_of};
 use crate::pubsub::effect::PubsubEffect;
@@ -180,8 +181,9 @@ impl Shard {
         let Some(pages) = self.outbox_pages(io) else { return };
         let mut needed = u64::MAX;
         for (page, full) in pages {
-            let mut references = page.iter().filter_map(Durable::pubsub_in);
-            match references.find_map(PubsubEffect::event_of) {
+            let event_of =
+                |row| Durable::pubsub_in(row).map_or_else(|| MqttEffect::event_of(row), PubsubEffect::event_of);
+            match page.iter().find_map(event_of) {
                 Some(first) => needed = needed.min(first),
                 None if full => return,
                 None => {}

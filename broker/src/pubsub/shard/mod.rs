@@ -86,6 +86,18 @@ pub(crate) struct Pubsub {
     departing: BTreeSet<BareJid>,
 }
 
+impl Pubsub {
+    /// Whether requests to a node wait until its new rights apply to all subscribers.
+    pub(crate) fn is_closing(&self, address: &NodeAddress) -> bool {
+        self.closing.contains_key(address)
+    }
+
+    /// Whether nodes here may still take this bare JID for a removed account.
+    pub(crate) fn forgets(&self, account: &str) -> bool {
+        !self.departing.is_empty() && BareJid::parse(account).is_ok_and(|account| self.departing.contains(&account))
+    }
+}
+
 /// The pubsub service of each domain. Its nodes are spread over all shards.
 pub(crate) struct PubsubService;
 

@@ -77,6 +77,7 @@ impl Shard {
             Durable::Registration(effect) => effect.transaction(),
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
+            Durable::Mqtt(effect) => effect.transaction(),
             Durable::Gone(_) => Transaction::of_shard(),
         };
         transaction.put(self.inbox_last_key(from), &LastRow { number });
@@ -86,6 +87,7 @@ impl Shard {
             Durable::Pubsub(effect) => self.pubsub_arrives(&mut transaction, &effect, io),
             Durable::RoomDispatch(dispatch) => self.dispatch_arrives(&mut transaction, dispatch, io),
             Durable::RoomInbound(inbound) => self.room_inbound(&mut transaction, &inbound, io),
+            Durable::Mqtt(effect) => self.mqtt_effect_arrives(&mut transaction, (from, number), *effect, io),
             Durable::Gone(account) => {
                 self.dismiss_admin(&mut transaction, &account, io);
                 self.departs(&mut transaction, account);

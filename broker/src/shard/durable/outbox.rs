@@ -111,7 +111,7 @@ impl Shard {
     }
 
     /// Whether that shard has done what it is owed up to `number`.
-    pub(in super::super) fn has_done(&self, to: ShardId, number: u64) -> bool {
+    pub(crate) fn has_done(&self, to: ShardId, number: u64) -> bool {
         self.peers.known.get(&to).map_or(0, |peer| peer.outbox.done) >= number
     }
 
@@ -175,6 +175,7 @@ impl Shard {
             self.send_rest(peer, io);
         }
         self.answer_what_is_heard(io);
+        self.mqtt_effects_done(io);
     }
 
     /// A term begins: sends every durable effect that is not done, to every shard that leads.

@@ -8,6 +8,7 @@ mod federation;
 mod group;
 mod http;
 mod link;
+mod mqtt;
 mod muc;
 mod pubsub;
 mod push;
@@ -98,6 +99,8 @@ pub struct Limits {
     pub archive: archive::Archive,
     /// `[limits.muc]`
     pub muc: muc::Muc,
+    /// `[limits.mqtt]`
+    pub mqtt: mqtt::MqttLimits,
     /// `[limits.push]`
     pub push: push::Push,
     /// `[limits.things]`
@@ -174,6 +177,7 @@ impl Default for Limits {
             shard: Shard::default(),
             archive: archive::Archive::default(),
             muc: muc::Muc::default(),
+            mqtt: mqtt::MqttLimits::default(),
             push: push::Push::default(),
             things: things::ThingLimits::default(),
             pubsub: Pubsub::default(),

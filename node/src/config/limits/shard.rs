@@ -136,6 +136,7 @@ impl Limits {
             stored_messages_max: shard.stored_messages_max,
             stored_bytes_max: shard.stored_bytes_max,
             archive: self.archive.limits(self.stanza_bytes_max),
+            mqtt: self.mqtt.limits(),
             push: self.push.limits(),
             private_elements_max: count(shard.private_elements_max),
             vcard_bytes_max: shard.vcard_bytes_max,

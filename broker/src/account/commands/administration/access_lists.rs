@@ -93,6 +93,11 @@ impl AccessLists {
         &self.0[list as usize]
     }
 
+    /// Whether any local address can be cut off.
+    pub(crate) fn bar_anybody(&self) -> bool {
+        !self.of(AccessList::Blacklist).entries.is_empty()
+    }
+
     pub(crate) fn is_admin(&self, jid: &Jid) -> bool {
         self.of(AccessList::Admins).contains(jid.bare_str())
     }

@@ -1,0 +1,68 @@
+//! Conversions between MQTT and XMPP: messages and payloads, reason codes and stanza errors.
+
+use super::link::Message;
+use heronry_mqtt::{Properties, Property, Reason, topic};
+use heronry_xmpp::stanza::{Condition, StanzaError};
+use heronry_xmpp::xep::payload::Payload;
+
+impl Message {
+    /// What XMPP has taken exactly once, so each subscriber gets it with the QoS of its subscription. Properties that MQTT cannot carry are left out.
+    pub(super) fn of_payload(topic: &str, payload: Payload) -> Self {
+        let response_topic = payload.response_topic.filter(|name| topic::is_name(name));
+        let correlation = payload.correlation.filter(|data| u16::try_from(data.len()).is_ok());
+        let known = [
+            payload.media_type.map(|type_| Property::ContentType(type_.into())),
+            response_topic.map(|name| Property::ResponseTopic(name.into())),
+            correlation.map(Property::CorrelationData),
+        ];
+        let user = payload.properties.into_iter();
+        let user = user.map(|(name, value)| Property::User(name.into(), value.into()));
+        let properties: Properties = known.into_iter().flatten().chain(user).collect();
+        Self {
+            topic: topic.to_owned(),
+            payload: payload.bytes,
+            qos: 2,
+            retain: payload.retain,
+            properties: properties.bytes().clone(),
+            expiry: payload.expiry,
+        }
+    }
+
+    pub(super) fn to_payload(&self) -> Payload {
+        let mut payload = Payload {
+            retain: self.retain,
+            expiry: self.expiry,
+            ..Payload::new(self.payload.clone(), None)
+        };
+        for property in Properties::new(self.properties.clone()).unwrap_or_default().iter() {
+            match property {
+                Property::ContentType(type_) => payload.media_type = Some(type_.as_str().to_owned()),
+                Property::ResponseTopic(name) => payload.response_topic = Some(name.as_str().to_owned()),
+                Property::CorrelationData(data) => payload.correlation = Some(data),
+                Property::User(name, value) => payload.properties.push((name.as_str().into(), value.as_str().into())),
+                _ => {}
+            }
+        }
+        payload
+    }
+
+    /// As the payload of an item.
+    pub(super) fn to_xml(&self) -> String {
+        let mut xml = String::with_capacity(self.payload.len() + 64);
+        self.to_payload().to_element().write_str(&mut xml, "");
+        xml
+    }
+}
+
+/// The reason in a PUBACK or PUBREC (§3.4.2.1) for an error of a pubsub node or of a message's recipient.
+pub(super) fn reason_of(error: &StanzaError) -> Reason {
+    match error.condition {
+        // A node is not found by whoever may not create it.
+        Condition::Forbidden | Condition::NotAuthorized | Condition::NotAllowed | Condition::ItemNotFound => {
+            Reason::NOT_AUTHORIZED
+        }
+        Condition::ResourceConstraint | Condition::NotAcceptable | Condition::Conflict => Reason::QUOTA_EXCEEDED,
+        Condition::BadRequest => Reason::PAYLOAD_FORMAT_INVALID,
+        _ => Reason::UNSPECIFIED_ERROR,
+    }
+}

@@ -1,0 +1,192 @@
+//! The index of topic filters (§4.7), and the order in which a filter visits topics.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+pub(super) const WILDCARDS: [char; 2] = ['+', '#'];
+
+/// Values by `filter`, a zero byte, and `owner`. The first level of every filter is literal: it is the service or account that qualifies it.
+///
+/// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes, and a lookup costs a few
+/// searches for each level of the topic.
+#[derive(Debug)]
+pub(super) struct Index<V> {
+    exact: BTreeMap<Box<str>, V>,
+    wild: BTreeMap<Box<str>, V>,
+}
+
+impl<V> Default for Index<V> {
+    fn default() -> Self {
+        Self {
+            exact: BTreeMap::new(),
+            wild: BTreeMap::new(),
+        }
+    }
+}
+
+/// Whether a qualified filter, or the key of one, has a wildcard.
+pub(super) fn is_wild(key: &str) -> bool {
+    let filter = key.split('\0').next().unwrap_or_default();
+    filter
+        .split_once('/')
+        .is_some_and(|(_, levels)| levels.contains(WILDCARDS))
+}
+
+/// The entries whose keys begin with `prefix`.
+pub(super) fn with_prefix<'m, V, P: AsRef<str>>(
+    map: &'m BTreeMap<Box<str>, V>,
+    prefix: P,
+) -> impl Iterator<Item = (&'m str, &'m V)> + use<'m, V, P> {
+    let entries = map.range::<str, _>((Bound::Included(prefix.as_ref()), Bound::Unbounded));
+    entries
+        .map(|(key, value)| (&**key, value))
+        .take_while(move |(key, _)| key.starts_with(prefix.as_ref()))
+}
+
+impl<V> Index<V> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.exact.is_empty() && self.wild.is_empty()
+    }
+
+    /// Adds or replaces an entry, or removes it for `None`.
+    pub(super) fn set(&mut self, key: &str, value: Option<V>) {
+        let map = if is_wild(key) { &mut self.wild } else { &mut self.exact };
+        match value {
+            Some(value) => map.insert(key.into(), value),
+            None => map.remove(key),
+        };
+    }
+
+    /// Whether anybody has this very filter.
+    pub(super) fn contains(&self, filter: &str) -> bool {
+        let map = if is_wild(filter) { &self.wild } else { &self.exact };
+        with_prefix(map, [filter, "\0"].concat()).next().is_some()
+    }
+
+    /// The keys and values of the filters that match a topic. Those of one filter are adjacent and sorted.
+    pub(super) fn matching(&self, topic: &str) -> Vec<(&str, &V)> {
+        let mut found = Vec::new();
+        if !self.exact.is_empty() {
+            found.extend(with_prefix(&self.exact, [topic, "\0"].concat()));
+        }
+        let Some((scope, levels)) = topic.split_once('/').filter(|_| !self.wild.is_empty()) else {
+            return found;
+        };
+        let mut path = String::with_capacity(topic.len() + 4);
+        // How much of the path stays, the level that follows, and what is left of the topic.
+        let mut open = vec![(0, scope, Some(levels))];
+        while let Some((length, level, rest)) = open.pop() {
+            path.truncate(length);
+            path.push_str(level);
+            if rest.is_none() {
+                path.push('\0');
+                found.extend(with_prefix(&self.wild, &path));
+                path.pop();
+            }
+            path.push('/');
+            if with_prefix(&self.wild, &path).next().is_none() {
+                continue;
+            }
+            if let Some(rest) = rest {
+                let (next, rest) = rest
+                    .split_once('/')
+                    .map_or((rest, None), |(next, rest)| (next, Some(rest)));
+                open.extend([(path.len(), next, rest), (path.len(), "+", rest)]);
+            }
+            path.push_str("#\0");
+            found.extend(with_prefix(&self.wild, &path));
+        }
+        found
+    }
+}
+
+/// What all topics that match a qualified filter begin with.
+pub(super) fn literal_prefix(filter: &str) -> &str {
+    let prefix = filter.split(WILDCARDS).next().unwrap_or_default();
+    // `a/#` also matches `a`.
+    let parent = prefix.strip_suffix('/').filter(|parent| parent.contains('/'));
+    parent.filter(|_| filter[prefix.len()..] == *"#").unwrap_or(prefix)
+}
+
+/// Where a search of sorted topics goes on after `topic`: none in between matches the filter.
+pub(super) fn seek_after(filter: &str, topic: &str) -> String {
+    let (mut wanted, mut start) = (filter.split('/'), 0);
+    for level in topic.split('/') {
+        let parent = &topic[..start];
+        // `0` is the character after `/`.
+        let after_parent = || format!("{}0", parent.strip_suffix('/').unwrap_or(topic));
+        match wanted.next() {
+            Some("#") => break,
+            Some(wanted) if wanted == "+" || wanted == level => start += level.len() + 1,
+            Some(wanted) => {
+                let candidates = [format!("{parent}{wanted}"), format!("{parent}{wanted}/")];
+                return candidates
+                    .into_iter()
+                    .find(|next| **next > *topic)
+                    .unwrap_or_else(after_parent);
+            }
+            None => return after_parent(),
+        }
+    }
+    format!("{topic}\0")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use heronry_mqtt::topic::{is_filter, matches};
+
+    use super::*;
+
+    /// All paths of up to three of these levels.
+    fn paths(levels: &[&str]) -> BTreeSet<String> {
+        let mut paths = vec!["s".to_owned()];
+        for _ in 0..3 {
+            for path in paths.clone() {
+                paths.extend(levels.iter().map(|level| format!("{path}/{level}")));
+            }
+        }
+        paths.into_iter().skip(1).collect()
+    }
+
+    fn filters() -> Vec<String> {
+        let paths = paths(&["", "a", "a-", "+", "#"]).into_iter();
+        paths.filter(|filter| is_filter(filter)).collect()
+    }
+
+    const LEVELS: [&str; 5] = ["", "a", "a-", "a0", "b"];
+
+    #[test]
+    fn the_index_finds_what_comparing_every_filter_finds() {
+        let (mut index, filters) = (Index::default(), filters());
+        for filter in &filters {
+            index.set(&format!("{filter}\0owner/+"), Some(filter));
+        }
+        for topic in paths(&LEVELS) {
+            let mut found: Vec<_> = index.matching(&topic).into_iter().map(|(_, filter)| *filter).collect();
+            found.sort();
+            let expected: Vec<_> = filters.iter().filter(|filter| matches(filter, &topic)).collect();
+            assert_eq!(found, expected, "{topic}");
+        }
+    }
+
+    #[test]
+    fn seeking_skips_subtrees_and_no_match() {
+        let topics = paths(&LEVELS);
+        for filter in filters() {
+            let prefix = literal_prefix(&filter);
+            let (mut from, mut visited) = (prefix.to_owned(), BTreeSet::new());
+            while let Some(topic) = topics.range(from..).next().filter(|topic| topic.starts_with(prefix)) {
+                assert!(visited.insert(topic), "{filter} visits {topic} twice");
+                from = seek_after(&filter, topic);
+            }
+            let missed = topics
+                .iter()
+                .find(|topic| matches(&filter, topic) && !visited.contains(topic));
+            assert_eq!(missed, None, "{filter}");
+        }
+        assert_eq!(seek_after("s/+/state", "s/7/log/1"), "s/7/state");
+        assert_eq!(seek_after("s/+/state", "s/7/trace/1"), "s/70");
+    }
+}

@@ -1,0 +1,169 @@
+//! A client's messages leave its session.
+//!
+//! With QoS 1 the topic's shard commits the message and replies. With QoS 2 it only says whether it would; then the packet identifier and a
+//! durable effect are one batch here, so the message is published once however often it is repeated (§4.3.3).
+
+use super::messages::TO_JID;
+use super::{Ticket, qualified, transaction_of};
+use crate::mqtt::Task;
+use crate::mqtt::calls::Call;
+use crate::mqtt::link::{self, Message};
+use crate::mqtt::peer::{EffectBody, PeerBody, Publish};
+use crate::mqtt::rows::received_key;
+use crate::pubsub::address::ID_BYTES_MAX;
+use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use heronry_mqtt::Reason;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::xml::are_chars;
+
+/// Where a message goes.
+pub(super) enum Target {
+    /// To a qualified topic.
+    Topic(String),
+    Jid(Jid),
+}
+
+impl Shard {
+    pub(super) fn target_of(&self, client: &str, message: &Message) -> Result<Target, Reason> {
+        let topic = &message.topic;
+        if message.payload.len() + message.properties.len() > self.config.limits.pubsub.payload_bytes_max {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        if let Some(to) = topic.strip_prefix(TO_JID) {
+            return super::messages::recipient(to)
+                .map(Target::Jid)
+                .ok_or(Reason::TOPIC_NAME_INVALID);
+        }
+        if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
+            return Err(Reason::TOPIC_NAME_INVALID);
+        }
+        if topic.starts_with('$') || self.is_client_barred(client) {
+            return Err(Reason::NOT_AUTHORIZED);
+        }
+        qualified(&self.config, client, topic)
+            .map(Target::Topic)
+            .ok_or(Reason::NOT_AUTHORIZED)
+    }
+
+    /// PUBLISH. Unless it is refused or has no number, its frame waits for one step.
+    pub(super) fn client_publishes(
+        &mut self,
+        ticket: Ticket,
+        repeat: bool,
+        publish: link::Publish,
+        io: &mut Io<'_>,
+    ) -> Result<(), Reason> {
+        let link::Publish { id, message } = publish;
+        if message.qos == 2 && self.has_received(&ticket.client, id, io) {
+            self.accept_exactly_once(ticket, id, None, io);
+            return Ok(());
+        }
+        let target = self.target_of(&ticket.client, &message);
+        let topic = match target.inspect_err(|_| io.out.push(Output::Count(Event::Refused("mqtt-publish"))))? {
+            Target::Topic(topic) => topic,
+            Target::Jid(to) => return self.client_sends(ticket, repeat, to, &link::Publish { id, message }, io),
+        };
+        let to = self.config.shard_of(&topic);
+        let awaited = (ticket.frame != 0).then(|| ticket.clone());
+        let query = PeerBody::Publish(Publish {
+            topic,
+            publisher: ticket.client,
+            message,
+            connection: ticket.connection,
+            frame: ticket.frame,
+            repeat,
+        });
+        match awaited {
+            Some(ticket) => self.call_topic(
+                Call {
+                    to,
+                    query: Some(query),
+                    ticket,
+                    part: id,
+                },
+                io,
+            ),
+            None => self.ready.push_back(query.to(to, 0)),
+        }
+        Ok(())
+    }
+
+    fn has_received(&self, client: &str, id: u32, io: &Io<'_>) -> bool {
+        self.mqtt_row::<()>(&received_key(client, id), io).is_some()
+    }
+
+    /// Notes a packet identifier, and has the message published unless the identifier was known.
+    pub(in crate::mqtt) fn accept_exactly_once(
+        &mut self,
+        ticket: Ticket,
+        id: u32,
+        publish: Option<Publish>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(client) = self.mqtt.sessions.holder(&ticket) else {
+            return;
+        };
+        client.has_received = true;
+        let mut transaction = transaction_of(&ticket.client);
+        if !self.has_received(&ticket.client, id, io) {
+            transaction.put(received_key(&ticket.client, id), &());
+            if let Some(publish) = publish {
+                let to = self.config.shard_of(&publish.topic);
+                self.enqueue_mqtt(&mut transaction, to, EffectBody::Publish(publish), io);
+            }
+        }
+        self.finish_step(transaction, ticket, Reason::SUCCESS, io);
+    }
+
+    /// PUBREL: the packet identifier is free again.
+    pub(super) fn client_releases(&mut self, ticket: Ticket, repeat: bool, id: u32, io: &mut Io<'_>) {
+        let (mut transaction, mut reason) = (transaction_of(&ticket.client), Reason::SUCCESS);
+        if self.has_received(&ticket.client, id, io) {
+            transaction.delete(received_key(&ticket.client, id));
+        } else if !repeat {
+            reason = Reason::PACKET_IDENTIFIER_NOT_FOUND;
+        }
+        self.finish_step(transaction, ticket, reason, io);
+    }
+
+    /// A step of a frame ends when this transaction, and those of its account before it, are committed.
+    pub(super) fn finish_step(
+        &mut self,
+        mut transaction: Transaction,
+        ticket: Ticket,
+        reason: Reason,
+        io: &mut Io<'_>,
+    ) {
+        transaction.effects.push(Effect::Mqtt(Task::Step(ticket, reason)));
+        self.finish(transaction, io);
+    }
+
+    /// Publishes a will with the rights that its account has now (§3.1.2.5).
+    pub(super) fn publish_will(
+        &mut self,
+        transaction: &mut Transaction,
+        client: &str,
+        message: Message,
+        io: &mut Io<'_>,
+    ) {
+        match self.target_of(client, &message) {
+            Ok(Target::Topic(topic)) => {
+                let to = self.config.shard_of(&topic);
+                let publish = Publish {
+                    topic,
+                    publisher: client.to_owned(),
+                    message,
+                    ..Publish::default()
+                };
+                self.enqueue_mqtt(transaction, to, EffectBody::Publish(publish), io);
+            }
+            Ok(Target::Jid(to)) => {
+                let forward = self.message_to_jid(client, to, &message, io);
+                transaction
+                    .effects
+                    .extend(forward.map(|(shard, forward)| Effect::Forward(shard, forward)));
+            }
+            Err(_) => io.out.push(Output::Count(Event::Refused("mqtt-publish"))),
+        }
+    }
+}

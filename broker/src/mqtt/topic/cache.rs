@@ -1,0 +1,84 @@
+//! The cache of topics that are published to. An entry is removed by the evaluation that changes its node's rights or subscribers.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::access::Access;
+use crate::mqtt::peer::Publish;
+use heronry_rows::Timestamp;
+
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    entries: BTreeMap<Box<str>, Entry>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    access: Arc<Access>,
+    unstored: Option<Unstored>,
+}
+
+/// The last message of a topic, if it had QoS 0 and is no item, and when it came.
+pub(super) type Unstored = (Publish, Timestamp);
+
+impl Entry {
+    fn size(&self, topic: &str) -> usize {
+        let unstored = self.unstored.as_ref().map_or(0, |(publish, _)| publish.encoded_len());
+        size_of::<Self>() + size_of::<Access>() + topic.len() + self.access.size() + unstored
+    }
+}
+
+impl Cache {
+    pub(super) fn access(&self, topic: &str) -> Option<Arc<Access>> {
+        self.entries.get(topic).map(|entry| Arc::clone(&entry.access))
+    }
+
+    /// Adds a topic unless it is there.
+    pub(super) fn add(&mut self, topic: &str, access: &Arc<Access>, bytes_max: usize) {
+        if self.entries.contains_key(topic) {
+            return;
+        }
+        self.make_room(topic, bytes_max);
+        let entry = Entry {
+            access: Arc::clone(access),
+            unstored: None,
+        };
+        self.bytes += entry.size(topic);
+        self.entries.insert(topic.into(), entry);
+    }
+
+    pub(super) fn remove(&mut self, topic: &str) {
+        self.bytes -= self.entries.remove(topic).map_or(0, |entry| entry.size(topic));
+    }
+
+    pub(super) fn set_unstored(&mut self, publish: Publish, at: Timestamp, bytes_max: usize) {
+        self.make_room(&publish.topic, bytes_max);
+        if let Some(entry) = self.entries.get_mut(&*publish.topic) {
+            self.bytes += publish.encoded_len();
+            let former = entry.unstored.replace((publish, at));
+            self.bytes -= former.map_or(0, |(publish, _)| publish.encoded_len());
+        }
+    }
+
+    pub(super) fn take_unstored(&mut self, topic: &str) -> Option<Unstored> {
+        let unstored = self.entries.get_mut(topic)?.unstored.take()?;
+        self.bytes -= unstored.0.encoded_len();
+        Some(unstored)
+    }
+
+    /// Evicts the topics before this one in the order of names. Unlike LRU, that keeps some hits when a large fleet publishes in turns.
+    fn make_room(&mut self, topic: &str, bytes_max: usize) {
+        while self.bytes > bytes_max {
+            let mut before = self.entries.range::<str, _>((Bound::Unbounded, Bound::Excluded(topic)));
+            let Some((evicted, _)) = before.next_back().or_else(|| self.entries.last_key_value()) else {
+                return;
+            };
+            let evicted = evicted.clone();
+            self.remove(&evicted);
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Topics: the side of MQTT in the shard of a pubsub node.
+//!
+//! `node` is what a node's evaluation does for MQTT, `access` who may publish and read, and `cache` keeps that so that QoS 0 reads no row.
+//! `publishing` takes messages, `routes` passes them on, `retained` finds retained values.
+
+mod access;
+mod cache;
+mod node;
+mod publishing;
+mod retained;
+mod routes;
+
+use std::collections::{BTreeMap, VecDeque};
+
+pub(super) use access::Accounts;
+pub(crate) use node::AsTopic;
+
+/// What a leader keeps of the topics in its shard.
+#[derive(Debug, Default)]
+pub(crate) struct Topics {
+    pub(super) routes: routes::Routes,
+    cache: cache::Cache,
+    /// Publishes that wait for their topic, in order. The open frames of connections bound them.
+    parked: BTreeMap<String, VecDeque<publishing::Parked>>,
+}
