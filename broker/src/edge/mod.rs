@@ -14,6 +14,7 @@ mod changing;
 mod component;
 pub(crate) mod forged;
 mod inactive;
+pub mod mqtt;
 mod negotiating;
 mod outgoing;
 mod redemption;
@@ -218,6 +219,8 @@ pub enum Output {
     Silent,
     /// The stream of a session ends because of what its device has done. To be counted.
     AtFault(&'static str),
+    /// Something has happened on an MQTT connection. To be counted.
+    Mqtt(mqtt::Event),
     /// The stream is over. When all bytes are written, wait a moment for the device's end tag and close the socket.
     Close,
     /// The shard has taken over what there was of a session: the connection may be dropped.
@@ -241,6 +244,8 @@ enum State {
         bound: Box<Bound>,
         clean: bool,
     },
+    /// It speaks MQTT, in whichever phase.
+    Mqtt(Box<mqtt::Client>),
     Over,
 }
 
@@ -279,7 +284,10 @@ impl Connection {
 
     /// Whether a resource is bound: the time for negotiation is no longer running.
     pub fn is_bound(&self) -> bool {
-        matches!(self.state, State::Bound(_))
+        match &self.state {
+            State::Mqtt(client) => client.is_connected(),
+            state => matches!(state, State::Bound(_)),
+        }
     }
 
     /// Whether it serves a temporary account that nobody had to prove anything for (XEP-0175).
@@ -291,13 +299,17 @@ impl Connection {
     pub fn account(&self) -> Option<&str> {
         match &self.state {
             State::Bound(bound) => Some(bound.account()),
+            State::Mqtt(client) => client.account(),
             _ => None,
         }
     }
 
     /// Whether nothing is left of it.
     pub fn is_over(&self) -> bool {
-        matches!(self.state, State::Over)
+        match &self.state {
+            State::Mqtt(client) => client.is_over(),
+            state => matches!(state, State::Over),
+        }
     }
 
     /// The domain that the device wants, as its stream header says, while it negotiates.
@@ -313,6 +325,7 @@ impl Connection {
         match &self.state {
             State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.shard(),
             State::Bound(bound) | State::Detaching { bound, .. } => Some(bound.shard()),
+            State::Mqtt(client) => client.shard(),
             State::Over => None,
         }
     }
@@ -330,6 +343,7 @@ impl Connection {
         match &self.state {
             State::Negotiating(negotiating) => negotiating.wants_frames(),
             State::Bound(bound) => bound.wants_frames(&self.config.limits),
+            State::Mqtt(client) => client.wants_input(),
             State::Leaving(_) | State::Detaching { .. } | State::Over => false,
         }
     }
@@ -342,7 +356,7 @@ impl Connection {
                 let taken = bound.frame(self.conn, &self.config, frame, io);
                 self.go_on(taken, io);
             }
-            State::Leaving(_) | State::Detaching { .. } | State::Over => {}
+            State::Leaving(_) | State::Detaching { .. } | State::Mqtt(_) | State::Over => {}
         }
     }
 
@@ -358,6 +372,7 @@ impl Connection {
                 self.negotiate(|negotiating, io| negotiating.responder.error(error, io.random), io);
             }
             State::Bound(_) => self.end(End::Error(error), io),
+            State::Mqtt(client) => client.fail(&error, io),
             State::Leaving(_) | State::Detaching { .. } | State::Over => {}
         }
     }
@@ -380,6 +395,7 @@ impl Connection {
                 io,
             ),
             (State::Negotiating(negotiating), PasswordDone::Derived(keys)) => negotiating.register(self.conn, keys, io),
+            (State::Mqtt(client), PasswordDone::Verified(verdict)) => client.password_verified(verdict, io),
             (State::Bound(bound), PasswordDone::Derived(keys)) => {
                 let changed = bound.password_changes(self.conn, Finding::NewPassword(keys), io);
                 self.go_on(changed, io);
@@ -392,6 +408,7 @@ impl Connection {
     pub fn password_refused(&mut self, io: &mut Io<'_>) {
         match &mut self.state {
             State::Negotiating(_) => self.negotiate(Negotiating::password_refused, io),
+            State::Mqtt(client) => client.password_refused(io),
             State::Bound(bound) => {
                 let refused = Finding::Refused(StanzaError::resource_constraint());
                 let refused = bound.password_changes(self.conn, refused, io);
@@ -403,8 +420,10 @@ impl Connection {
 
     /// So many of the bytes this connection has put out, in all, are in the hands of the operating system.
     pub fn written(&mut self, bytes: u64, io: &mut Io<'_>) {
-        if let State::Bound(bound) = &mut self.state {
-            bound.written(self.conn, &self.config, bytes, io);
+        match &mut self.state {
+            State::Bound(bound) => bound.written(self.conn, &self.config, bytes, io),
+            State::Mqtt(client) => client.written(bytes, io),
+            _ => {}
         }
     }
 
@@ -414,6 +433,10 @@ impl Connection {
             State::Bound(bound) => self.detach(bound, false, io),
             State::Negotiating(negotiating) => self.leave(negotiating, io),
             going @ (State::Detaching { .. } | State::Leaving(_)) => self.state = going,
+            State::Mqtt(mut client) => {
+                client.closed(io);
+                self.state = State::Mqtt(client);
+            }
             State::Over => {}
         }
     }
@@ -434,8 +457,10 @@ impl Connection {
 
     /// Something has come from the device, if only white space.
     pub fn record_activity(&mut self, now: Duration) {
-        if let State::Bound(bound) = &mut self.state {
-            bound.record_activity(now);
+        match &mut self.state {
+            State::Bound(bound) => bound.record_activity(now),
+            State::Mqtt(client) => client.record_activity(now),
+            _ => {}
         }
     }
 
@@ -451,10 +476,10 @@ impl Connection {
 
     /// Nobody is known to have led the shard for `time`, which is [`EdgeLimits::orphan_timeout`] or more.
     pub fn orphaned(&mut self, time: Duration, io: &mut Io<'_>) {
-        if let State::Bound(bound) = &self.state
-            && bound.waits_in_vain(time)
-        {
-            self.send_away(io);
+        match &mut self.state {
+            State::Bound(bound) if bound.waits_in_vain(time) => self.send_away(io),
+            State::Mqtt(client) => client.orphaned(io),
+            _ => {}
         }
     }
 
@@ -473,7 +498,7 @@ impl Connection {
         match &mut self.state {
             State::Bound(bound) => bound.accepted(up_to, io),
             State::Detaching { bound, .. } => bound.note_accepted(up_to),
-            State::Negotiating(_) | State::Leaving(_) | State::Over => {}
+            State::Negotiating(_) | State::Leaving(_) | State::Mqtt(_) | State::Over => {}
         }
     }
 
@@ -509,6 +534,7 @@ impl Connection {
                 bound.deliver(delivery, &self.config, io);
             }
             (State::Detaching { bound, .. }, message) => bound.note(&message),
+            (State::Mqtt(client), message) => client.from_shard(message, io),
             (State::Over, _) => {}
         }
     }
@@ -522,6 +548,7 @@ impl Connection {
             State::Bound(bound) | State::Detaching { bound, .. } if bound.shard() == shard => {
                 Attach::Session(Box::new(bound.attachment(self.conn)))
             }
+            State::Mqtt(client) => client.attach(shard),
             _ => Attach::Nothing,
         }
     }
@@ -531,6 +558,7 @@ impl Connection {
         match &mut self.state {
             State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.ask_again(shard, io),
             State::Bound(bound) if bound.shard() == shard => bound.submit_again(self.conn, io),
+            State::Mqtt(client) if client.shard() == Some(shard) => client.leading(io),
             State::Detaching { bound, clean } if bound.shard() == shard => {
                 bound.submit_again(self.conn, io);
                 bound.say_detached(self.conn, *clean, io);
@@ -541,8 +569,10 @@ impl Connection {
 
     /// Messages have been taken: what was put off until now is done.
     pub fn flush(&mut self, io: &mut Io<'_>) {
-        if let State::Bound(bound) = &mut self.state {
-            bound.flush(self.conn, &self.config, io);
+        match &mut self.state {
+            State::Bound(bound) => bound.flush(self.conn, &self.config, io),
+            State::Mqtt(client) => client.flush(io),
+            _ => {}
         }
     }
 
@@ -570,6 +600,7 @@ impl Connection {
                     self.forget(io);
                 }
             }
+            State::Mqtt(client) => client.tick(io),
             State::Leaving(negotiating) => {
                 if negotiating.is_late(self.config.limits.orphan_timeout, io) {
                     self.forget(io);
@@ -588,6 +619,7 @@ impl Connection {
             State::Bound(bound) => bound.deadline(limits),
             State::Detaching { bound, clean } => bound.given_up_at(*clean, limits),
             State::Leaving(negotiating) => negotiating.late_at(limits.orphan_timeout).or(Some(Duration::ZERO)),
+            State::Mqtt(client) => client.deadline(),
             State::Over => None,
         }
     }

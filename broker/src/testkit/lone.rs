@@ -563,7 +563,11 @@ impl Lone {
                     failed_before,
                 } => self.authentications.push(Ok((mechanism, failed_before))),
                 edge::Output::NotAuthenticated(condition) => self.authentications.push(Err(condition)),
-                edge::Output::Silent | edge::Output::AtFault(_) | edge::Output::Forget | edge::Output::StartTls => {}
+                edge::Output::Silent
+                | edge::Output::Mqtt(_)
+                | edge::Output::AtFault(_)
+                | edge::Output::Forget
+                | edge::Output::StartTls => {}
             }
         }
         self.strangers.insert(conn, stranger);

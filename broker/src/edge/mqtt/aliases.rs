@@ -1,0 +1,55 @@
+//! Topic aliases (§3.3.2.3.4), in both directions.
+
+use std::collections::BTreeMap;
+
+use heronry_mqtt::{Error, Property, Publish, Reason, Text};
+
+/// The longest topic that is remembered, in bytes. Shards take no longer one.
+const TOPIC_BYTES_MAX: usize = 1023;
+
+/// What an alias adds to a packet at most, in bytes: the property, and one for each of two lengths.
+pub(super) const OVERHEAD_BYTES: usize = 5;
+
+/// The aliases of one connection.
+#[derive(Default)]
+pub(super) struct Aliases {
+    of_client: BTreeMap<u16, String>,
+    ours: BTreeMap<Text, u16>,
+}
+
+impl Aliases {
+    /// Fills in an empty `topic`, or makes `alias` stand for it.
+    pub(super) fn resolve(&mut self, alias: u16, topic: &mut String, aliases_max: u16) -> Result<(), Error> {
+        if alias > aliases_max {
+            return Err(Error::new(
+                Reason::TOPIC_ALIAS_INVALID,
+                "the topic alias is above the maximum",
+            ));
+        }
+        if topic.len() > TOPIC_BYTES_MAX {
+            return Err(Error::new(Reason::TOPIC_NAME_INVALID, "the topic is too long"));
+        }
+        if topic.is_empty() {
+            let known = self.of_client.get(&alias);
+            topic.clone_from(known.ok_or_else(|| Error::protocol("the topic alias is not set"))?);
+        } else {
+            self.of_client.insert(alias, topic.clone());
+        }
+        Ok(())
+    }
+
+    /// Gives aliases to the first topics that a client is sent, and uses them from then on.
+    pub(super) fn shorten(&mut self, publish: &mut Publish, aliases_max: u16) {
+        let alias = if let Some(alias) = self.ours.get(&publish.topic) {
+            publish.topic = Text::default();
+            *alias
+        } else if self.ours.len() < aliases_max.into() {
+            let alias = self.ours.len() as u16 + 1;
+            self.ours.insert(publish.topic.clone(), alias);
+            alias
+        } else {
+            return;
+        };
+        publish.properties.extend([Property::TopicAlias(alias)]);
+    }
+}

@@ -1,0 +1,186 @@
+//! Login: CONNECT is checked, and its password or the client certificate is verified as SASL PLAIN or EXTERNAL would be.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use heronry_mqtt::{Connect, Error, Frame, Packet, Reason, Version};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::sasl::{
+    ChannelBindings, Condition, Credentials, Mechanism, PasswordJob, PasswordVerdict, ServerExchange, ServerStep,
+};
+use heronry_xmpp::stream::NegotiationPhase;
+
+use super::{Context, UNREACHABLE, session::Session, translate::Terms};
+use crate::edge::{EdgeLimits, Io, Output, Patience};
+use crate::link::{Conn, ShardId, ToShard};
+use crate::mqtt::FEATURE_LEVEL;
+
+const WRONG_CREDENTIALS: Error = Error::new(Reason::BAD_USER_NAME_OR_PASSWORD, "wrong user name or password");
+const NO_CREDENTIALS: Error = Error::new(
+    Reason::NOT_AUTHORIZED,
+    "log in with the user name and password of an account, or with its certificate",
+);
+
+/// A connection whose client is not authenticated.
+pub(super) struct Login {
+    tls: ChannelBindings,
+    /// When the wait for CONNECT, or for credentials, began.
+    since: Duration,
+    /// From CONNECT on.
+    attempt: Option<(ServerExchange, Terms)>,
+    /// Whose credentials are awaited, and from where.
+    asked: Option<(BareJid, ShardId)>,
+}
+
+impl Login {
+    pub(super) fn new(tls: Option<ChannelBindings>, now: Duration) -> Self {
+        Self {
+            tls: tls.unwrap_or_else(ChannelBindings::none),
+            since: now,
+            attempt: None,
+            asked: None,
+        }
+    }
+
+    /// What follows CONNECT is not read before CONNACK (§3.1.4).
+    pub(super) fn wants_input(&self) -> bool {
+        self.attempt.is_none()
+    }
+
+    pub(super) fn shard(&self) -> Option<ShardId> {
+        self.asked.as_ref().map(|(_, shard)| *shard)
+    }
+
+    pub(super) fn connect(&mut self, frame: Frame, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        // Clients of other versions understand the refusal of 3.1.1.
+        cx.writer.begin(Version::of_connect(&frame).unwrap_or(Version::V3_1_1));
+        let Packet::Connect(connect) = Packet::decode(frame, cx.writer.version)? else {
+            return Err(Error::protocol("the first packet is not CONNECT"));
+        };
+        let terms = Terms::of(&connect, &cx.config.limits, cx.io.random)?;
+        cx.writer.bytes_max = terms.packet_bytes_max;
+        let responder = &cx.config.edge.responder;
+        if responder.feature_level.load(Ordering::Relaxed) < FEATURE_LEVEL {
+            return Err(Error::new(
+                Reason::SERVER_UNAVAILABLE,
+                "the cluster's feature level is too low for MQTT",
+            ));
+        }
+        let (mut exchange, message) = self.exchange(&connect, &responder.domains)?;
+        let step = exchange.receive(&message, cx.io.random);
+        self.attempt = Some((exchange, terms));
+        self.since = cx.io.elapsed;
+        self.take(step, cx).map(drop)
+    }
+
+    /// The SASL exchange that stands for this CONNECT, and its only message. A password goes before a certificate.
+    fn exchange(&self, connect: &Connect, domains: &[BareJid]) -> Result<(ServerExchange, Vec<u8>), Error> {
+        let name = connect.username.as_ref().filter(|name| !name.is_empty());
+        let named = name
+            .map(|name| account(name.as_str(), domains).ok_or(WRONG_CREDENTIALS))
+            .transpose()?;
+        let password = connect.password.as_deref().filter(|password| !password.is_empty());
+        if let (Some(account), Some(password)) = (&named, password) {
+            let exchange = ServerExchange::new(Mechanism::Plain, account.domain(), ChannelBindings::none());
+            let local = account.local().unwrap_or_default();
+            return Ok((exchange, [b"\0", local.as_bytes(), b"\0", password].concat()));
+        }
+        let mut certified: Vec<_> = domains
+            .iter()
+            .flat_map(|domain| self.tls.accounts(domain.domain()))
+            .collect();
+        certified.retain(|account| named.as_ref().is_none_or(|named| named == account));
+        certified.dedup();
+        let [account] = &certified[..] else {
+            return Err(NO_CREDENTIALS);
+        };
+        let exchange = ServerExchange::new(Mechanism::External, account.domain(), self.tls.clone());
+        Ok((exchange, account.as_str().into()))
+    }
+
+    pub(super) fn ask_for_credentials(&self, cx: &mut Context<'_, '_>) {
+        if let Some((account, shard)) = self.asked.clone() {
+            let (conn, hash) = (cx.conn, None);
+            cx.send(shard, ToShard::Credentials { conn, account, hash });
+        }
+    }
+
+    pub(super) fn credentials(
+        &mut self,
+        credentials: Credentials,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<Option<Session>, Error> {
+        let (Some(_), Some((exchange, _))) = (self.asked.take(), &mut self.attempt) else {
+            return Ok(None);
+        };
+        let step = exchange.credentials(credentials, &cx.config.edge.responder.unknown_users);
+        self.take(step, cx)
+    }
+
+    pub(super) fn password_verified(
+        &mut self,
+        verdict: PasswordVerdict,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<Option<Session>, Error> {
+        let (exchange, _) = self.attempt.as_mut().ok_or(WRONG_CREDENTIALS)?;
+        let step = exchange.password_verified(verdict);
+        self.take(step, cx)
+    }
+
+    fn take(&mut self, step: ServerStep, cx: &mut Context<'_, '_>) -> Result<Option<Session>, Error> {
+        match step {
+            ServerStep::AskCredentials(request) => {
+                let shard = cx.io.shards.shard_of(request.account.as_str());
+                self.asked = Some((request.account, shard));
+                self.ask_for_credentials(cx);
+            }
+            ServerStep::VerifyPassword(job) => cx.io.out.push(Output::Password(Box::new(PasswordJob::Verify(job)))),
+            ServerStep::Success { account, version, .. } => {
+                let (exchange, mut terms) = self.attempt.take().ok_or(WRONG_CREDENTIALS)?;
+                cx.io.out.push(Output::Authenticated {
+                    mechanism: exchange.mechanism(),
+                    failed_before: 0,
+                });
+                terms.request.version = version;
+                return Session::open(&account, terms, cx).map(Some);
+            }
+            ServerStep::Failure(failure) => {
+                cx.io.out.push(Output::NotAuthenticated(failure.condition));
+                return Err(match failure.condition {
+                    Condition::TemporaryAuthFailure => UNREACHABLE,
+                    _ => WRONG_CREDENTIALS,
+                });
+            }
+            // Neither mechanism has these.
+            ServerStep::Challenge(_) | ServerStep::VerifyToken { .. } => return Err(WRONG_CREDENTIALS),
+        }
+        Ok(None)
+    }
+
+    pub(super) fn deadline(&self, conn: Conn, limits: &EdgeLimits) -> Option<Duration> {
+        if self.wants_input() {
+            return Some(self.since + Patience::staggered(limits.patience.header, conn));
+        }
+        self.asked.as_ref().map(|_| self.since + limits.answer_timeout)
+    }
+
+    /// Why the connection ends at [`Self::deadline`].
+    pub(super) fn timed_out(&self, io: &mut Io<'_>) -> Error {
+        if !self.wants_input() {
+            return UNREACHABLE;
+        }
+        io.out.push(Output::TimedOut(NegotiationPhase::Header));
+        Error::protocol("CONNECT did not come in time")
+    }
+}
+
+/// The account that a user name means: a bare JID of a served domain, or a localpart of the first.
+fn account(name: &str, domains: &[BareJid]) -> Option<BareJid> {
+    let first = domains.first()?.domain();
+    let (local, domain) = name.split_once('@').unwrap_or((name, first));
+    let account = BareJid::new(Some(local), domain).ok()?;
+    domains
+        .iter()
+        .any(|served| served.domain() == account.domain())
+        .then_some(account)
+}

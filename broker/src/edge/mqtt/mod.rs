@@ -1,0 +1,360 @@
+//! MQTT connection at its edge, without I/O: login, keep-alive, aliases and flow control. Sessions and topics are the shards'
+//! ([`crate::mqtt::link`]).
+//!
+//! It is a state of [`Connection`], so sockets, admission, bans and leader changes are handled as for XMPP. Section numbers refer to MQTT 5.
+
+mod aliases;
+mod deliveries;
+mod login;
+mod requests;
+mod session;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod writer;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use heronry_mqtt::{Error, Frame, Framer, Packet, QoS, Reason};
+use heronry_xmpp::sasl::{ChannelBindings, PasswordVerdict};
+use heronry_xmpp::stream::{StreamCondition, StreamError};
+
+use self::{login::Login, session::Session, writer::Writer};
+use super::{Attach, Connection, Io, Output, State};
+use crate::link::{Conn, ShardId, ToEdge, ToShard};
+use crate::mqtt::link::Notice;
+
+const UNREACHABLE: Error = Error::new(Reason::SERVER_UNAVAILABLE, "the cluster does not answer now");
+
+/// What the MQTT connections of an edge share.
+pub struct Config {
+    /// Domains and timeouts, as for XMPP.
+    pub edge: Arc<super::Config>,
+    /// Bounds.
+    pub limits: Limits,
+}
+
+/// Bounds on one MQTT connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Bytes of a client's packet. More: Packet too large.
+    pub packet_bytes_max: usize,
+    /// Bytes that wait for a slow client's socket. Full: messages with QoS 0 are dropped.
+    pub backlog_bytes_max: usize,
+    /// Topic aliases in each direction. A higher one: Topic Alias invalid.
+    pub topic_aliases_max: u16,
+    /// Seconds of keep-alive that an MQTT 5 client gets when it asks for more or for none; 0: what it asks for.
+    pub keep_alive_max: u16,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            packet_bytes_max: 256 << 10,
+            backlog_bytes_max: 4 << 20,
+            topic_aliases_max: 32,
+            keep_alive_max: 0,
+        }
+    }
+}
+
+/// What is to be counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A client has got its session.
+    Connected,
+    /// A connection has ended before that, for this reason.
+    Refused(Reason),
+    /// A connected client is gone: with success after its DISCONNECT, without a reason when the socket was lost.
+    Disconnected(Option<Reason>),
+    /// A client has published.
+    Received(QoS),
+    /// A message is written to a client.
+    Sent(QoS),
+    /// A message with QoS 0 is dropped, because the client reads too slowly.
+    TooSlow,
+    /// A message is dropped, because it is above the client's Maximum Packet Size.
+    TooLarge,
+}
+
+/// One connection.
+pub(super) struct Client {
+    config: Arc<Config>,
+    conn: Conn,
+    framer: Framer,
+    writer: Writer,
+    phase: Phase,
+}
+
+enum Phase {
+    Login(Box<Login>),
+    Session(Session),
+    Over,
+}
+
+/// What a phase works with.
+struct Context<'a, 'io> {
+    config: &'a Config,
+    conn: Conn,
+    writer: &'a mut Writer,
+    io: &'a mut Io<'io>,
+}
+
+impl Context<'_, '_> {
+    fn write(&mut self, packet: &Packet) {
+        self.writer.write(packet, self.io);
+    }
+
+    fn count(&mut self, event: Event) {
+        self.io.out.push(Output::Mqtt(event));
+    }
+
+    /// Without a leader nothing is sent: what matters is repeated when there is one.
+    fn send(&mut self, to: ShardId, message: ToShard) {
+        if let Some(term) = self.io.shards.leading(to) {
+            self.io.out.push(Output::Shard { to, term, message });
+        }
+    }
+}
+
+impl Connection {
+    /// An MQTT connection that was accepted at `now`, by the clock of [`Io::elapsed`]. `tls` names the accounts of its client certificate.
+    pub fn mqtt(conn: Conn, config: Arc<Config>, tls: Option<ChannelBindings>, now: Duration) -> Self {
+        Self {
+            conn,
+            config: Arc::clone(&config.edge),
+            state: State::Mqtt(Box::new(Client {
+                config,
+                conn,
+                framer: Framer::default(),
+                writer: Writer::default(),
+                phase: Phase::Login(Box::new(Login::new(tls, now))),
+            })),
+        }
+    }
+
+    /// Whether it is fed by [`Self::mqtt_input`] instead of [`Self::frame`].
+    pub fn is_mqtt(&self) -> bool {
+        matches!(self.state, State::Mqtt(_))
+    }
+
+    /// Takes bytes from `input` up to the end of one MQTT packet. Returns the size of its body if it is complete.
+    pub fn mqtt_input(&mut self, input: &mut &[u8], io: &mut Io<'_>) -> Option<usize> {
+        match &mut self.state {
+            State::Mqtt(client) => client.input(input, io),
+            _ => None,
+        }
+    }
+}
+
+impl Client {
+    fn session(&self) -> Option<&Session> {
+        match &self.phase {
+            Phase::Session(session) => Some(session),
+            Phase::Login(_) | Phase::Over => None,
+        }
+    }
+
+    /// The account, from CONNACK until the connection ends.
+    pub(super) fn account(&self) -> Option<&str> {
+        self.session().filter(|_| self.is_connected()).map(Session::account)
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.writer.is_connected()
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        matches!(self.phase, Phase::Over)
+    }
+
+    pub(super) fn shard(&self) -> Option<ShardId> {
+        match &self.phase {
+            Phase::Login(login) => login.shard(),
+            _ => self.session().map(Session::shard),
+        }
+    }
+
+    pub(super) fn wants_input(&self) -> bool {
+        match &self.phase {
+            Phase::Login(login) => login.wants_input(),
+            _ => self.is_connected() && self.session().is_some_and(Session::has_room),
+        }
+    }
+
+    fn input(&mut self, input: &mut &[u8], io: &mut Io<'_>) -> Option<usize> {
+        let frame = match (&self.phase, input.first()) {
+            (Phase::Login(_), Some(&header)) if self.framer.is_empty() && header != Frame::CONNECT => {
+                Err(Error::protocol("the first packet is not CONNECT"))
+            }
+            _ => self
+                .framer
+                .next(input, self.config.limits.packet_bytes_max)
+                .transpose()?,
+        };
+        let size = frame.as_ref().ok().map(|frame| frame.body.len());
+        self.step(io, |phase, cx| match phase {
+            Phase::Login(login) => login.connect(frame?, cx),
+            Phase::Session(session) => session.packet(Packet::decode(frame?, cx.writer.version)?, cx),
+            Phase::Over => Ok(()),
+        });
+        size
+    }
+
+    pub(super) fn record_activity(&mut self, now: Duration) {
+        if let Phase::Session(session) = &mut self.phase {
+            session.record_activity(now);
+        }
+    }
+
+    pub(super) fn from_shard(&mut self, message: ToEdge, io: &mut Io<'_>) {
+        match message {
+            ToEdge::Credentials { credentials, .. } => self.log_in(io, |login, cx| login.credentials(*credentials, cx)),
+            ToEdge::Mqtt { notice, .. } => match *notice {
+                Notice::Closed(code) => {
+                    let reason = u8::try_from(code).map_or(Reason::UNSPECIFIED_ERROR, Reason);
+                    self.writer.fail(reason, None, io);
+                    self.forget(io);
+                }
+                notice => self.in_session(io, |session, cx| session.notice(notice, cx)),
+            },
+            _ => {}
+        }
+    }
+
+    pub(super) fn password_verified(&mut self, verdict: PasswordVerdict, io: &mut Io<'_>) {
+        self.log_in(io, |login, cx| login.password_verified(verdict, cx));
+    }
+
+    pub(super) fn password_refused(&mut self, io: &mut Io<'_>) {
+        self.end(Reason::SERVER_BUSY, Some("too many passwords are being verified"), io);
+    }
+
+    /// The edge ends the connection for a cause that is not MQTT's own, such as a ban or a shutdown.
+    pub(super) fn fail(&mut self, error: &StreamError, io: &mut Io<'_>) {
+        let reason = match error.condition {
+            StreamCondition::SystemShutdown => Reason::SERVER_SHUTTING_DOWN,
+            StreamCondition::PolicyViolation => Reason::ADMINISTRATIVE_ACTION,
+            StreamCondition::ResourceConstraint => Reason::MESSAGE_RATE_TOO_HIGH,
+            StreamCondition::Reset => Reason::NOT_AUTHORIZED,
+            _ => Reason::SERVER_UNAVAILABLE,
+        };
+        self.end(reason, error.text.as_deref(), io);
+    }
+
+    pub(super) fn orphaned(&mut self, io: &mut Io<'_>) {
+        self.end(UNREACHABLE.reason, Some(UNREACHABLE.text), io);
+    }
+
+    pub(super) fn written(&mut self, bytes: u64, io: &mut Io<'_>) {
+        if let (Phase::Session(session), mut cx) = self.parts(io) {
+            session.written(bytes, &mut cx);
+        }
+    }
+
+    pub(super) fn flush(&mut self, io: &mut Io<'_>) {
+        self.in_session(io, Session::flush);
+    }
+
+    /// The socket is gone, or nothing more is read from it.
+    pub(super) fn closed(&mut self, io: &mut Io<'_>) {
+        self.writer.close(None, io);
+        self.framer = Framer::default();
+        match self.parts(io) {
+            (Phase::Login(_), _) => self.forget(io),
+            (Phase::Session(session), mut cx) => session.lost(&mut cx),
+            (Phase::Over, _) => {}
+        }
+    }
+
+    pub(super) fn attach(&self, shard: ShardId) -> Attach {
+        match self.session() {
+            Some(session) if session.shard() == shard => Attach::Asking(self.conn),
+            _ => Attach::Nothing,
+        }
+    }
+
+    pub(super) fn leading(&mut self, io: &mut Io<'_>) {
+        match self.parts(io) {
+            (Phase::Login(login), mut cx) => login.ask_for_credentials(&mut cx),
+            (Phase::Session(session), mut cx) => session.repeat(&mut cx),
+            (Phase::Over, _) => {}
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        let limits = &self.config.edge.limits;
+        match &self.phase {
+            Phase::Login(login) => login.deadline(self.conn, limits),
+            _ => self.session()?.deadline(limits),
+        }
+    }
+
+    pub(super) fn tick(&mut self, io: &mut Io<'_>) {
+        if self.deadline().is_none_or(|deadline| io.elapsed < deadline) {
+            return;
+        }
+        let error = match &self.phase {
+            Phase::Login(login) => login.timed_out(io),
+            Phase::Session(session) if !self.writer.is_closed() => session.timed_out(io.elapsed),
+            // The next leader will find the connection gone.
+            _ => return self.forget(io),
+        };
+        self.end(error.reason, Some(error.text), io);
+    }
+
+    fn end(&mut self, reason: Reason, text: Option<&str>, io: &mut Io<'_>) {
+        self.writer.fail(reason, text, io);
+        self.closed(io);
+    }
+
+    fn forget(&mut self, io: &mut Io<'_>) {
+        self.phase = Phase::Over;
+        io.out.push(Output::Forget);
+    }
+
+    fn parts<'a, 'io>(&'a mut self, io: &'a mut Io<'io>) -> (&'a mut Phase, Context<'a, 'io>) {
+        let cx = Context {
+            config: &self.config,
+            conn: self.conn,
+            writer: &mut self.writer,
+            io,
+        };
+        (&mut self.phase, cx)
+    }
+
+    /// Takes a step, whose error ends the connection.
+    fn step(&mut self, io: &mut Io<'_>, step: impl FnOnce(&mut Phase, &mut Context<'_, '_>) -> Result<(), Error>) {
+        let (phase, mut cx) = self.parts(io);
+        if let Err(error) = step(phase, &mut cx) {
+            self.end(error.reason, Some(error.text), io);
+        }
+    }
+
+    fn log_in(
+        &mut self,
+        io: &mut Io<'_>,
+        step: impl FnOnce(&mut Login, &mut Context<'_, '_>) -> Result<Option<Session>, Error>,
+    ) {
+        self.step(io, |phase, cx| {
+            if let Phase::Login(login) = phase
+                && let Some(session) = step(login, cx)?
+            {
+                *phase = Phase::Session(session);
+            }
+            Ok(())
+        });
+    }
+
+    fn in_session(
+        &mut self,
+        io: &mut Io<'_>,
+        step: impl FnOnce(&mut Session, &mut Context<'_, '_>) -> Result<(), Error>,
+    ) {
+        self.step(io, |phase, cx| match phase {
+            Phase::Session(session) => step(session, cx),
+            Phase::Login(_) | Phase::Over => Ok(()),
+        });
+    }
+}

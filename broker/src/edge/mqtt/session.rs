@@ -1,0 +1,359 @@
+//! An authenticated connection, from its request for a session until the shard has confirmed its end.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason};
+use heronry_xmpp::jid::{BareJid, FullJid};
+
+use super::aliases::{self, Aliases};
+use super::deliveries::{Awaits, Deliveries, Verdict};
+use super::requests::{Reply, Requests};
+use super::translate::{self, Incoming, Terms};
+use super::{Context, Event, UNREACHABLE};
+use crate::edge::EdgeLimits;
+use crate::link::{ShardId, ToShard};
+use crate::mqtt::link::{self, Acknowledged, Action, Connected, Delivery, Disconnect, Done, Notice, Request};
+
+/// Bytes above the backlog limit for retained messages, which the shard sends in batches.
+const RETAINED_BYTES: usize = 8 << 20;
+
+/// Bytes above the backlog limit for packets that cannot be dropped. More: the connection ends.
+const UNDROPPABLE_BYTES: usize = 32 << 20;
+
+/// Filters in one SUBSCRIBE or UNSUBSCRIBE, each of which is work for a shard. More: the connection ends.
+const FILTERS_MAX: usize = 1024;
+
+/// The unit of [`Session::heard`].
+const TENTH: Duration = Duration::from_millis(100);
+
+/// A session at its edge.
+pub(super) struct Session {
+    /// The account, with the client identifier as its resource.
+    client: FullJid,
+    shard: ShardId,
+    /// Seconds; 0 for none.
+    keep_alive: u16,
+    /// When the client last sent something.
+    heard: u32,
+    /// CONNECT has asked for a session that outlives the connection.
+    is_persistent: bool,
+    /// How many aliases the client may be sent.
+    aliases_max: u16,
+    aliases: Option<Box<Aliases>>,
+    requests: Requests,
+    deliveries: Deliveries,
+    /// The shard waits until the socket has taken this many bytes.
+    flush_at: Option<NonZeroU64>,
+    transition: Option<Box<Transition>>,
+}
+
+/// The beginning of a connection, its end, or both, while the shard has not confirmed them.
+#[derive(Default)]
+struct Transition {
+    connect: Option<Terms>,
+    disconnect: Option<Disconnect>,
+    since: Duration,
+}
+
+impl Session {
+    /// Asks the account's shard for a session.
+    pub(super) fn open(account: &BareJid, terms: Terms, cx: &mut Context<'_, '_>) -> Result<Self, Error> {
+        let client = account.with_resource(&terms.client_id).map_err(|_| {
+            Error::new(
+                Reason::CLIENT_IDENTIFIER_NOT_VALID,
+                "the client identifier is no valid XMPP resource",
+            )
+        })?;
+        let connect = Action::Connect(Box::new(terms.request.clone()));
+        let session = Self {
+            client,
+            shard: cx.io.shards.shard_of(account.as_str()),
+            keep_alive: terms.keep_alive,
+            heard: 0,
+            is_persistent: terms.request.session_expiry > 0,
+            aliases_max: terms.aliases_max,
+            aliases: None,
+            requests: Requests::default(),
+            deliveries: Deliveries::default(),
+            flush_at: None,
+            transition: Some(Box::new(Transition {
+                connect: Some(terms),
+                disconnect: None,
+                since: cx.io.elapsed,
+            })),
+        };
+        session.tell(connect, cx);
+        Ok(session)
+    }
+
+    pub(super) fn account(&self) -> &str {
+        self.client.bare_str()
+    }
+
+    pub(super) fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.requests.has_room()
+    }
+
+    /// Takes a packet of the client.
+    pub(super) fn packet(&mut self, packet: Packet, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        match packet {
+            Packet::Publish(publish) => self.publish(publish, cx)?,
+            Packet::PubRel(Ack { id, .. }) => self.request(Action::Release(id.into()), Reply::PubComp(id), cx),
+            Packet::PubAck(ack) => self.deliveries.complete(ack.id, Awaits::PubAck),
+            Packet::PubComp(ack) => self.deliveries.complete(ack.id, Awaits::PubComp),
+            Packet::PubRec(ack) if ack.reason.is_error() => self.deliveries.complete(ack.id, Awaits::PubRec),
+            Packet::PubRec(ack) => {
+                if let Some(seq) = self.deliveries.received(ack.id) {
+                    self.tell(Action::Received(seq), cx);
+                }
+            }
+            Packet::Subscribe(packet) if packet.filters.len() <= FILTERS_MAX => {
+                let action = Action::Subscribe(translate::subscribe(&packet));
+                self.request(action, Reply::SubAck(packet.id), cx);
+            }
+            Packet::Unsubscribe(packet) if packet.filters.len() <= FILTERS_MAX => {
+                let action = Action::Unsubscribe(translate::unsubscribe(&packet));
+                self.request(action, Reply::UnsubAck(packet.id), cx);
+            }
+            Packet::Subscribe(_) | Packet::Unsubscribe(_) => {
+                return Err(Error::new(Reason::QUOTA_EXCEEDED, "too many filters in one packet"));
+            }
+            Packet::PingReq => cx.write(&Packet::PingResp),
+            Packet::Disconnect(packet) => self.disconnect(&packet, cx)?,
+            _ => return Err(Error::protocol("a connected client does not send this packet")),
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, publish: Publish, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        let (qos, id) = (publish.qos, publish.id);
+        let Incoming { mut message, alias, .. } = Incoming::of(publish)?;
+        if let Some(alias) = alias {
+            let aliases = self.aliases.get_or_insert_default();
+            aliases.resolve(alias, &mut message.topic, cx.config.limits.topic_aliases_max)?;
+        }
+        let reply = match qos {
+            QoS::AtMostOnce => Reply::Nothing,
+            QoS::AtLeastOnce => Reply::PubAck(id),
+            QoS::ExactlyOnce => Reply::PubRec(id),
+        };
+        cx.count(Event::Received(qos));
+        self.request(Action::Publish(link::Publish { id: id.into(), message }), reply, cx);
+        Ok(())
+    }
+
+    fn disconnect(&mut self, packet: &Outcome, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        let disconnect = translate::disconnect(packet);
+        if !self.is_persistent && disconnect.session_expiry.is_some_and(|seconds| seconds > 0) {
+            // §3.14.2.2.2
+            return Err(Error::protocol("CONNECT has set no session expiry"));
+        }
+        cx.writer.close(Some(Reason::SUCCESS), cx.io);
+        self.end(disconnect, cx);
+        Ok(())
+    }
+
+    /// The connection ends without the client's DISCONNECT. One that never got its CONNACK has no will.
+    pub(super) fn lost(&mut self, cx: &mut Context<'_, '_>) {
+        let disconnect = Disconnect {
+            discard_will: self.unconfirmed_terms().is_some(),
+            session_expiry: None,
+        };
+        self.end(disconnect, cx);
+    }
+
+    fn end(&mut self, disconnect: Disconnect, cx: &mut Context<'_, '_>) {
+        let transition = self.transition.get_or_insert_default();
+        if transition.disconnect.is_none() {
+            (transition.disconnect, transition.since) = (Some(disconnect), cx.io.elapsed);
+            self.tell_completed(cx);
+            self.tell(Action::Disconnect(disconnect), cx);
+        }
+    }
+
+    /// Takes a notice of the shard.
+    pub(super) fn notice(&mut self, notice: Notice, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        match notice {
+            Notice::Connected(granted) => self.connected(granted, cx),
+            Notice::Done(done) => self.done(&done, cx)?,
+            _ if !cx.writer.is_connected() => {}
+            Notice::Deliver(delivery) => self.deliver(delivery, cx),
+            Notice::Flush(()) if cx.io.bytes.is_empty() => self.tell(Action::Flushed(()), cx),
+            Notice::Flush(()) => self.flush_at = NonZeroU64::new(cx.io.put_out()),
+            // The caller drops the session.
+            Notice::Closed(_) => {}
+        }
+        Ok(())
+    }
+
+    fn connected(&mut self, granted: Connected, cx: &mut Context<'_, '_>) {
+        if let Some(terms) = self
+            .transition
+            .as_mut()
+            .and_then(|transition| transition.connect.take())
+        {
+            cx.writer.accept(terms.connack(granted, &cx.config.limits), cx.io);
+            self.transition.take_if(|transition| transition.disconnect.is_none());
+            self.record_activity(cx.io.elapsed);
+        }
+    }
+
+    fn done(&mut self, done: &Done, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        self.excuse_silence(cx.io.elapsed);
+        if let Some(reply) = self.requests.answered(done.frame, cx.io.elapsed)
+            && let Some(packet) = reply.packet(&done.reasons, cx.writer.version)?
+        {
+            cx.write(&packet);
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, delivery: Delivery, cx: &mut Context<'_, '_>) {
+        let (seq, id) = (delivery.seq, delivery.id as u16);
+        let (awaits, publish) = match translate::outgoing(delivery, cx.writer.version) {
+            Some(publish) => match publish.qos {
+                QoS::AtMostOnce => return self.deliver_or_drop(publish, cx),
+                QoS::AtLeastOnce => (Awaits::PubAck, Some(publish)),
+                QoS::ExactlyOnce => (Awaits::PubRec, Some(publish)),
+            },
+            None => (Awaits::PubComp, None),
+        };
+        match (self.deliveries.offer(seq, id, awaits), publish) {
+            (Verdict::Write, Some(publish)) => {
+                if !self.write_publish(publish, cx) {
+                    self.deliveries.complete(id, awaits);
+                }
+            }
+            (Verdict::Write, None) => cx.write(&Packet::PubRel(Ack::new(id))),
+            (Verdict::RepeatReceived, _) => self.tell(Action::Received(seq), cx),
+            (Verdict::Nothing, _) => {}
+        }
+    }
+
+    fn deliver_or_drop(&mut self, publish: Publish, cx: &mut Context<'_, '_>) {
+        let allowance = if publish.retain { RETAINED_BYTES } else { 0 };
+        if cx.io.bytes.len().saturating_sub(allowance) > cx.config.limits.backlog_bytes_max {
+            return cx.count(Event::TooSlow);
+        }
+        self.write_publish(publish, cx);
+    }
+
+    /// Says whether it was written: what is too large for the client is skipped (§3.1.2.11.4).
+    fn write_publish(&mut self, mut publish: Publish, cx: &mut Context<'_, '_>) -> bool {
+        let Some(room) = (cx.writer.bytes_max as usize).checked_sub(publish.size(cx.writer.version)) else {
+            cx.count(Event::TooLarge);
+            return false;
+        };
+        if self.aliases_max > 0 && room >= aliases::OVERHEAD_BYTES {
+            self.aliases
+                .get_or_insert_default()
+                .shorten(&mut publish, self.aliases_max);
+        }
+        cx.count(Event::Sent(publish.qos));
+        cx.write(&Packet::Publish(publish));
+        true
+    }
+
+    pub(super) fn written(&mut self, bytes: u64, cx: &mut Context<'_, '_>) {
+        if self.flush_at.take_if(|at| at.get() <= bytes).is_some() {
+            self.tell(Action::Flushed(()), cx);
+        }
+    }
+
+    pub(super) fn flush(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        self.tell_completed(cx);
+        if cx.io.bytes.len().saturating_sub(UNDROPPABLE_BYTES) > cx.config.limits.backlog_bytes_max {
+            return Err(Error::new(Reason::QUOTA_EXCEEDED, "the client does not read"));
+        }
+        Ok(())
+    }
+
+    /// The shard has a new leader.
+    pub(super) fn repeat(&mut self, cx: &mut Context<'_, '_>) {
+        match self.unconfirmed_terms() {
+            Some(terms) => self.send(0, true, Action::Connect(Box::new(terms.request.clone())), cx),
+            None => self.tell(Action::Resume(self.deliveries.last_seq), cx),
+        }
+        self.excuse_silence(cx.io.elapsed);
+        let mut requests = std::mem::take(&mut self.requests);
+        requests.repeat(cx.io.elapsed, |frame, repeat, action| {
+            self.send(frame, repeat, action, cx);
+        });
+        self.requests = requests;
+        if let Some(disconnect) = self.transition.as_ref().and_then(|transition| transition.disconnect) {
+            self.tell(Action::Disconnect(disconnect), cx);
+        }
+    }
+
+    fn unconfirmed_terms(&self) -> Option<&Terms> {
+        self.transition.as_ref()?.connect.as_ref()
+    }
+
+    pub(super) fn record_activity(&mut self, now: Duration) {
+        let tenths = now.as_secs() * 10 + u64::from(now.subsec_millis().div_ceil(100));
+        self.heard = tenths.try_into().unwrap_or(u32::MAX);
+    }
+
+    /// Time in which the socket was not read does not count against the keep-alive.
+    fn excuse_silence(&mut self, now: Duration) {
+        if !self.has_room() {
+            self.record_activity(now);
+        }
+    }
+
+    /// When the client will have been silent for one and a half keep-alives (§3.1.2.10).
+    fn silent_at(&self) -> Option<Duration> {
+        let applies = self.keep_alive > 0 && self.transition.is_none() && self.has_room();
+        applies.then(|| TENTH * self.heard.saturating_add(u32::from(self.keep_alive) * 15))
+    }
+
+    pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
+        let transition = self.transition.as_ref().map(|transition| transition.since);
+        let waiting = transition.max(self.requests.waiting_since());
+        waiting
+            .map(|since| since + limits.orphan_timeout)
+            .into_iter()
+            .chain(self.silent_at())
+            .min()
+    }
+
+    /// Why the connection ends at [`Self::deadline`].
+    pub(super) fn timed_out(&self, now: Duration) -> Error {
+        match self.silent_at() {
+            Some(at) if at <= now => Error::new(Reason::KEEP_ALIVE_TIMEOUT, "nothing came within the keep-alive"),
+            _ => UNREACHABLE,
+        }
+    }
+
+    fn request(&mut self, action: Action, reply: Reply, cx: &mut Context<'_, '_>) {
+        let has_leader = cx.io.shards.leading(self.shard).is_some();
+        let frame = self.requests.add(&action, reply, has_leader, cx.io.elapsed);
+        self.send(frame, false, action, cx);
+    }
+
+    fn tell_completed(&mut self, cx: &mut Context<'_, '_>) {
+        if let Some(seqs) = self.deliveries.take_completed() {
+            self.tell(Action::Acknowledged(Acknowledged { seqs }), cx);
+        }
+    }
+
+    /// Sends what has no number.
+    fn tell(&self, action: Action, cx: &mut Context<'_, '_>) {
+        self.send(0, false, action, cx);
+    }
+
+    fn send(&self, frame: u64, repeat: bool, action: Action, cx: &mut Context<'_, '_>) {
+        let request = Box::new(Request {
+            client: self.client.as_str().to_owned(),
+            frame,
+            repeat,
+            action: Some(action),
+        });
+        cx.send(self.shard, ToShard::Mqtt { conn: cx.conn, request });
+    }
+}
