@@ -81,6 +81,8 @@ pub struct Node {
 struct Listening {
     c2s: Vec<SocketAddr>,
     c2s_tls: Vec<SocketAddr>,
+    mqtt: Vec<SocketAddr>,
+    mqtt_tls: Vec<SocketAddr>,
     http: Vec<(&'static str, SocketAddr)>,
 }
 
@@ -90,6 +92,8 @@ impl Listening {
             c2s: listeners.addresses(Begins::Clear),
             c2s_tls: listeners.addresses(Begins::Tls),
             http: listeners.http_addresses(),
+            mqtt: listeners.addresses(Begins::Mqtt { tls: false }),
+            mqtt_tls: listeners.addresses(Begins::Mqtt { tls: true }),
         }
     }
 }
@@ -169,7 +173,17 @@ impl Node {
         self.listening.get().map_or(&[], |listening| &listening.c2s_tls)
     }
 
-    /// The HTTP listeners, each named `http`, `https` or `upload`; none before the node is [open](Self::open).
+    /// Where MQTT clients connect without TLS; nowhere before the node is [open](Self::open).
+    pub fn mqtt(&self) -> &[SocketAddr] {
+        self.listening.get().map_or(&[], |listening| &listening.mqtt)
+    }
+
+    /// Where MQTT clients connect with TLS; nowhere before the node is [open](Self::open).
+    pub fn mqtt_tls(&self) -> &[SocketAddr] {
+        self.listening.get().map_or(&[], |listening| &listening.mqtt_tls)
+    }
+
+    /// The HTTP listeners, each named `http`, `https`, `mqtt_ws`, `mqtt_wss` or `upload`; none before the node is [open](Self::open).
     pub fn http(&self) -> &[(&'static str, SocketAddr)] {
         self.listening.get().map_or(&[], |listening| &listening.http)
     }

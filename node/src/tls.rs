@@ -96,6 +96,8 @@ pub struct TlsMaterial {
     /// For connections with TLS from the first byte: the client says the domain as the server's name, and `xmpp-client` is expected when it
     /// names protocols (XEP-0368 §2).
     pub direct: Arc<ServerConfig>,
+    /// As `direct`, with `mqtt` as the protocol.
+    pub(crate) mqtt: Arc<ServerConfig>,
     /// For HTTP. It asks for no client certificate: a browser would present one on behalf of any page.
     pub(crate) https: Arc<ServerConfig>,
     /// The certificates; the first is for whoever wants a domain that none is for.
@@ -180,6 +182,8 @@ impl TlsMaterial {
         let not_after = certificates.iter().map(|certificate| certificate.not_after).min();
         // A session is gone on with under the server's name that it began with, so its certificate is the same.
         direct.cert_resolver = Arc::new(ByName(certificates));
+        let mut mqtt = direct.clone();
+        mqtt.alpn_protocols = vec![b"mqtt".to_vec()];
         let mut https = builder(config)?
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(&direct.cert_resolver));
@@ -193,6 +197,7 @@ impl TlsMaterial {
         files.dedup();
         Ok(Self {
             direct: Arc::new(direct),
+            mqtt: Arc::new(mqtt),
             https: Arc::new(https),
             shown,
             clients,

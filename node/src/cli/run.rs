@@ -165,7 +165,12 @@ async fn start(config: &Config, metrics: Recorded) -> Result<(Node, Admin), Star
 /// The first line is stable, scripts wait for it; the others are for people. Nothing waits until they are read.
 fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str) {
     let mut ready = "heronry: ready".to_owned();
-    for (name, addresses) in [("c2s", node.c2s()), ("c2s_tls", node.c2s_tls())] {
+    for (name, addresses) in [
+        ("c2s", node.c2s()),
+        ("c2s_tls", node.c2s_tls()),
+        ("mqtt", node.mqtt()),
+        ("mqtt_tls", node.mqtt_tls()),
+    ] {
         for address in addresses {
             ready.push_str(&format!(", {name} {address}"));
         }

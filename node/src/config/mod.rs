@@ -13,6 +13,7 @@ mod data_policy;
 mod external_services;
 mod federation;
 mod former_keys;
+pub mod gateway;
 mod http;
 pub mod keys;
 mod limits;
@@ -99,6 +100,8 @@ pub struct Config {
     pub data_policy: DataPolicy,
     /// `[upload]`
     pub upload: Upload,
+    /// Protocols other than XMPP.
+    pub gateway: gateway::Gateway,
     /// `[contact]`
     pub contact: Contact,
     /// `[muc]`
@@ -486,6 +489,7 @@ impl Default for Config {
             push: Push::default(),
             data_policy: DataPolicy::default(),
             upload: Upload::default(),
+            gateway: gateway::Gateway::default(),
             contact: Contact::default(),
             muc: muc::Muc::default(),
             external_services: ExternalServices::default(),

@@ -22,7 +22,7 @@ pub(crate) struct Endpoints {
 impl Endpoints {
     fn of(&self, begins: Begins) -> Option<&str> {
         match begins {
-            Begins::Server { .. } | Begins::Component { .. } => None,
+            Begins::Server { .. } | Begins::Component { .. } | Begins::Mqtt { .. } => None,
             Begins::Clear => self.clear.as_deref(),
             Begins::Tls => self.tls.as_deref(),
             Begins::Http { .. } => None,

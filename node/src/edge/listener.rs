@@ -38,6 +38,8 @@ pub(crate) enum Begins {
     Server { tls: bool },
     /// With the stream of a component (XEP-0114).
     Component { tls: bool },
+    /// With an MQTT CONNECT.
+    Mqtt { tls: bool },
     /// In the clear, with STARTTLS on offer (RFC 6120 §5).
     Clear,
     /// With TLS (XEP-0368).
@@ -47,9 +49,12 @@ pub(crate) enum Begins {
 }
 
 impl Begins {
-    /// Whether an XML stream follows a TLS handshake.
+    /// Whether an XML stream or MQTT follows a TLS handshake.
     fn is_direct_tls(self) -> bool {
-        matches!(self, Self::Tls | Self::Component { tls: true })
+        matches!(
+            self,
+            Self::Tls | Self::Component { tls: true } | Self::Mqtt { tls: true }
+        )
     }
 }
 
@@ -174,6 +179,7 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
         Err(refusal) => {
             metrics::refused(refusal.name());
             if let Some(after) = refusal.over_after(edge.admission.behind())
+                && edge.mqtt_at(begins).is_none()
                 && let Some(place) = edge.admission.place()
             {
                 let tls = begins.is_direct_tls().then(|| Arc::clone(&edge.tls.current().direct));
@@ -189,7 +195,7 @@ fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
     if begins.is_direct_tls() {
         tokio::spawn(begin_tls(edge, place, stranger, stream, begins));
     } else {
-        tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None).of_listener(begins));
+        tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None, begins));
     }
 }
 
@@ -214,7 +220,14 @@ pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn socket::Simulated
         return;
     };
     let socket = Socket::Simulated(stream);
-    tokio::spawn(Task::new(Arc::clone(edge), place, stranger, socket, None));
+    tokio::spawn(Task::new(
+        Arc::clone(edge),
+        place,
+        stranger,
+        socket,
+        None,
+        Begins::Clear,
+    ));
 }
 
 /// The handshake comes first; its memory is given back when the connection begins.
@@ -226,13 +239,14 @@ async fn begin_tls(
     begins: Begins,
 ) {
     let tls = edge.tls.current();
-    let Some((stream, unique)) = handshake(&edge, Arc::clone(&tls.direct), stream).await else {
+    let config = edge.mqtt_at(begins).map_or(&tls.direct, |_| &tls.mqtt);
+    let Some((stream, unique)) = handshake(&edge, Arc::clone(config), stream).await else {
         return;
     };
     let shown = tls.shown(stream.get_ref().1.server_name());
     let bindings = socket::bindings(&stream, unique, shown.server_end_point());
     let socket = Socket::Tls(Box::new(stream));
-    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings)).of_listener(begins));
+    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings), begins));
 }
 
 /// The TLS handshake with which a connection begins, and its `tls-unique`. `None`: it has failed or taken too long.

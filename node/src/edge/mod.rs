@@ -15,6 +15,7 @@ mod leaving;
 mod listener;
 mod mailbox;
 mod metrics;
+pub(crate) mod mqtt;
 mod passwords;
 mod proxied;
 mod rates;
@@ -109,6 +110,8 @@ pub(crate) struct Edge {
     traffic: Traffic,
     /// Set once, before there are listeners.
     components: OnceLock<component::Components>,
+    /// Set once, before there are listeners.
+    mqtt: OnceLock<mqtt::Mqtt>,
     deferrals: Deferrals,
     passwords: Passwords,
     stanzas: Stanzas,
@@ -160,6 +163,7 @@ impl Edge {
             admission: Admission::new(limits.strangers),
             traffic: Traffic::new(limits.traffic),
             components: OnceLock::new(),
+            mqtt: OnceLock::new(),
             deferrals,
             passwords: Passwords::start(password_threads, limits.passwords_waiting_max)?,
             stanzas: Stanzas::new(),
@@ -276,6 +280,10 @@ impl Listeners {
     /// What the operating system says.
     pub(crate) fn open(&mut self, edge: &Arc<Edge>, address: Reserved, begins: Begins) -> std::io::Result<()> {
         let listener = address.open()?;
+        if edge.mqtt_at(begins).is_some() {
+            // Accepted sockets inherit it. MQTT has no packet with which a server could probe a client whose keep-alive is 0.
+            rustix::net::sockopt::set_socket_keepalive(&listener, true)?;
+        }
         let address = listener.local_addr()?;
         self.addresses.push((begins, address));
         self.accepting

@@ -75,6 +75,7 @@ impl EdgePart {
         )
         .map_err(|error| StartError::Failed(format!("threads for passwords cannot be started: {error}")))?;
         edge.serve_components(config);
+        edge.serve_mqtt(config);
         edge.trust_proxies(config.edge.proxies());
         threads.handle()?.spawn(Arc::clone(&edge).ticks());
         threads.handle()?.spawn(Arc::clone(&edge).carry());
@@ -151,6 +152,7 @@ impl Addresses {
         let taken = addresses
             .chain(config.federation.listeners())
             .chain(config.component.listeners())
+            .chain(config.gateway.mqtt.listeners())
             .map(|(key, begins, address)| {
                 let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });
                 reserved.map(|reserved| Taken {

@@ -27,7 +27,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 18] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 19] {
     [
         (
             "health",
@@ -44,6 +44,7 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 18] {
             "WebSocket, BOSH and other HTTP requests of clients.",
             crate::edge::http::METRICS,
         ),
+        ("mqtt", "MQTT clients.", crate::edge::mqtt::METRICS),
         ("upload", "Uploaded files.", crate::upload::METRICS),
         ("tls", "The certificate that devices are shown.", crate::tls::METRICS),
         (

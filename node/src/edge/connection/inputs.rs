@@ -213,6 +213,10 @@ impl Task {
     }
 
     fn tick(&mut self, scratch: &mut Scratch) {
+        if self.connection.is_mqtt() && (self.waits || self.held) {
+            // Its pings are not read now.
+            self.connection.record_activity(scratch.elapsed);
+        }
         self.waits = self.still_comes_too_soon(scratch.elapsed);
         self.choked = self.choked.saturating_sub(1);
         self.step(scratch, Connection::tick);

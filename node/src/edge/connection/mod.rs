@@ -16,10 +16,10 @@ use std::time::{Duration, SystemTime};
 
 use heronry_broker::{
     edge::{Connection, Io, Output, Shards},
-    link::{Finding, ShardId, Term, ToShard},
+    link::{Conn, Finding, ShardId, Term, ToShard},
 };
 use heronry_xmpp::{
-    sasl::{Condition, Mechanism, PasswordJob},
+    sasl::{ChannelBindings, Condition, Mechanism, PasswordJob},
     stream::{NegotiationPhase, StreamError},
     xml::Framer,
 };
@@ -28,7 +28,6 @@ use self::reading::READS;
 use super::{
     Edge,
     admission::{ConnectionPermit, UnauthenticatedPermit},
-    http::Site,
     listener::Begins,
     mailbox::{ConnectionMailbox, ToConnection},
     metrics::{self, Phase},
@@ -181,29 +180,15 @@ impl Task {
         place: ConnectionPermit,
         stranger: UnauthenticatedPermit,
         socket: Socket,
-        tls: Option<heronry_xmpp::sasl::ChannelBindings>,
+        tls: Option<ChannelBindings>,
+        begins: Begins,
     ) -> Self {
         let mailbox = edge.registry.connections.open(stranger.address());
         // Who was banned since the connection was taken is seen either here or by whoever bans, who looks at all ports.
         if edge.admission.bans.have(stranger.address()) {
             mailbox.send(ToConnection::Banned);
         }
-        let is_http = matches!(socket, Socket::WebSocket(_) | Socket::Bosh(_));
-        let (begins, config) = match tls {
-            _ if is_http => (
-                Begins::Http {
-                    site: Site::Xmpp,
-                    tls: tls.is_some(),
-                },
-                &edge.config_http,
-            ),
-            None => (Begins::Clear, &edge.config),
-            Some(_) => (Begins::Tls, &edge.config_tls),
-        };
-        let mut connection = Connection::new(mailbox.conn(), Arc::clone(config), tls);
-        if is_http {
-            connection.forbid_starttls();
-        }
+        let connection = connection_at(&edge, begins, mailbox.conn(), tls);
         let since = edge.clock.elapsed();
         edge.phases.enter(Phase::Negotiating);
         Self {
@@ -286,15 +271,6 @@ impl Task {
         self.submit(scratch);
         self.count_phase();
         self.rest(context, scratch)
-    }
-
-    /// Makes a new task one for a component, if its listener is for those.
-    pub(super) fn of_listener(mut self, begins: Begins) -> Self {
-        if let Some(components) = self.edge.components_at(begins) {
-            self.connection = Connection::new(self.mailbox.conn(), Arc::clone(&components.config), None);
-            self.begins = begins;
-        }
-        self
     }
 
     /// What was traced has been given to the socket, as far as that took it.
@@ -402,6 +378,7 @@ impl Task {
                 }
                 Output::TimedOut(phase) => metrics::timed_out(name(phase)),
                 Output::Silent => metrics::silent(),
+                Output::Mqtt(event) => self.edge.count_mqtt(event),
                 Output::AtFault(condition) => {
                     metrics::at_fault(condition);
                     if let Some(established) = &self.established {
@@ -463,7 +440,10 @@ impl Task {
             scratch.bytes.clear();
             return Poll::Ready(());
         }
-        if !scratch.bytes.is_empty() {
+        if scratch.bytes.len() > READ_BYTES {
+            // A long backlog is not copied at every turn.
+            self.unsent = std::mem::take(&mut scratch.bytes);
+        } else if !scratch.bytes.is_empty() {
             self.unsent = scratch.bytes.as_slice().into();
             scratch.bytes.clear();
         }
@@ -483,6 +463,23 @@ impl Task {
         }
         Poll::Pending
     }
+}
+
+/// A new connection, for the protocol of its listener.
+fn connection_at(edge: &Edge, begins: Begins, conn: Conn, tls: Option<ChannelBindings>) -> Connection {
+    if let Some(mqtt) = edge.mqtt_at(begins) {
+        return Connection::mqtt(conn, Arc::clone(&mqtt.config), tls, edge.clock.elapsed());
+    }
+    if let Some(components) = edge.components_at(begins) {
+        return Connection::new(conn, Arc::clone(&components.config), None);
+    }
+    if let Begins::Http { .. } = begins {
+        let mut connection = Connection::new(conn, Arc::clone(&edge.config_http), tls);
+        connection.forbid_starttls();
+        return connection;
+    }
+    let config = if tls.is_some() { &edge.config_tls } else { &edge.config };
+    Connection::new(conn, Arc::clone(config), tls)
 }
 
 /// A name for metrics.

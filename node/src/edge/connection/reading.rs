@@ -101,6 +101,10 @@ impl Task {
                 self.unread = input.to_vec();
                 return;
             }
+            if self.connection.is_mqtt() {
+                self.feed_packet(&mut input, scratch);
+                continue;
+            }
             let limits = self.connection.limits();
             let next = match &mut self.socket {
                 Socket::WebSocket(socket) => socket.next_frame(&mut self.framer, &mut input, &limits),
@@ -108,7 +112,10 @@ impl Task {
             };
             match next {
                 Ok(Some(frame)) => {
-                    let share = self.takes_share(&frame, scratch.elapsed);
+                    let share = match &frame {
+                        Frame::Element(bytes) => self.takes_share(bytes.len(), scratch.elapsed),
+                        _ => traffic::Taken::More,
+                    };
                     self.step(scratch, |connection, io| connection.frame(frame, io));
                     if share == traffic::Taken::TooLong {
                         let error = StreamError::policy_violation().with_text("too much is said on this stream");
@@ -124,18 +131,25 @@ impl Task {
         }
     }
 
+    /// Gives an MQTT connection the next packet in `input`. For rate limits a packet counts as a stanza.
+    fn feed_packet(&mut self, input: &mut &[u8], scratch: &mut Scratch) {
+        let mut size = None;
+        self.step(scratch, |connection, io| size = connection.mqtt_input(input, io));
+        if size.is_some_and(|size| self.takes_share(size, scratch.elapsed) == traffic::Taken::TooLong) {
+            let error = StreamError::resource_constraint().with_text("above the rate limit for too long");
+            self.step(scratch, |connection, io| connection.fail(error, io));
+        }
+    }
+
     /// Takes what a frame costs from the buckets of whoever says it; when one of them is empty, the next frame has to wait.
-    fn takes_share(&mut self, frame: &Frame, now: Duration) -> traffic::Taken {
-        let Frame::Element(bytes) = frame else {
-            return traffic::Taken::More;
-        };
+    fn takes_share(&mut self, bytes: usize, now: Duration) -> traffic::Taken {
         let Some(established) = &mut self.established else {
             return traffic::Taken::More;
         };
         let taken = self
             .edge
             .traffic_at(self.begins)
-            .take(&mut established.allowance, bytes.len(), now);
+            .take(&mut established.allowance, bytes, now);
         match taken {
             traffic::Taken::More => {}
             traffic::Taken::Empty(whose) => {

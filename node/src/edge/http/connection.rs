@@ -71,8 +71,10 @@ async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {
     let transport = parts.io.into_inner();
     let upgraded = peer.permits().upgraded.take();
     match upgraded {
+        // RFC 6455 §4.1: a client waits for the response before it sends frames.
+        Some(_) if site == Site::Mqtt && !parts.read_buf.is_empty() => {}
         Some(stream) => {
-            let websocket = WebSocket::new(transport.0, stream.client.address);
+            let websocket = WebSocket::new(transport.0, stream.client.address, site);
             stream.start(edge, Socket::WebSocket(Box::new(websocket)), &parts.read_buf);
         }
         None => drop(tokio::time::timeout(edge.limits.close_timeout, linger(transport)).await),

@@ -28,6 +28,8 @@ pub(crate) type Request = hyper::Request<hyper::body::Incoming>;
 pub(crate) enum Site {
     /// WebSocket, BOSH and host-meta.
     Xmpp,
+    /// MQTT over WebSocket.
+    Mqtt,
     /// Uploaded files.
     Upload,
 }
@@ -38,6 +40,8 @@ impl Site {
         match (self, tls) {
             (Self::Xmpp, false) => "http",
             (Self::Xmpp, true) => "https",
+            (Self::Mqtt, false) => "mqtt_ws",
+            (Self::Mqtt, true) => "mqtt_wss",
             (Self::Upload, _) => "upload",
         }
     }

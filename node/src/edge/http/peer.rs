@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use heronry_xmpp::{sasl::ChannelBindings, stream::TlsPolicy};
 use hyper::{HeaderMap, StatusCode};
 
-use super::{Http, response::HttpError};
+use super::{Http, Site, response::HttpError};
 use crate::edge::{
-    Edge,
+    Begins, Edge,
     admission::{ConnectionPermit, Refusal, UnauthenticatedPermit},
     connection::Task,
     metrics,
@@ -52,6 +52,7 @@ pub(super) struct Client {
 /// A stream that may begin.
 pub(super) struct Admitted {
     pub(super) client: Client,
+    site: Site,
     connection: ConnectionPermit,
     unauthenticated: UnauthenticatedPermit,
 }
@@ -115,12 +116,12 @@ impl Peer {
     ///
     /// # Errors
     /// The edge is being drained, TLS is required, or a limit is reached.
-    pub(super) fn admit_stream(&self, client: Client) -> Result<Admitted, HttpError> {
+    pub(super) fn admit_stream(&self, site: Site, client: Client) -> Result<Admitted, HttpError> {
         let edge = &self.edge;
         if edge.is_leaving() {
             return Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, "this edge is being drained"));
         }
-        if !client.secure && edge.config.responder.tls == TlsPolicy::Required {
+        if site == Site::Xmpp && !client.secure && edge.config.responder.tls == TlsPolicy::Required {
             let sentence = "TLS is required: use edge.https, or a proxy that sends X-Forwarded-Proto: https";
             return Err(HttpError(StatusCode::FORBIDDEN, sentence));
         }
@@ -128,6 +129,7 @@ impl Peer {
         let (connection, unauthenticated) = admitted.inspect_err(|refusal| metrics::refused(refusal.name()))?;
         Ok(Admitted {
             client,
+            site,
             connection,
             unauthenticated,
         })
@@ -150,7 +152,18 @@ impl Admitted {
     pub(super) fn start(self, edge: &Arc<Edge>, socket: Socket, unread: &[u8]) {
         // Browsers have no access to channel bindings, and a proxy would break them.
         let tls = self.client.secure.then(ChannelBindings::none);
-        let task = Task::new(Arc::clone(edge), self.connection, self.unauthenticated, socket, tls);
+        let begins = Begins::Http {
+            site: self.site,
+            tls: tls.is_some(),
+        };
+        let task = Task::new(
+            Arc::clone(edge),
+            self.connection,
+            self.unauthenticated,
+            socket,
+            tls,
+            begins,
+        );
         tokio::spawn(task.with_unread(unread));
     }
 }

@@ -17,11 +17,11 @@ pub(super) async fn serve(peer: &Peer, site: Site, request: Request) -> Response
     let client = peer.client(request.headers());
     let (route, response) = match (site, request.uri().path().trim_end_matches('/')) {
         _ if peer.edge.admission.bans.have(client.address) => ("other", Err(Refusal::Banned.into())),
-        (Site::Xmpp, "/ws") => {
+        (Site::Xmpp, "/ws") | (Site::Mqtt, _) => {
             let allowed = check_origin(peer, &request);
             (
                 "websocket",
-                allowed.and_then(|()| websocket::upgrade(peer, client, &request)),
+                allowed.and_then(|()| websocket::upgrade(peer, site, client, &request)),
             )
         }
         (Site::Xmpp, "/bosh") => ("bosh", serve_bosh(peer, client, request).await),

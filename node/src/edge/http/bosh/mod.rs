@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub(in crate::edge) use self::socket::BoshSocket;
 use super::{
-    Request, metrics,
+    Request, Site, metrics,
     peer::{Client, Peer},
     response::{self, HttpError, Response},
 };
@@ -69,7 +69,7 @@ pub(super) async fn serve(peer: &Peer, client: Client, request: Request) -> Resu
     let content_type = match &request.sid {
         None if request.to.as_deref().is_none_or(str::is_empty) => return Ok(refuse(Condition::ImproperAddressing)),
         None => {
-            let stream = peer.admit_stream(client)?;
+            let stream = peer.admit_stream(Site::Xmpp, client)?;
             let socket = BoshSocket::open(peer, client, &request, Reply(reply));
             stream.start(&peer.edge, Socket::Bosh(Box::new(socket)), &[]);
             request.content_type

@@ -20,7 +20,7 @@ const CONTROL_BYTES_MAX: usize = 125;
 /// What a client has sent, unmasked.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Message {
-    Text(Vec<u8>),
+    Data(Vec<u8>),
     Control(Control, Vec<u8>),
 }
 
@@ -29,7 +29,7 @@ pub(super) enum Message {
 pub(super) struct Violation(pub(super) CloseCode, pub(super) XmlError);
 
 const INVALID: Violation = Violation(CloseCode::Protocol, XmlError::BadFormat("invalid WebSocket frame"));
-const BINARY: Violation = Violation(
+const WRONG_KIND: Violation = Violation(
     CloseCode::Unsupported,
     XmlError::BadFormat("WebSocket messages must be text"),
 );
@@ -45,8 +45,8 @@ struct Partial {
     header_length: usize,
     /// The frame whose header is complete.
     frame: Option<Payload>,
-    /// The text message that has begun.
-    text: Option<Vec<u8>>,
+    /// The message that has begun.
+    data: Option<Vec<u8>>,
     /// The payload of a control frame, which may come between its fragments (§5.4).
     control: Vec<u8>,
 }
@@ -65,12 +65,22 @@ impl Decoder {
     /// # Errors
     /// The client has broken the protocol, or announces a message of more than `bytes_max`.
     pub(super) fn next(&mut self, input: &mut &[u8], bytes_max: usize) -> Result<Option<Message>, Violation> {
+        self.decode(input, Data::Text, bytes_max)
+    }
+
+    /// As [`Self::next`] for binary messages, whose bytes are returned as they arrive: never more than were taken from `input`.
+    pub(super) fn next_binary(&mut self, input: &mut &[u8]) -> Result<Option<Message>, Violation> {
+        let complete = self.decode(input, Data::Binary, usize::MAX)?;
+        Ok(complete.or_else(|| self.0.as_mut()?.data.as_mut().map(std::mem::take).map(Message::Data)))
+    }
+
+    fn decode(&mut self, input: &mut &[u8], kind: Data, bytes_max: usize) -> Result<Option<Message>, Violation> {
         let mut partial = self.0.take().map(|partial| *partial).unwrap_or_default();
         if partial.frame.is_none() {
-            partial.read_header(input, bytes_max)?;
+            partial.read_header(input, kind, bytes_max)?;
         }
         let message = partial.read_payload(input);
-        if partial.header_length > 0 || partial.frame.is_some() || partial.text.is_some() {
+        if partial.header_length > 0 || partial.frame.is_some() || partial.data.is_some() {
             self.0 = Some(Box::new(partial));
         }
         Ok(message)
@@ -78,7 +88,7 @@ impl Decoder {
 }
 
 impl Partial {
-    fn read_header(&mut self, input: &mut &[u8], bytes_max: usize) -> Result<(), Violation> {
+    fn read_header(&mut self, input: &mut &[u8], kind: Data, bytes_max: usize) -> Result<(), Violation> {
         let kept = self.header_length;
         let known = HEADER_BYTES_MAX.min(kept + input.len());
         self.header[kept..known].copy_from_slice(&input[..known - kept]);
@@ -94,15 +104,15 @@ impl Partial {
         let is_plain = !(header.rsv1 || header.rsv2 || header.rsv3);
         let mask = header.mask.filter(|_| is_plain).ok_or(INVALID)?;
         let length = usize::try_from(length).map_err(|_| TOO_LONG)?;
-        match (header.opcode, &self.text) {
+        match (header.opcode, &self.data) {
             (OpCode::Control(_), _) if header.is_final && length <= CONTROL_BYTES_MAX => {}
-            (OpCode::Data(Data::Text), None) | (OpCode::Data(Data::Continue), Some(_)) => {
-                if length > bytes_max.saturating_sub(self.text.get_or_insert_default().len()) {
+            // RFC 7395 §3.2, MQTT 5 §6
+            (OpCode::Data(data @ (Data::Text | Data::Binary)), None) if data != kind => return Err(WRONG_KIND),
+            (OpCode::Data(Data::Text | Data::Binary), None) | (OpCode::Data(Data::Continue), Some(_)) => {
+                if length > bytes_max.saturating_sub(self.data.get_or_insert_default().len()) {
                     return Err(TOO_LONG);
                 }
             }
-            // RFC 7395 §3.2
-            (OpCode::Data(Data::Binary), None) => return Err(BINARY),
             _ => return Err(INVALID),
         }
         self.frame = Some(Payload {
@@ -119,7 +129,7 @@ impl Partial {
         let masked = input.split_off(..frame.remaining.min(input.len()))?;
         let payload = match frame.opcode {
             OpCode::Control(_) => &mut self.control,
-            OpCode::Data(_) => self.text.as_mut()?,
+            OpCode::Data(_) => self.data.as_mut()?,
         };
         payload.extend(masked.iter().enumerate().map(|(at, byte)| byte ^ frame.mask[at % 4]));
         frame.mask.rotate_left(masked.len() % 4);
@@ -128,7 +138,7 @@ impl Partial {
         let frame = self.frame.take_if(|frame| frame.remaining == 0)?;
         match frame.opcode {
             OpCode::Control(control) => Some(Message::Control(control, std::mem::take(&mut self.control))),
-            OpCode::Data(_) => self.text.take_if(|_| frame.is_final).map(Message::Text),
+            OpCode::Data(_) => self.data.take_if(|_| frame.is_final).map(Message::Data),
         }
     }
 }
@@ -165,10 +175,30 @@ mod tests {
                 }
                 expected.push(Message::Control(Control::Ping, vec![7]));
             }
-            expected.push(Message::Text(fragments.concat()));
+            expected.push(Message::Data(fragments.concat()));
             let mut decoder = Decoder::default();
             prop_assert_eq!(decode(&mut decoder, &bytes, cut), Ok(expected));
             prop_assert!(decoder.0.is_none());
+        }
+
+        #[test]
+        fn binary_data_is_passed_on_as_it_arrives(data in vec(any::<u8>(), 0..300), mask: [u8; 4], cut in 1..200_usize) {
+            let (mut bytes, mut decoded, mut decoder) = (Vec::new(), Vec::new(), Decoder::default());
+            let fragment = |kind, is_final| Frame::message(data.clone(), OpCode::Data(kind), is_final);
+            for mut frame in [fragment(Data::Binary, false), Frame::ping(vec![7]), fragment(Data::Continue, true)] {
+                frame.header_mut().mask = Some(mask);
+                frame.format(&mut bytes).unwrap();
+            }
+            for mut input in bytes.chunks(cut) {
+                let most = decoded.len() + input.len();
+                while !input.is_empty() {
+                    if let Some(Message::Data(part)) = decoder.next_binary(&mut input).unwrap() {
+                        decoded.extend(part);
+                    }
+                }
+                prop_assert!(decoded.len() <= most);
+            }
+            prop_assert_eq!(decoded, data.repeat(2));
         }
 
         #[test]

@@ -1,4 +1,4 @@
-//! XMPP over WebSocket (RFC 7395, RFC 6455): the opening handshake.
+//! XMPP and MQTT over WebSocket (RFC 7395, MQTT 5 §6, RFC 6455): the opening handshake.
 
 mod decoder;
 mod socket;
@@ -10,7 +10,7 @@ use tungstenite::handshake::server::create_response_with_body;
 
 pub(in crate::edge) use self::socket::WebSocket;
 use super::{
-    Request,
+    Request, Site,
     peer::{self, Client, Peer, Permits},
     response::{self, HttpError, Response},
 };
@@ -18,32 +18,37 @@ use super::{
 /// Answers a handshake. After status 101 the connection becomes a [`WebSocket`]. No extension is negotiated, so there is no compression.
 ///
 /// # Errors
-/// Status 400 without the subprotocol `xmpp` (RFC 7395 §3.1).
-pub(super) fn upgrade(peer: &Peer, client: Client, request: &Request) -> Result<Response, HttpError> {
+/// Status 400 without the subprotocol `xmpp` (RFC 7395 §3.1) or `mqtt`.
+pub(super) fn upgrade(peer: &Peer, site: Site, client: Client, request: &Request) -> Result<Response, HttpError> {
+    let (subprotocol, purpose, not_offered) = match site {
+        Site::Mqtt => (
+            "mqtt",
+            "this is an endpoint for MQTT over WebSocket",
+            "Sec-WebSocket-Protocol must include mqtt",
+        ),
+        _ => (
+            SUBPROTOCOL,
+            "this is an endpoint for XMPP over WebSocket",
+            "Sec-WebSocket-Protocol must include xmpp",
+        ),
+    };
     let Ok(mut response) = create_response_with_body(request, Body::empty) else {
         // RFC 6455 §4.2.2
-        let mut response = HttpError(
-            StatusCode::UPGRADE_REQUIRED,
-            "this is an endpoint for XMPP over WebSocket",
-        )
-        .into();
+        let mut response = HttpError(StatusCode::UPGRADE_REQUIRED, purpose).into();
         response::set(&mut response, header::UPGRADE, "websocket");
         response::set(&mut response, header::SEC_WEBSOCKET_VERSION, "13");
         return Ok(response);
     };
-    if !peer::list(request.headers(), "sec-websocket-protocol").any(|offered| offered == SUBPROTOCOL.as_bytes()) {
-        return Err(HttpError(
-            StatusCode::BAD_REQUEST,
-            "Sec-WebSocket-Protocol must include xmpp",
-        ));
+    if !peer::list(request.headers(), "sec-websocket-protocol").any(|offered| offered == subprotocol.as_bytes()) {
+        return Err(HttpError(StatusCode::BAD_REQUEST, not_offered));
     }
     // One socket counts once: as a stream from here on.
     peer.exempt();
     *peer.permits() = Permits::default();
-    match peer.admit_stream(client) {
+    match peer.admit_stream(site, client) {
         Ok(stream) => {
             peer.permits().upgraded = Some(stream);
-            response::set(&mut response, header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL);
+            response::set(&mut response, header::SEC_WEBSOCKET_PROTOCOL, subprotocol);
         }
         Err(error) => {
             response = error.into();

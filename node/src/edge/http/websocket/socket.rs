@@ -14,15 +14,21 @@ use tungstenite::protocol::frame::{
 };
 
 use super::decoder::{Decoder, Message, Violation};
-use crate::edge::{http::metrics, socket::Socket};
+use crate::edge::{
+    http::{Site, metrics},
+    socket::Socket,
+};
 
 /// What a frame header and a namespace declaration add to a stanza, in bytes, about.
 const OVERHEAD_BYTES: usize = 32;
 
 /// Reads raw bytes, which [`Self::next_frame`] decodes, and writes an RFC 6120 stream as messages. It has no buffers while it is idle.
+///
+/// For MQTT it is a plain byte stream in both directions, because packets need not align with messages (MQTT 5 §6).
 pub(in crate::edge) struct WebSocket {
     transport: Socket,
     pub(in crate::edge) client: IpAddr,
+    site: Site,
     decoder: Decoder,
     /// Frames that the transport has not taken. Nothing more is encoded until it has.
     unsent: Vec<u8>,
@@ -35,11 +41,12 @@ pub(in crate::edge) struct WebSocket {
 
 impl WebSocket {
     /// A connection of `client` whose handshake is done.
-    pub(in crate::edge::http) fn new(transport: Socket, client: IpAddr) -> Self {
+    pub(in crate::edge::http) fn new(transport: Socket, client: IpAddr, site: Site) -> Self {
         metrics::streams("websocket").increment(1);
         Self {
             transport,
             client,
+            site,
             decoder: Decoder::default(),
             unsent: Vec::new(),
             ping: None,
@@ -57,18 +64,14 @@ impl WebSocket {
         limits: &Limits,
     ) -> Result<Option<Frame>, XmlError> {
         match self.decoder.next(input, limits.stanza_bytes_max) {
-            Ok(Some(Message::Text(text))) if std::str::from_utf8(&text).is_err() => {
+            Ok(Some(Message::Data(text))) if std::str::from_utf8(&text).is_err() => {
                 // RFC 6455 §8.1
                 self.close_code = CloseCode::Invalid;
                 return Err(XmlError::UnsupportedEncoding("not UTF-8"));
             }
-            Ok(Some(Message::Text(text))) => return websocket::read(&text, framer, limits),
-            Ok(Some(Message::Control(Control::Ping, payload))) => self.ping = Some(payload.into()),
-            Ok(Some(Message::Control(Control::Close, _))) => {
-                self.close_received = true;
-                *input = &[];
-            }
-            Ok(_) => {}
+            Ok(Some(Message::Data(text))) => return websocket::read(&text, framer, limits),
+            Ok(Some(Message::Control(control, payload))) => self.control(control, payload, input),
+            Ok(None) => {}
             Err(Violation(code, error)) => {
                 self.close_code = code;
                 return Err(error);
@@ -89,13 +92,62 @@ impl WebSocket {
         if self.ping.is_some() || !self.unsent.is_empty() {
             let _ = self.poll_flush(context)?;
         }
-        self.transport.poll_read(context, buffer)
+        let length = ready!(self.transport.poll_read(context, buffer))?;
+        if self.site != Site::Mqtt || length == 0 {
+            return Poll::Ready(Ok(length));
+        }
+        let data = self.binary_data(&buffer[..length])?;
+        if data.is_empty() {
+            // The transport may have more, and 0 would mean its end.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        buffer[..data.len()].copy_from_slice(&data);
+        Poll::Ready(Ok(data.len()))
+    }
+
+    /// What the binary frames in `input` carry.
+    fn binary_data(&mut self, mut input: &[u8]) -> io::Result<Vec<u8>> {
+        let mut data = Vec::new();
+        while !input.is_empty() {
+            match self.decoder.next_binary(&mut input) {
+                Ok(Some(Message::Data(part))) => data.extend(part),
+                Ok(Some(Message::Control(control, payload))) => self.control(control, payload, &mut input),
+                Ok(None) => {}
+                Err(Violation(code, _)) => {
+                    self.close_code = code;
+                    return Err(io::ErrorKind::InvalidData.into());
+                }
+            }
+        }
+        Ok(data)
+    }
+
+    /// Notes a control frame. What follows a close frame is discarded.
+    fn control(&mut self, control: Control, payload: Vec<u8>, rest: &mut &[u8]) {
+        match control {
+            Control::Ping => self.ping = Some(payload.into()),
+            Control::Close => {
+                self.close_received = true;
+                *rest = &[];
+            }
+            _ => {}
+        }
     }
 
     /// Takes all of `stream`, which consists of complete pieces, or nothing.
     pub(in crate::edge) fn poll_write(&mut self, context: &mut Context<'_>, stream: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(context))?;
         self.unsent.reserve(stream.len() + OVERHEAD_BYTES);
+        match self.site {
+            Site::Mqtt => self.encode(OpCode::Data(Data::Binary), stream)?,
+            _ => self.encode_pieces(stream)?,
+        }
+        let _ = self.poll_send(context)?;
+        Poll::Ready(Ok(stream.len()))
+    }
+
+    fn encode_pieces(&mut self, stream: &[u8]) -> io::Result<()> {
         let (mut rest, mut text) = (stream, Vec::with_capacity(stream.len() + OVERHEAD_BYTES));
         while let Some(piece) = Piece::take(&mut rest).map_err(io::Error::other)? {
             text.clear();
@@ -107,8 +159,7 @@ impl WebSocket {
             };
             self.encode(opcode, &text)?;
         }
-        let _ = self.poll_send(context)?;
-        Poll::Ready(Ok(stream.len()))
+        Ok(())
     }
 
     /// Ready when all frames are with the operating system.

@@ -1,0 +1,114 @@
+//! `[gateway.mqtt]`: MQTT listeners, and the bounds of their connections.
+
+use std::{net::SocketAddr, time::Duration};
+
+use heronry_broker::edge::mqtt::Limits;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    config::units,
+    edge::{Begins, http::Site},
+};
+
+/// `[gateway.mqtt]`: MQTT 3.1.1 and 5, served by edges. The largest packet is `limits.stanza_bytes_max`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Mqtt {
+    /// Addresses for MQTT without TLS, usually port 1883. Passwords are taken in the clear there, whatever `tls.required` says.
+    #[schemars(with = "Vec<units::Address>")]
+    pub listen: Vec<SocketAddr>,
+    /// Addresses for MQTT over TLS, usually port 8883. With `tls.client_ca` a client certificate replaces the password.
+    #[schemars(with = "Vec<units::Address>")]
+    pub listen_tls: Vec<SocketAddr>,
+    /// Addresses for MQTT over WebSocket (`ws://`, any path). Passwords are taken in the clear there. `edge.origins` and `edge.http_proxies` apply.
+    #[schemars(with = "Vec<units::Address>")]
+    pub listen_websocket: Vec<SocketAddr>,
+    /// Addresses for MQTT over WebSocket with TLS (`wss://`, any path).
+    #[schemars(with = "Vec<units::Address>")]
+    pub listen_websocket_tls: Vec<SocketAddr>,
+    /// How much may wait for the socket of one slow client. Beyond it messages with QoS 0 are dropped.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub backlog_bytes_max: usize,
+    /// Topic aliases of a connection, in each direction. A client that uses a higher one is disconnected.
+    pub topic_aliases_max: u16,
+    /// The keep-alive of MQTT 5 clients that ask for a longer one or for none, rounded up to seconds, 18 hours at most. `0s`: clients choose.
+    #[serde(with = "units::duration")]
+    #[schemars(with = "units::Time")]
+    pub keep_alive_max: Duration,
+}
+
+impl Default for Mqtt {
+    fn default() -> Self {
+        let limits = Limits::default();
+        Self {
+            listen: Vec::new(),
+            listen_tls: Vec::new(),
+            listen_websocket: Vec::new(),
+            listen_websocket_tls: Vec::new(),
+            backlog_bytes_max: limits.backlog_bytes_max,
+            topic_aliases_max: limits.topic_aliases_max,
+            keep_alive_max: Duration::from_secs(limits.keep_alive_max.into()),
+        }
+    }
+}
+
+impl Mqtt {
+    /// Each address with its key, and how connections begin there.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = (&'static str, Begins, SocketAddr)> {
+        let websocket = |tls| Begins::Http { site: Site::Mqtt, tls };
+        let keys = [
+            ("gateway.mqtt.listen", Begins::Mqtt { tls: false }, &self.listen),
+            ("gateway.mqtt.listen_tls", Begins::Mqtt { tls: true }, &self.listen_tls),
+            (
+                "gateway.mqtt.listen_websocket",
+                websocket(false),
+                &self.listen_websocket,
+            ),
+            (
+                "gateway.mqtt.listen_websocket_tls",
+                websocket(true),
+                &self.listen_websocket_tls,
+            ),
+        ];
+        keys.into_iter()
+            .flat_map(|(key, begins, addresses)| addresses.iter().map(move |address| (key, begins, *address)))
+    }
+
+    /// One sentence for each listener at which passwords cross a network in the clear.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.listeners().filter_map(|(key, begins, address)| {
+            let is_clear = matches!(begins, Begins::Mqtt { tls: false } | Begins::Http { tls: false, .. });
+            (is_clear && !address.ip().to_canonical().is_loopback()).then(|| {
+                format!(
+                    "{key} takes passwords in clear text at {address}, which is no loopback address: prefer {key}_tls"
+                )
+            })
+        })
+    }
+
+    /// The bounds of a connection.
+    pub(crate) fn limits(&self, packet_bytes_max: usize) -> Limits {
+        let keep_alive_max = self.keep_alive_max.as_millis().div_ceil(1000);
+        Limits {
+            packet_bytes_max,
+            backlog_bytes_max: self.backlog_bytes_max,
+            topic_aliases_max: self.topic_aliases_max,
+            keep_alive_max: keep_alive_max.try_into().unwrap_or(u16::MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_clear_listeners_beyond_loopback_are_warned_of() {
+        let config = "listen = ['127.0.0.1:1883', '[::1]:1883', '0.0.0.0:1884']\nlisten_tls = ['0.0.0.0:8883']";
+        let warnings: Vec<_> = toml::from_str::<Mqtt>(config).unwrap().warnings().collect();
+        assert_eq!(warnings.len(), 1);
+        assert!(warnings[0].starts_with("gateway.mqtt.listen takes passwords in clear text at 0.0.0.0:1884"));
+    }
+}
