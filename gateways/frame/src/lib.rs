@@ -30,6 +30,7 @@ mod targets;
 mod tokens;
 mod topic;
 pub mod units;
+pub mod xml;
 
 pub use heronry_client::pubsub::Position;
 
