@@ -1,1 +1,52 @@
-//! The CoAP gateway.
+//! The CoAP gateway: topics, messages and LwM2M registration over UDP, DTLS, TCP and TLS.
+//!
+//! `transport` turns sockets into one `link` for each client. A `peer` answers that client's requests in order, from
+//! `topics`, `observe` and `lwm2m`. The manual is `docs/gateways/coap.md`.
+
+mod blocks;
+mod config;
+mod formats;
+mod link;
+mod lwm2m;
+mod message;
+mod observe;
+mod peer;
+mod request;
+mod topics;
+mod transport;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use heronry_gateway::{Gateway, StartError};
+
+pub use config::{Config, Lwm2m};
+
+/// What all listeners share.
+struct Server {
+    config: Config,
+    gateway: Gateway,
+    directory: lwm2m::Directory,
+}
+
+/// Opens the listeners and serves them until the gateway shuts down.
+///
+/// # Errors
+/// An address cannot be bound, or the configuration is invalid.
+pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
+    let server = Arc::new(Server {
+        directory: lwm2m::Directory::new(&config.lwm2m, gateway)?,
+        config: config.clone(),
+        gateway: gateway.clone(),
+    });
+    transport::listen(&server).await
+}
+
+fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).expect("the operating system has randomness");
+    bytes
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

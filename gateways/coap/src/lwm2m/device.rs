@@ -1,0 +1,261 @@
+//! A registered device: commands go to it one at a time, and its notifications become values of topics.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use coap_lite::{CoapOption, Packet, RequestType};
+use heronry_gateway::{ErrorKind, Inbox, Message, Payload, Protocol, Session};
+use serde_json::{Value, json};
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    Path,
+    command::{self, Command, Operation},
+    registration::Description,
+    remote::{self, Remote},
+    topic,
+};
+use crate::{
+    Server,
+    link::{Exchange, Link},
+    message::{Failure, PacketExt},
+};
+
+/// After this time a notification is new whatever its number (RFC 7641 §3.4).
+const REORDERING_WINDOW: Duration = Duration::from_secs(128);
+
+pub(super) struct Device {
+    context: Context,
+    observations: HashMap<Path, Observation>,
+}
+
+#[derive(Clone)]
+struct Context {
+    server: Arc<Server>,
+    session: Session,
+    remote: Remote,
+}
+
+struct Observation {
+    request: Packet,
+    stop: oneshot::Sender<()>,
+    task: AbortOnDropHandle<Exchange>,
+}
+
+impl Device {
+    pub(super) fn new(server: &Arc<Server>, link: &Link, session: &Session) -> Self {
+        let remote = Remote {
+            link: link.clone(),
+            bytes_max: server.gateway.limits().payload_bytes_max,
+        };
+        Self {
+            context: Context {
+                server: server.clone(),
+                session: session.clone(),
+                remote,
+            },
+            observations: HashMap::new(),
+        }
+    }
+
+    /// Serves the device until its registration expires or its session ends.
+    pub(super) async fn run(mut self, updates: watch::Receiver<Description>, commands: Inbox) {
+        tokio::select! {
+            () = expiry(updates.clone()) => {}
+            () = self.serve(updates, commands) => {}
+        }
+    }
+
+    async fn serve(&mut self, mut updates: watch::Receiver<Description>, mut commands: Inbox) {
+        let mut known = None;
+        loop {
+            let description = updates.borrow_and_update().clone();
+            if known.as_ref() != Some(&description) {
+                Box::pin(self.set_up(known.insert(description))).await;
+            }
+            tokio::select! {
+                Ok(()) = updates.changed() => {}
+                message = commands.next() => match message {
+                    Some(message) => Box::pin(self.answer(message)).await,
+                    None => return,
+                },
+            }
+        }
+    }
+
+    /// Publishes the registration, and observes the configured paths that the device has.
+    async fn set_up(&mut self, description: &Description) {
+        let objects: Vec<String> = description.objects.iter().map(|path| format!("/{}", path.0)).collect();
+        let summary =
+            json!({ "endpoint": description.endpoint, "lifetime": description.lifetime.as_secs(), "objects": objects });
+        let published = self
+            .context
+            .publish(
+                "registration",
+                &Payload::new(summary.to_string(), Some("application/json")),
+            )
+            .await;
+        self.context.report(published);
+        for path in &self.context.server.clone().directory.observed {
+            if description
+                .objects
+                .iter()
+                .any(|listed| listed.object() == path.object())
+                && !self.observations.contains_key(path)
+            {
+                let observed = self
+                    .observe(path.clone(), remote::request(RequestType::Get, path))
+                    .await;
+                self.context.report(observed.map(drop));
+            }
+        }
+    }
+
+    async fn answer(&mut self, message: Message) {
+        let json = serde_json::from_slice::<Value>(&message.payload.bytes).ok();
+        let Some(json) = json.filter(|json| json.get("op").is_some()) else {
+            return;
+        };
+        let sender = message.from.to_bare();
+        let response =
+            if sender == *self.context.session.account() || self.context.server.directory.managers.contains(&sender) {
+                self.execute(&json).await
+            } else {
+                Err(Failure::of(
+                    ErrorKind::Forbidden,
+                    "the sender is not in gateway.coap.lwm2m.managers",
+                ))
+            };
+        let result = command::result(&json, &response.unwrap_or_else(Failure::into_response));
+        let sent = self.context.session.send(message.from, &result).await;
+        self.context.report(sent.map(drop).map_err(Failure::from));
+    }
+
+    async fn execute(&mut self, json: &Value) -> Result<Packet, Failure> {
+        let Command {
+            operation,
+            path,
+            mut request,
+        } = Command::parse(json)?;
+        let remote = &self.context.remote;
+        match operation {
+            Operation::Read | Operation::Discover => {
+                remote.read(&mut remote.link.exchange(), &path, &mut request).await
+            }
+            Operation::Write | Operation::Execute => remote.write(request).await,
+            Operation::Observe => self.observe(path, request).await,
+            Operation::Cancel => self.cancel(&path).await,
+        }
+    }
+
+    async fn observe(&mut self, path: Path, request: Packet) -> Result<Packet, Failure> {
+        let context = self.context.clone();
+        let mut exchange = self
+            .stop(&path)
+            .await
+            .map_or_else(|| context.remote.link.exchange(), |(exchange, _)| exchange);
+        self.observations
+            .retain(|_, observation| !observation.task.is_finished());
+        if self.observations.len() >= context.server.config.observations_max {
+            return Err(Failure::of(ErrorKind::Busy, "gateway.coap.observations_max is reached"));
+        }
+        let mut request = request.with_uint(CoapOption::Observe, 0);
+        let response = context.remote.read(&mut exchange, &path, &mut request).await?;
+        if response.class() == 2 {
+            context.publish(&path.0, &response.to_payload()).await?;
+        }
+        if let Some(number) = response.uint(CoapOption::Observe) {
+            let (stop, stopped) = oneshot::channel();
+            let (observed, sent) = (path.clone(), request.clone());
+            let task = AbortOnDropHandle::new(tokio::spawn(async move {
+                tokio::select! {
+                    () = context.forward(&mut exchange, &observed, &sent, number) => {}
+                    _ = stopped => {}
+                }
+                exchange
+            }));
+            self.observations.insert(path, Observation { request, stop, task });
+        }
+        Ok(response)
+    }
+
+    /// RFC 7641 §3.6: the same request and token, with Observe 1.
+    async fn cancel(&mut self, path: &Path) -> Result<Packet, Failure> {
+        let (mut exchange, request) = self
+            .stop(path)
+            .await
+            .ok_or_else(|| Failure::of(ErrorKind::NotFound, "the path is not observed"))?;
+        let response = remote::send(&mut exchange, request.with_uint(CoapOption::Observe, 1)).await?;
+        Ok(response.with_body([]))
+    }
+
+    /// Stops forwarding notifications, and returns the exchange and the request that began it.
+    async fn stop(&mut self, path: &Path) -> Option<(Exchange, Packet)> {
+        let Observation { request, stop, task } = self.observations.remove(path)?;
+        drop(stop);
+        let mut exchange = task.await.ok()?;
+        while exchange.responses.try_recv().is_ok() {}
+        Some((exchange, request))
+    }
+}
+
+impl Context {
+    /// Publishes notifications until the device ends the observation.
+    async fn forward(&self, exchange: &mut Exchange, path: &Path, request: &Packet, mut newest: u32) {
+        let mut newest_at = Instant::now();
+        while let Some(notification) = exchange.responses.recv().await {
+            let Some(number) = notification.uint(CoapOption::Observe) else {
+                return;
+            };
+            // RFC 8323 §7.1: in a stream the number means nothing.
+            if !self.remote.link.ordered && is_older(number, newest) && newest_at.elapsed() < REORDERING_WINDOW {
+                continue;
+            }
+            (newest, newest_at) = (number, Instant::now());
+            let published = Box::pin(async {
+                let whole = self.remote.complete(request, notification).await?;
+                self.publish(&path.0, &whole.to_payload()).await
+            });
+            self.report(published.await);
+        }
+    }
+
+    async fn publish(&self, path: &str, payload: &Payload) -> Result<(), Failure> {
+        self.session
+            .topic(&topic(&self.session, path))?
+            .publish(payload)
+            .await?;
+        Ok(())
+    }
+
+    /// Counts and logs an outcome that no requester is told.
+    fn report(&self, outcome: Result<(), Failure>) {
+        if let Err(Failure { error, .. }) = &outcome {
+            tracing::debug!(%error, device = %self.session.account(), "an LwM2M operation failed");
+        }
+        self.server
+            .gateway
+            .count(Protocol::Coap, outcome.map_err(|failure| failure.error.kind));
+    }
+}
+
+async fn expiry(mut updates: watch::Receiver<Description>) {
+    loop {
+        let lifetime = updates.borrow_and_update().lifetime;
+        let Ok(Ok(())) = timeout(lifetime, updates.changed()).await else {
+            return;
+        };
+    }
+}
+
+/// Compares sequence numbers of 24 bits that wrap around.
+fn is_older(number: u32, newest: u32) -> bool {
+    number.wrapping_sub(newest) & 0x80_0000 != 0
+}

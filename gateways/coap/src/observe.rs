@@ -1,0 +1,194 @@
+//! Observations (RFC 7641): values of a topic, or messages, as confirmable notifications.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use coap_lite::{CoapOption, Packet, ResponseType};
+use heronry_gateway::{ErrorKind, Inbox, Session, Subscription};
+use tokio::{sync::oneshot, time::timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    blocks::Downloads,
+    link::Link,
+    lock,
+    message::{Failure, PacketExt, response},
+    request::Request,
+};
+
+/// Values that wait for a slow observer. One more replaces the oldest: the newest always arrives (§4.5.2).
+const BACKLOG_MAX: usize = 64;
+/// How long a notification waits for the client to fetch the blocks of the one before.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A response, and where notifications come from if the client observes.
+pub(crate) struct Reply {
+    pub(crate) response: Packet,
+    pub(crate) source: Option<Source>,
+}
+
+impl From<Packet> for Reply {
+    fn from(response: Packet) -> Self {
+        Self { response, source: None }
+    }
+}
+
+pub(crate) enum Source {
+    Topic(Box<Subscription>),
+    Messages(Inbox),
+}
+
+impl Source {
+    async fn next(&mut self) -> Option<Packet> {
+        let content = response(ResponseType::Content);
+        match self {
+            Self::Topic(subscription) => Some(content.with_payload(&subscription.next().await?.payload)),
+            Self::Messages(inbox) => {
+                let message = inbox.next().await?;
+                let content = content.with_payload(&message.payload);
+                Some(content.with_path(CoapOption::LocationPath, &reply_path(message.from.as_str())))
+            }
+        }
+    }
+}
+
+/// Where to post a reply to `from`. Empty for a JID that would not fit into the datagram.
+fn reply_path(from: &str) -> String {
+    if from.len() <= 255 {
+        format!("msg/{from}")
+    } else {
+        String::new()
+    }
+}
+
+/// The observations of one client, by token.
+pub(crate) struct Observations {
+    notifier: Notifier,
+    tasks: HashMap<Vec<u8>, AbortOnDropHandle<()>>,
+    /// Holds back the newest observation until its first response is on its way.
+    gate: Option<oneshot::Sender<()>>,
+}
+
+#[derive(Clone)]
+struct Notifier {
+    link: Link,
+    downloads: Arc<Mutex<Downloads>>,
+    sequence: Arc<AtomicU32>,
+}
+
+impl Observations {
+    pub(crate) fn new(link: Link, downloads: Arc<Mutex<Downloads>>) -> Self {
+        Self {
+            notifier: Notifier {
+                link,
+                downloads,
+                sequence: Arc::default(),
+            },
+            tasks: HashMap::new(),
+            gate: None,
+        }
+    }
+
+    pub(crate) fn count(&mut self) -> usize {
+        self.tasks.retain(|_, task| !task.is_finished());
+        self.tasks.len()
+    }
+
+    pub(crate) fn cancel(&mut self, token: &[u8]) {
+        self.tasks.remove(token);
+    }
+
+    /// Begins an observation, and returns its first response. Call [`Self::responded`] after sending that.
+    pub(crate) fn add(
+        &mut self,
+        request: Request,
+        response: Packet,
+        source: Source,
+        session: Session,
+    ) -> Result<Packet, Failure> {
+        let (first, fetched) = self.notifier.prepare(&request, response)?;
+        let (gate, responded) = oneshot::channel();
+        let (notifier, token) = (self.notifier.clone(), request.packet.get_token().to_vec());
+        let task = tokio::spawn(async move {
+            let _ = responded.await;
+            let _ = timeout(DOWNLOAD_TIMEOUT, fetched).await;
+            if let Err(failure) = notifier.run(&request, source, session).await {
+                notifier
+                    .link
+                    .confirm(failure.into_response().with_token(request.packet.get_token()))
+                    .await;
+            }
+        });
+        self.tasks.insert(token, AbortOnDropHandle::new(task));
+        self.gate = Some(gate);
+        Ok(first)
+    }
+
+    pub(crate) fn responded(&mut self) {
+        self.gate = None;
+    }
+}
+
+impl Notifier {
+    /// Notifies until the client loses interest, or until there is an error to tell it (§4.2).
+    async fn run(&self, request: &Request, mut source: Source, session: Session) -> Result<(), Failure> {
+        let ended = || match session.is_closed() {
+            true => Failure::of(ErrorKind::Unauthorized, "the session has ended"),
+            false => Failure::of(
+                ErrorKind::NotFound,
+                "the topic was deleted, or access to it was withdrawn",
+            ),
+        };
+        // Messages are never skipped, so they wait in the inbox.
+        let may_skip = matches!(source, Source::Topic(_));
+        let mut backlog = VecDeque::new();
+        loop {
+            let next = match backlog.pop_front() {
+                Some(next) => next,
+                None => source.next().await.ok_or_else(ended)?,
+            };
+            let mut notifying = Box::pin(self.notify(request, next));
+            let interested = loop {
+                tokio::select! {
+                    biased;
+                    interested = &mut notifying => break interested?,
+                    next = source.next(), if may_skip => backlog.push_back(next.ok_or_else(ended)?),
+                }
+                if backlog.len() > BACKLOG_MAX {
+                    backlog.pop_front();
+                }
+            };
+            if !interested {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn notify(&self, request: &Request, response: Packet) -> Result<bool, Failure> {
+        let (notification, fetched) = self.prepare(request, request.accept(response)?)?;
+        let interested = self.link.confirm(notification).await;
+        if interested {
+            let _ = timeout(DOWNLOAD_TIMEOUT, fetched).await;
+        }
+        Ok(interested)
+    }
+
+    /// A notification with the first block, and a channel that closes when the client has fetched the others.
+    fn prepare(&self, request: &Request, response: Packet) -> Result<(Packet, oneshot::Receiver<()>), Failure> {
+        let (finished, fetched) = oneshot::channel();
+        let first = lock(&self.downloads).begin(request, response, Some(finished))?;
+        let number = self.sequence.fetch_add(1, Ordering::Relaxed) & 0xff_ffff;
+        Ok((
+            first
+                .with_uint(CoapOption::Observe, number)
+                .with_token(request.packet.get_token()),
+            fetched,
+        ))
+    }
+}

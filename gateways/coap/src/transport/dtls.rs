@@ -1,0 +1,194 @@
+//! DTLS 1.2 with pre-shared keys (RFC 7252 §9.1.3.1), by dimpl.
+
+use std::{cell::Cell, mem, panic::AssertUnwindSafe, sync::Arc, time::Instant};
+
+use dimpl::{Output, PskResolver};
+use heronry_gateway::{Credentials, Gateway, StartError};
+
+const HANDSHAKE: u8 = 22;
+const APPLICATION_DATA: u8 = 23;
+const CLIENT_HELLO: u8 = 1;
+/// Room for a block of 1024 bytes and its options in one record.
+const MTU: usize = 1400;
+
+thread_local! {
+    /// Whose key dimpl has just asked for. It does not tell the identity of a client in any other way.
+    static CLAIMED: Cell<Option<Credentials>> = const { Cell::new(None) };
+}
+
+struct Keys(AssertUnwindSafe<Gateway>);
+
+impl PskResolver for Keys {
+    fn resolve(&self, identity: &[u8]) -> Option<Vec<u8>> {
+        let psk = self.0.derive_psk(str::from_utf8(identity).ok()?)?;
+        CLAIMED.set(Some(psk.credentials));
+        Some(psk.key)
+    }
+}
+
+pub(super) fn config(gateway: &Gateway) -> Result<Arc<dimpl::Config>, StartError> {
+    let keys = Arc::new(Keys(AssertUnwindSafe(gateway.clone())));
+    let config = dimpl::Config::builder().mtu(MTU).with_psk_server(None, keys).build();
+    config
+        .map(Arc::new)
+        .map_err(|error| StartError::Config(format!("cannot set up DTLS: {error}")))
+}
+
+pub(super) enum Event {
+    /// A handshake has proved these credentials.
+    Connected(Credentials),
+    Data(Vec<u8>),
+}
+
+/// DTLS with one client address.
+pub(super) struct Dtls {
+    config: Arc<dimpl::Config>,
+    established: Option<Box<Association>>,
+    /// Replaces `established` only once it is complete, because anyone can forge a ClientHello (RFC 6347 §4.2.8).
+    handshake: Option<Box<Association>>,
+    pending: Pending,
+}
+
+#[derive(Default)]
+struct Pending {
+    datagrams: Vec<Vec<u8>>,
+    events: Vec<Event>,
+}
+
+struct Association {
+    engine: dimpl::Dtls,
+    client_random: [u8; 32],
+    /// Not proved until the handshake is complete.
+    claimed: Option<Credentials>,
+    connected: bool,
+    deadline: Instant,
+}
+
+impl Dtls {
+    pub(super) fn new(config: Arc<dimpl::Config>) -> Self {
+        Self {
+            config,
+            established: None,
+            handshake: None,
+            pending: Pending::default(),
+        }
+    }
+
+    pub(super) fn receive(&mut self, datagram: &[u8]) -> Vec<Event> {
+        if let Some(random) = client_random(datagram)
+            && self.associations().all(|known| known.client_random != random)
+        {
+            self.handshake = Some(Association::new(self.config.clone(), random));
+        }
+        let for_handshake = self.handshake.is_some() && datagram.first() != Some(&APPLICATION_DATA);
+        let association = if for_handshake {
+            &mut self.handshake
+        } else {
+            &mut self.established
+        };
+        self.pending
+            .drive(association, |engine| engine.handle_timeout(Instant::now()));
+        self.pending.drive(association, |engine| engine.handle_packet(datagram));
+        if let Some(complete) = self.handshake.take_if(|handshake| handshake.connected) {
+            self.established = Some(complete);
+        }
+        mem::take(&mut self.pending.events)
+    }
+
+    /// Encrypts the messages. Returns them together with the handshake's datagrams that are due.
+    pub(super) fn send(&mut self, messages: &[Vec<u8>]) -> Vec<Vec<u8>> {
+        let now = Instant::now();
+        if self.deadline().is_some_and(|deadline| deadline <= now) {
+            for association in [&mut self.established, &mut self.handshake] {
+                self.pending.drive(association, |engine| engine.handle_timeout(now));
+            }
+        }
+        for message in messages {
+            self.pending.drive(&mut self.established, |engine| {
+                engine.send_application_data(message).map(drop)
+            });
+        }
+        mem::take(&mut self.pending.datagrams)
+    }
+
+    pub(super) fn close(&mut self) {
+        self.pending.drive(&mut self.established, dimpl::Dtls::close);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.associations().next().is_none()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.associations().map(|association| association.deadline).min()
+    }
+
+    fn associations(&self) -> impl Iterator<Item = &Association> {
+        self.established.as_deref().into_iter().chain(self.handshake.as_deref())
+    }
+}
+
+impl Association {
+    fn new(config: Arc<dimpl::Config>, client_random: [u8; 32]) -> Box<Self> {
+        let now = Instant::now();
+        let engine = dimpl::Dtls::new_12_psk(config, now);
+        Box::new(Self {
+            engine,
+            client_random,
+            claimed: None,
+            connected: false,
+            deadline: now,
+        })
+    }
+}
+
+impl Pending {
+    /// Runs one step of the engine and collects its output. Removes an association that failed or was closed.
+    fn drive(
+        &mut self,
+        slot: &mut Option<Box<Association>>,
+        step: impl FnOnce(&mut dimpl::Dtls) -> Result<(), dimpl::Error>,
+    ) {
+        let Some(association) = slot else { return };
+        CLAIMED.set(None);
+        let result = step(&mut association.engine);
+        if let Some(credentials) = CLAIMED.take() {
+            association.claimed = Some(credentials);
+        }
+        match &result {
+            Ok(()) => self.collect(association),
+            Err(error) => tracing::debug!(%error, "a DTLS session failed"),
+        }
+        if result.is_err() || association.engine.is_closed() {
+            *slot = None;
+        }
+    }
+
+    fn collect(&mut self, association: &mut Association) {
+        let mut buffer = vec![0; MTU];
+        association.deadline = loop {
+            match association.engine.poll_output(&mut buffer) {
+                Output::Packet(datagram) => self.datagrams.push(datagram.to_vec()),
+                Output::ApplicationData(data) if association.connected => self.events.push(Event::Data(data.to_vec())),
+                Output::BufferTooSmall { needed } => buffer.resize(needed, 0),
+                Output::Connected => {
+                    if let Some(credentials) = association.claimed.take() {
+                        association.connected = true;
+                        self.events.push(Event::Connected(credentials));
+                    }
+                }
+                Output::Timeout(deadline) => break deadline,
+                _ => {}
+            }
+        };
+    }
+}
+
+/// The random of a ClientHello, which identifies its handshake (RFC 6347 §4.1, §4.2.2).
+pub(super) fn client_random(datagram: &[u8]) -> Option<[u8; 32]> {
+    let (record, rest) = datagram.split_first_chunk::<13>()?;
+    let (message, hello) = rest.split_first_chunk::<12>()?;
+    let (epoch, fragment_offset) = (&record[3..5], &message[6..9]);
+    let is_hello = record[0] == HANDSHAKE && epoch == [0; 2] && message[0] == CLIENT_HELLO && fragment_offset == [0; 3];
+    hello.get(2..)?.first_chunk().copied().filter(|_| is_hello)
+}
