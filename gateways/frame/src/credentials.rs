@@ -54,7 +54,8 @@ impl Credentials {
             .ok_or_else(|| Error::new(ErrorKind::Unauthorized, text))
     }
 
-    fn from_authorization(value: &str) -> Option<Self> {
+    /// As [`from_headers`](Self::from_headers), for the value of the header.
+    pub fn from_authorization(value: &str) -> Option<Self> {
         let (scheme, rest) = value.split_once(' ')?;
         match &*scheme.to_ascii_lowercase() {
             "bearer" => Some(Self::token(rest.trim())),

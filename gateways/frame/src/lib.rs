@@ -6,6 +6,7 @@
 
 mod callback;
 mod claims;
+pub mod component;
 mod config;
 mod credentials;
 mod error;
@@ -20,6 +21,7 @@ pub mod metrics;
 mod payload;
 mod peers;
 mod pool;
+pub mod registration;
 mod retry;
 mod secret;
 pub mod server;

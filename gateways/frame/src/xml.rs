@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use encoding_rs::{Encoding, UTF_8};
+pub use heronry_xmpp::xml::are_chars as is_text;
 use heronry_xmpp::xml::{Element, Limits, XmlError};
 
 /// Documents nest deeper than stanzas and repeat namespace declarations. The transport limits their size.
@@ -37,12 +38,6 @@ pub fn write_document(root: &Element) -> String {
     document
 }
 
-/// Whether XML can carry every character of `text` (XML §2.2).
-pub fn is_text(text: &str) -> bool {
-    text.chars()
-        .all(|c| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{FFFD}' | '\u{10000}'..))
-}
-
 /// XML §4.3.3 and appendix F.
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, XmlError> {
     let encoding = match (Encoding::for_bom(bytes), declared_encoding(bytes)) {
@@ -54,7 +49,9 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, XmlError> {
         (None, None) => UTF_8,
     };
     let text = encoding.decode_without_bom_handling_and_without_replacement(bytes);
-    text.ok_or(XmlError::UnsupportedEncoding("invalid bytes for the document's encoding"))
+    text.ok_or(XmlError::UnsupportedEncoding(
+        "invalid bytes for the document's encoding",
+    ))
 }
 
 fn declared_encoding(bytes: &[u8]) -> Option<&str> {
