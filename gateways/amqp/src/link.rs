@@ -1,0 +1,173 @@
+//! Links (AMQP 1.0 §2.6): what a client sends is published, and what it receives comes from a subscription.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use fe2o3_amqp::{
+    Receiver, Sender,
+    acceptor::{LinkAcceptor, LinkEndpoint, ListenerSessionHandle},
+    link::RecvError,
+    types::{
+        definitions::{self, AmqpError, LinkError, Role},
+        performatives::Attach,
+    },
+};
+use heronry_gateway::{Error, ErrorKind, Inbox, Protocol, Session, Subscription};
+use heronry_xmpp::jid::Jid;
+use tokio::task::JoinSet;
+
+use crate::{
+    connection::Connection,
+    message::{self, Message},
+    screen::{LinkId, error},
+};
+
+/// The source of the messages that are sent to the account.
+const INBOX: &str = "$inbox";
+
+/// Deliveries of a link that the client has not settled. Full: the link waits.
+const UNSETTLED_MAX: usize = 1024;
+
+enum Source {
+    Topic(Box<Subscription>),
+    Inbox(Inbox),
+}
+
+/// Serves the links of a session until it ends.
+pub(crate) async fn accept_links(connection: Arc<Connection>, channel: u16, mut session: ListenerSessionHandle) {
+    let acceptor = LinkAcceptor::builder()
+        .max_message_size(connection.message_bytes_max as u64)
+        .build();
+    let mut links = JoinSet::new();
+    while let Some(attach) = session.next_incoming_attach().await {
+        let id = (channel, attach.handle.0);
+        // Subscribe first: a client that sees its link open misses nothing from then on.
+        let source = match attach.role {
+            Role::Receiver => Some(connection.counted(Source::open(&connection.account, &attach).await)),
+            Role::Sender => None,
+        };
+        while links.try_join_next().is_some() {}
+        match (acceptor.accept_incoming_attach(attach, &mut session).await, source) {
+            (Ok(LinkEndpoint::Receiver(receiver)), _) => links.spawn(receive(connection.clone(), id, receiver)),
+            (Ok(LinkEndpoint::Sender(sender)), Some(source)) => links.spawn(send(source, sender)),
+            _ => continue,
+        };
+    }
+    while links.join_next().await.is_some() {}
+}
+
+/// Publishes a client's messages in their order, and accepts each when the broker has.
+async fn receive(connection: Arc<Connection>, id: LinkId, mut receiver: Receiver) {
+    let target = receiver.target().as_ref().and_then(|target| target.address.clone());
+    loop {
+        let (delivery, result) = match receiver.recv().await {
+            Ok(delivery) => {
+                let (delivery, message) = delivery.into_parts();
+                (delivery, route(&connection.account, target.clone(), message).await)
+            }
+            Err(RecvError::MessageDecode(fault)) => (fault.info, Err(invalid("the message cannot be decoded"))),
+            Err(_) => return drop(receiver.close().await),
+        };
+        connection.screen().release(id);
+        // If the link is gone, `recv` says so after the messages that came before.
+        let _ = match connection.counted(result) {
+            Ok(()) => receiver.accept(delivery).await,
+            Err(reason) => receiver.reject(delivery, *reason).await,
+        };
+    }
+}
+
+async fn route(account: &Session, target: Option<String>, message: Message) -> Result<(), Error> {
+    let address = target.or_else(|| message.properties.as_ref()?.to.clone());
+    let address = address.ok_or_else(|| invalid("neither the link nor the message has an address"))?;
+    let payload = message::to_payload(message)?;
+    match address.strip_prefix("xmpp:").map(Jid::parse) {
+        Some(jid) => {
+            account
+                .send(jid.map_err(|_| invalid("xmpp: must be followed by a JID"))?, &payload)
+                .await
+        }
+        None => account.topic(&address)?.publish(&payload).await.map(drop),
+    }
+}
+
+async fn send(source: Result<Source, Box<definitions::Error>>, mut sender: Sender) {
+    let reason = match source {
+        Ok(source) => source.forward(&mut sender).await,
+        Err(reason) => Some(reason),
+    };
+    // This fails only if the session has ended.
+    let _ = match reason {
+        Some(reason) => sender.close_with_error(*reason).await,
+        None => sender.close().await,
+    };
+}
+
+impl Source {
+    async fn open(account: &Session, attach: &Attach) -> Result<Self, Error> {
+        let source = attach
+            .source
+            .as_deref()
+            .ok_or_else(|| invalid("the link needs a source"))?;
+        if source.filter.as_ref().is_some_and(|filters| !filters.is_empty()) {
+            return Err(Error::new(ErrorKind::Unsupported, "filters are not supported"));
+        }
+        let topic = match source
+            .address
+            .as_deref()
+            .ok_or_else(|| invalid("the source needs an address"))?
+        {
+            INBOX => return Ok(Self::Inbox(account.messages().await?)),
+            name => account.topic(name)?,
+        };
+        topic.ensure().await?;
+        Ok(Self::Topic(Box::new(topic.subscribe().await?)))
+    }
+
+    /// Ends with the reason to detach, or with `None` if the client has.
+    async fn forward(mut self, sender: &mut Sender) -> Option<Box<definitions::Error>> {
+        let mut unsettled = VecDeque::new();
+        loop {
+            let message = tokio::select! {
+                message = self.next() => message,
+                _ = sender.on_detach() => return None,
+            };
+            let Some(message) = message else {
+                return Some(error(LinkError::DetachForced, "the subscription has ended"));
+            };
+            unsettled.push_back(sender.send_batchable(message).await.ok()?);
+            if unsettled.len() == UNSETTLED_MAX {
+                unsettled.pop_front()?.await.ok()?;
+            }
+        }
+    }
+
+    /// Cancel safe.
+    async fn next(&mut self) -> Option<Message> {
+        match self {
+            Self::Topic(subscription) => subscription.next().await.map(message::from_value),
+            Self::Inbox(inbox) => inbox.next().await.map(message::from_xmpp),
+        }
+    }
+}
+
+impl Connection {
+    /// Counts a request, and translates its error (§2.8.15).
+    fn counted<T>(&self, result: Result<T, Error>) -> Result<T, Box<definitions::Error>> {
+        self.gateway
+            .count(Protocol::Amqp, result.as_ref().map(drop).map_err(|error| error.kind));
+        result.map_err(|Error { kind, text }| match kind {
+            ErrorKind::BadRequest => error(AmqpError::InvalidField, text),
+            ErrorKind::Unauthorized | ErrorKind::Forbidden => error(AmqpError::UnauthorizedAccess, text),
+            ErrorKind::NotFound => error(AmqpError::NotFound, text),
+            ErrorKind::Conflict => error(AmqpError::PreconditionFailed, text),
+            ErrorKind::TooLarge => error(LinkError::MessageSizeExceeded, text),
+            ErrorKind::Unsupported => error(AmqpError::NotImplemented, text),
+            ErrorKind::Busy => error(AmqpError::ResourceLimitExceeded, text),
+            ErrorKind::Unavailable | ErrorKind::Timeout => error(AmqpError::InternalError, text),
+        })
+    }
+}
+
+fn invalid(text: &str) -> Error {
+    Error::new(ErrorKind::BadRequest, text)
+}

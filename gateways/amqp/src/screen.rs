@@ -1,0 +1,217 @@
+//! Screening of incoming frames (AMQP 1.0 §2.3): valid encodings, and bounds on what a connection makes the library buffer.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    io, mem,
+};
+
+use bytes::BytesMut;
+use fe2o3_amqp::{
+    frames::amqp::{FrameBody, FrameDecoder},
+    types::{
+        definitions::{AmqpError, Error, ErrorCondition, LinkError, SessionError},
+        performatives::{Flow, Transfer},
+    },
+};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio_util::codec::Decoder as _;
+
+use crate::encoding::{are_values, value_length};
+
+/// Links of one connection. More: `amqp:resource-limit-exceeded`.
+const LINKS_MAX: usize = 256;
+
+/// Bytes of one connection's messages that wait to be published. More: `amqp:resource-limit-exceeded`.
+const BACKLOG_BYTES_MAX: usize = 64 << 20;
+
+/// What a buffered frame counts besides its bytes.
+const FRAME_OVERHEAD_BYTES: usize = 512;
+
+/// Data offset, type and channel. Frames are held without their size field.
+pub(crate) const HEADER_BYTES: usize = 4;
+
+/// The channel and handle by which the client names a link.
+pub(crate) type LinkId = (u16, u32);
+
+/// The state of one connection's incoming frames.
+pub(crate) struct Screen {
+    message_bytes_max: usize,
+    links: HashMap<LinkId, Link>,
+}
+
+#[derive(Default)]
+struct Link {
+    /// A message whose last transfer is yet to come.
+    partial: Vec<u8>,
+    partial_cost: usize,
+    /// The cost in bytes of each complete message that waits.
+    waiting: VecDeque<usize>,
+    waiting_cost: usize,
+}
+
+/// Reads a frame; `InvalidData` if its size is out of bounds.
+pub(crate) async fn read_frame(socket: &mut (impl AsyncRead + Unpin), bytes_max: usize) -> io::Result<BytesMut> {
+    let size = socket.read_u32().await? as usize;
+    if !(4 + HEADER_BYTES..=bytes_max).contains(&size) {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("a frame must have 8 to {bytes_max} bytes"),
+        ));
+    }
+    let mut frame = BytesMut::zeroed(size - 4);
+    socket.read_exact(&mut frame).await?;
+    Ok(frame)
+}
+
+/// The frame as it is sent.
+pub(crate) fn with_size(frame: &[u8]) -> Vec<u8> {
+    [&(frame.len() as u32 + 4).to_be_bytes(), frame].concat()
+}
+
+pub(crate) fn error(condition: impl Into<ErrorCondition>, description: impl Into<String>) -> Box<Error> {
+    Box::new(Error::new(condition, Some(description.into()), None))
+}
+
+impl Screen {
+    pub(crate) fn new(message_bytes_max: usize) -> Self {
+        Self {
+            message_bytes_max,
+            links: HashMap::new(),
+        }
+    }
+
+    /// The frame to pass on, or the error to close the connection with.
+    pub(crate) fn check(&mut self, mut frame: BytesMut) -> Result<BytesMut, Box<Error>> {
+        if frame.len() == HEADER_BYTES {
+            return Ok(frame); // A heartbeat.
+        }
+        let performative_bytes = value_length(&frame[HEADER_BYTES..]).ok_or_else(undecodable)?;
+        let payload = frame.split_off(HEADER_BYTES + performative_bytes);
+        let decoded = FrameDecoder {}
+            .decode(&mut frame.clone())
+            .ok()
+            .flatten()
+            .ok_or_else(undecodable)?;
+        let channel = decoded.channel;
+        match decoded.body {
+            FrameBody::Attach(attach) => self.attach((channel, attach.handle.0))?,
+            FrameBody::Detach(detach) => drop(self.links.remove(&(channel, detach.handle.0))),
+            FrameBody::End(_) => self.links.retain(|id, _| id.0 != channel),
+            FrameBody::Flow(Flow {
+                handle: Some(handle), ..
+            }) => {
+                self.link((channel, handle.0))?;
+            }
+            FrameBody::Transfer { performative, .. } => {
+                let cost = FRAME_OVERHEAD_BYTES + frame.len() + payload.len();
+                frame.extend_from_slice(&self.transfer(channel, &performative, &payload, cost)?);
+            }
+            _ => {}
+        }
+        Ok(frame)
+    }
+
+    /// The oldest message of a link has left the library's buffer.
+    pub(crate) fn release(&mut self, id: LinkId) {
+        if let Some(link) = self.links.get_mut(&id) {
+            link.waiting_cost -= link.waiting.pop_front().unwrap_or(0);
+        }
+    }
+
+    fn attach(&mut self, id: LinkId) -> Result<(), Box<Error>> {
+        if self.links.len() == LINKS_MAX {
+            return Err(error(
+                AmqpError::ResourceLimitExceeded,
+                format!("more than {LINKS_MAX} links"),
+            ));
+        }
+        match self.links.insert(id, Link::default()) {
+            Some(_) => Err(error(SessionError::HandleInUse, "the handle is in use")),
+            None => Ok(()),
+        }
+    }
+
+    /// The payload to pass on. Only a whole message can be validated, so all of it moves into its last transfer.
+    fn transfer(
+        &mut self,
+        channel: u16,
+        transfer: &Transfer,
+        payload: &[u8],
+        cost: usize,
+    ) -> Result<Vec<u8>, Box<Error>> {
+        let backlog: usize = self
+            .links
+            .values()
+            .map(|link| link.partial_cost + link.waiting_cost)
+            .sum();
+        if backlog > BACKLOG_BYTES_MAX {
+            return Err(error(AmqpError::ResourceLimitExceeded, "too many unsettled messages"));
+        }
+        let bytes_max = self.message_bytes_max;
+        let link = self.link((channel, transfer.handle.0))?;
+        link.partial_cost += cost;
+        link.partial.extend_from_slice(payload);
+        if link.partial.len() > bytes_max {
+            return Err(error(
+                LinkError::MessageSizeExceeded,
+                format!("a message has more than {bytes_max} bytes"),
+            ));
+        }
+        if transfer.aborted {
+            link.partial = Vec::new();
+        }
+        if transfer.more || transfer.aborted {
+            return Ok(Vec::new());
+        }
+        link.waiting_cost += link.partial_cost;
+        link.waiting.push_back(mem::take(&mut link.partial_cost));
+        Some(mem::take(&mut link.partial))
+            .filter(|message| are_values(message))
+            .ok_or_else(undecodable)
+    }
+
+    fn link(&mut self, id: LinkId) -> Result<&mut Link, Box<Error>> {
+        self.links
+            .get_mut(&id)
+            .ok_or_else(|| error(SessionError::UnattachedHandle, "no link has this handle"))
+    }
+}
+
+fn undecodable() -> Box<Error> {
+    error(AmqpError::DecodeError, "a value is malformed or nested too deeply")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A transfer on handle 0 of channel 0.
+    fn transfer(more: bool, payload: &[u8]) -> BytesMut {
+        let performative = b"\x02\0\0\0\x00\x53\x14\xC0\x08\x06\x43\x40\x40\x40\x40\x56";
+        [performative, &[more.into()][..], payload].concat()[..].into()
+    }
+
+    fn attached() -> Screen {
+        let mut screen = Screen::new(1 << 21);
+        screen.attach((0, 0)).unwrap();
+        screen
+    }
+
+    #[test]
+    fn a_message_is_validated_across_its_transfers() {
+        let mut screen = attached();
+        assert_eq!(screen.check(transfer(true, b"\xA1\x02h")), Ok(transfer(true, b"")));
+        assert_eq!(screen.check(transfer(false, b"i")), Ok(transfer(false, b"\xA1\x02hi")));
+        screen.check(transfer(true, b"\xB1\xFF")).unwrap();
+        assert_eq!(screen.check(transfer(false, b"\xFF\xFF\xFF")), Err(undecodable()));
+    }
+
+    #[test]
+    fn only_waiting_messages_count_towards_the_backlog() {
+        let mut screen = attached();
+        let mebibyte = transfer(false, &[b"\xB0\0\x10\0\0".to_vec(), vec![0; 1 << 20]].concat());
+        assert_eq!((0..100).filter(|_| screen.check(mebibyte.clone()).is_ok()).count(), 64);
+        screen.release((0, 0));
+        assert!(screen.check(mebibyte).is_ok());
+    }
+}
