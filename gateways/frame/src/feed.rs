@@ -12,6 +12,8 @@ pub struct Feed {
     store: Store,
     key: String,
     committed: String,
+    /// Values since that position.
+    taken: u64,
 }
 
 impl Feed {
@@ -28,6 +30,7 @@ impl Feed {
             store,
             key: key.to_owned(),
             committed,
+            taken: 0,
         })
     }
 
@@ -46,7 +49,13 @@ impl Feed {
     /// `Unavailable` when the subscription has ended; opening the feed again tells why.
     pub async fn next(&mut self) -> Result<Value, Error> {
         let value = self.subscription.next().await;
+        self.taken += 1;
         value.ok_or_else(|| Error::new(ErrorKind::Unavailable, "the subscription has ended"))
+    }
+
+    /// Names the value that was taken last, until it is committed. The name is the same when the value is repeated after a restart.
+    pub fn sequence(&self) -> String {
+        format!("{}+{}", self.committed, self.taken)
     }
 
     /// Records that the values which were taken are dealt with.
@@ -55,6 +64,7 @@ impl Feed {
         if let Some(position) = position.filter(|position| *position != self.committed) {
             self.store.put(&self.key, &position).await?;
             self.committed = position;
+            self.taken = 0;
         }
         Ok(())
     }

@@ -49,6 +49,7 @@ pub use self::{
     messages::{Connection, Connections, Inbox, Message},
     metrics::Protocol,
     payload::{Payload, Value},
+    retry::Backoff,
     secret::{Origin, Secret, random_id},
     server::Peer,
     session::Session,

@@ -4,13 +4,16 @@ use std::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(250);
 
-pub(crate) struct Backoff {
+/// Delays between attempts, from 250 ms on.
+#[derive(Debug)]
+pub struct Backoff {
     next: Duration,
     max: Duration,
 }
 
 impl Backoff {
-    pub(crate) const fn up_to(max: Duration) -> Self {
+    /// With this longest delay.
+    pub const fn up_to(max: Duration) -> Self {
         Self { next: FIRST, max }
     }
 
@@ -23,7 +26,7 @@ impl Backoff {
     }
 
     /// Waits after an attempt that has lasted so long. One that worked for a while resets the delay.
-    pub(crate) async fn wait(&mut self, lasted: Duration) {
+    pub async fn wait(&mut self, lasted: Duration) {
         if lasted > self.max {
             self.next = FIRST;
         }

@@ -1,1 +1,94 @@
-//! The HTTP gateway and webhooks.
+//! The HTTP gateway: a REST API with server-sent events, webhooks, and the web pages of devices (XEP-0332).
+//!
+//! `openapi.json` describes the API, `docs/gateways/http.md` is its manual.
+
+mod config;
+mod cors;
+mod devices;
+mod event;
+mod pages;
+mod problem;
+mod request;
+mod stream;
+mod tokens;
+mod topics;
+mod webhooks;
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::header::CONTENT_TYPE,
+    middleware::{Next, from_fn_with_state},
+    response::Response,
+    routing::{delete, get, post},
+};
+use heronry_gateway::{ErrorKind, Gateway, Jobs, Protocol, StartError};
+
+pub use self::config::Config;
+use self::{pages::Hosts, problem::Problem, webhooks::Webhook};
+
+const OPENAPI: &str = include_str!("../openapi.json");
+
+/// What the handlers share.
+struct Shared {
+    config: Config,
+    gateway: Gateway,
+    webhooks: Jobs<Webhook>,
+    hosts: Option<Hosts>,
+}
+
+type Api = Arc<Shared>;
+
+/// Opens the listeners and starts to deliver webhooks.
+///
+/// # Errors
+/// An address cannot be bound, or `pages_url` is malformed.
+pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
+    let router = router(Arc::new(Shared {
+        hosts: config.pages_url.as_deref().map(Hosts::parse).transpose()?,
+        config: config.clone(),
+        gateway: gateway.clone(),
+        webhooks: gateway.jobs("webhook", webhooks::deliver),
+    }));
+    gateway.serve("gateway.http.listen", &config.listen, false, router.clone())?;
+    gateway.serve("gateway.http.listen_tls", &config.listen_tls, true, router)
+}
+
+fn router(api: Api) -> Router {
+    let topic = get(topics::read)
+        .put(topics::publish)
+        .post(topics::publish)
+        .delete(topics::delete);
+    Router::new()
+        .route("/openapi.json", get(([(CONTENT_TYPE, "application/json")], OPENAPI)))
+        .route("/v1/tokens", get(tokens::list).post(tokens::create))
+        .route("/v1/tokens/{id}", delete(tokens::revoke))
+        .route("/v1/topics", get(topics::list))
+        .route("/v1/topics/{*topic}", topic)
+        .route("/v1/history/{*topic}", get(topics::history))
+        .route("/v1/events", get(stream::open))
+        .route("/v1/messages/{*jid}", post(devices::send))
+        .route("/v1/things/{jid}", get(devices::read).patch(devices::set))
+        .route("/v1/things/{jid}/commands/{name}", post(devices::execute))
+        .route("/v1/webhooks", get(webhooks::list))
+        .route(
+            "/v1/webhooks/{id}",
+            get(webhooks::read).put(webhooks::put).delete(webhooks::delete),
+        )
+        .route("/v1/pages/{*jid}", post(pages::link))
+        .fallback(async || Problem::not_found("there is no such path: /openapi.json describes the API"))
+        .layer(from_fn_with_state(Arc::clone(&api), cors::allow))
+        .layer(from_fn_with_state(Arc::clone(&api), pages::intercept))
+        .layer(from_fn_with_state(Arc::clone(&api), count))
+        .with_state(api)
+}
+
+async fn count(State(api): State<Api>, request: Request, next: Next) -> Response {
+    let response = next.run(request).await;
+    let failure = response.extensions().get::<ErrorKind>().copied();
+    let failure = failure.or_else(|| response.status().is_client_error().then_some(ErrorKind::BadRequest));
+    api.gateway.count(Protocol::Http, failure.map_or(Ok(()), Err));
+    response
+}

@@ -101,7 +101,7 @@ impl Config {
     }
 
     /// The first mistake, beginning with its key.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         for (key, name) in [("name", &self.name), ("cse_id", &self.cse_id)] {
             if !is_name(name) || etsi::ROOTS.contains(&name.as_str()) || name == remote::NOTIFY {
                 return Err(format!("{key}: `{name}` is reserved or not a resource name"));

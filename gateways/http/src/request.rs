@@ -1,0 +1,109 @@
+//! The parts of a request: who asks, the query, the body.
+
+use std::str::FromStr;
+
+use axum::{
+    extract::FromRequestParts,
+    http::{HeaderMap, Uri, header::CONTENT_TYPE, request::Parts},
+};
+use bytes::Bytes;
+use heronry_client::jid::Jid;
+use heronry_gateway::{Credentials, Payload, Peer, Session, server};
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use crate::{
+    Api,
+    problem::{Answer, Problem},
+};
+
+/// For clients that cannot set headers, such as a browser's `EventSource` (RFC 6750 §2.3).
+const ACCESS_TOKEN: &str = "access_token";
+
+/// The session of a request's credentials.
+pub(crate) struct Caller(pub(crate) Session);
+
+impl FromRequestParts<Api> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Answer<Self> {
+        let credentials = match Query(server::query(&parts.uri)).all(ACCESS_TOKEN).first() {
+            Some(token) => Credentials::token(*token),
+            None => Credentials::from_headers(&parts.headers)?,
+        };
+        let peer = parts.extensions.get::<Peer>().map(|peer| peer.0);
+        Ok(Self(api.gateway.login(&credentials, peer).await?))
+    }
+}
+
+pub(crate) struct Query(Vec<(String, String)>);
+
+impl Query {
+    /// Refuses parameters that are not `known`: a misspelt one would change the meaning silently.
+    pub(crate) fn of(uri: &Uri, known: &[&str]) -> Answer<Self> {
+        let pairs = server::query(uri);
+        match pairs
+            .iter()
+            .find(|(name, _)| name != ACCESS_TOKEN && !known.contains(&name.as_str()))
+        {
+            Some((name, _)) => Err(Problem::bad_request(format!(
+                "unknown parameter `{name}`; known are: {}",
+                known.join(", ")
+            ))),
+            None => Ok(Self(pairs)),
+        }
+    }
+
+    pub(crate) fn all(&self, name: &str) -> Vec<&str> {
+        self.0
+            .iter()
+            .filter(|pair| pair.0 == name)
+            .map(|pair| pair.1.as_str())
+            .collect()
+    }
+
+    pub(crate) fn get<T: FromStr<Err: std::fmt::Display>>(&self, name: &str) -> Answer<Option<T>> {
+        let value = self.all(name).last().map(|value| value.parse()).transpose();
+        value.map_err(|error| Problem::bad_request(format!("parameter `{name}`: {error}")))
+    }
+}
+
+/// A JSON body, whatever its declared type. An empty one is `{}`.
+pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
+    let body = body.strip_prefix("\u{FEFF}".as_bytes()).unwrap_or(body);
+    serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
+        .map_err(|error| Problem::bad_request(format!("the body is not the expected JSON: {error}")))
+}
+
+/// The body as it is. One that claims to be JSON has to be.
+pub(crate) fn payload(headers: &HeaderMap, body: Bytes) -> Answer<Payload> {
+    if headers
+        .get("content-encoding")
+        .is_some_and(|encoding| encoding != "identity")
+    {
+        return Err(Problem::bad_request("a body cannot have a Content-Encoding"));
+    }
+    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let essence = content_type
+        .and_then(|value| value.split(';').next())
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase();
+    if essence == "application/json" || essence.ends_with("+json") {
+        json_body::<IgnoredAny>(&body)?;
+    }
+    // curl and others give this type to any body.
+    Ok(Payload::new(
+        body,
+        content_type.filter(|_| essence != "application/x-www-form-urlencoded"),
+    ))
+}
+
+/// A JID; a name without `@` is an account of the caller's domain.
+pub(crate) fn address(session: &Session, text: &str) -> Answer<Jid> {
+    let (bare, resource) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let parsed = match bare.contains('@') {
+        true => Jid::parse(text),
+        false => Jid::parse(&format!("{bare}@{}{resource}", session.account().domain())),
+    };
+    parsed.map_err(|error| Problem::bad_request(format!("the address is not a JID: {error}")))
+}
