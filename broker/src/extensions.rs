@@ -9,7 +9,7 @@ use crate::account::{
     amp, blocking, blocking_reports, carbons, disco, entity_time, last_activity, ping, private_xml, registration,
     roster, session_establishment, stored, vcard_temp, version,
 };
-use crate::account::{avatars, external_services, multicast, vcard4};
+use crate::account::{avatars, external_services, gateway_store, multicast, vcard4};
 use crate::archive::{AccountArchive, preferences};
 use crate::feature::Feature;
 use crate::pubsub::{
@@ -45,6 +45,7 @@ pub static FEATURES: &[&dyn Feature] = &[
     &commands::Commands,
     &private_xml::PrivateXml,
     &registration::Registration,
+    &gateway_store::GatewayStore,
 ];
 
 /// What is done with messages, whoever asks for it: no requests.

@@ -11,6 +11,7 @@ mod clock;
 pub mod config;
 pub mod data;
 mod edge;
+mod gateways;
 mod health;
 pub mod links;
 pub mod node;

@@ -8,6 +8,7 @@ mod cluster;
 mod core_part;
 mod edge_part;
 mod federation;
+mod gateways;
 mod health;
 mod http;
 mod leaving;
@@ -37,6 +38,7 @@ use heronry_cluster::{GroupsHandle, Leadership, Store, map::METADATA, member::Me
 use tokio::sync::watch;
 
 pub use self::broker::LocalBroker;
+pub(crate) use self::edge_part::files_max;
 pub(crate) use self::membership::check_certificates;
 pub(crate) use self::metrics::METRICS;
 pub use self::peering::Peering;
@@ -100,6 +102,7 @@ impl Listening {
 
 /// What ends with the node. Fields are dropped in this order.
 struct Running {
+    gateways: Option<gateways::GatewayPart>,
     /// Of listeners that are not open yet.
     addresses: Addresses,
     listeners: Listeners,
@@ -243,6 +246,7 @@ impl Node {
 
 impl Running {
     async fn stop(self) {
+        drop(self.gateways);
         drop(self.listeners);
         if tokio::time::timeout(DEVICES_TIMEOUT, self.edge_part.edge.stop())
             .await

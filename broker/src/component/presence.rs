@@ -11,12 +11,19 @@ use heronry_xmpp::stanza::{Kind, PresenceType, Stanza};
 const SESSIONS: u32 = 256;
 
 impl Config {
-    /// The components that have this access to an account.
+    /// The components that have this access to an account, and the accounts that observe its presence.
     pub(crate) fn presence_watchers(&self, account: &BareJid, access: PresenceAccess) -> Vec<Jid> {
         let watchers = self
             .components_of(account.domain())
             .filter(|component| component.privileges.sees(access));
-        watchers.map(|component| Jid::from(&component.domain)).collect()
+        let observers = self.presence_observers.iter().filter(|observer| {
+            access == PresenceAccess::ManagedEntity && *observer != account && !self.is_gateway(&account.into())
+        });
+        watchers
+            .map(|component| &component.domain)
+            .chain(observers)
+            .map(Jid::from)
+            .collect()
     }
 }
 

@@ -86,6 +86,8 @@ pub struct Config {
     pub conflict: Conflict,
     /// What becomes of requests to devices from strangers.
     pub iq_from_strangers: IqFromStrangers,
+    /// Accounts that get the presence of all accounts.
+    pub presence_observers: Vec<jid::BareJid>,
     /// What is archived, and for how long.
     pub archive: archive::Policies,
     /// Push notifications (XEP-0357).
@@ -138,6 +140,7 @@ impl Config {
             limits: Limits::default(),
             conflict: Conflict::default(),
             iq_from_strangers: IqFromStrangers::default(),
+            presence_observers: Vec::new(),
             archive: archive::Policies::default(),
             push: push::Settings::default(),
             data_policy: None,

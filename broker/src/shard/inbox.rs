@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Event, Io, IqFromStrangers, Output, SessionIndex, Shard, Transaction};
 use crate::account::delivery::{self, Disposition, Resource};
+use crate::account::gateway_store;
 use crate::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
 use crate::account::subscription::states::Verb;
 use crate::account::{blocking, disco, last_activity, roster};
@@ -48,6 +49,7 @@ impl Shard {
         }
         if let Some(from) = &forward.stanza.from
             && self.blocks(&account, from, io)
+            && !gateway_store::is_request(&self.config, &forward.stanza)
         {
             let replies = self.to_unwelcome(&mut transaction, from, &to, &forward.stanza, io);
             transaction.answer(receipt, replies);
@@ -349,6 +351,7 @@ impl Shard {
         }
         // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
         let is_privileged = sender.as_str() == account.as_str()
+            || gateway_store::is_request(&self.config, &forward.stanza)
             || (roster::is_request(&forward.stanza)
                 && privilege::manages_roster(&self.config, &sender, account, forward.stanza.kind));
         let target = if is_privileged { Target::Own } else { Target::Other };

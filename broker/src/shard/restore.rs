@@ -229,12 +229,13 @@ impl Shard {
         transaction: &mut Transaction,
         backup: u128,
         at: Timestamp,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) -> Result<Administered, RowsError> {
         let looked = self.look_at_restore(backup, io)?;
         if looked == Administered::Restoring(Phase::Belongings) {
             self.clock = self.clock.max(at.0);
             self.note_restore(transaction, backup, Phase::Belongings);
+            self.end_gateway_sessions(transaction, io);
         }
         Ok(looked)
     }
@@ -460,7 +461,10 @@ impl Shard {
         for slot in self.config.map.slots_of(self.id) {
             let mut prefix = slot.to_be_bytes().to_vec();
             prefix.push(Table::Account as u8);
-            if !view.scan(&prefix, &prefix, 1)?.is_empty() {
+            // Gateways create their account by themselves.
+            let is_gateway =
+                |key: &[u8]| account_of(key).is_some_and(|account| self.config.is_gateway(&account.into()));
+            if view.scan(&prefix, &prefix, 2)?.iter().any(|(key, _)| !is_gateway(key)) {
                 return Ok(true);
             }
         }

@@ -102,6 +102,7 @@ impl Table {
             | Self::Stored
             | Self::UploadQuota
             | Self::PrivateXml
+            | Self::GatewayRecord
             | Self::Vcard
             | Self::RegistrationKey
             | Self::Reservation
@@ -189,6 +190,7 @@ impl Table {
             | Self::Executed
             | Self::ForeignResource
             | Self::PrivateXml
+            | Self::GatewayRecord
             | Self::Contact
             | Self::Roster
             | Self::Blocked

@@ -64,6 +64,8 @@ pub enum Table {
     Executed = 6,
     /// (account, element): XEP-0049. Written by the account.
     PrivateXml = 7,
+    /// (account, key): what gateways store about it; under the empty key, how much. Written by the account.
+    GatewayRecord = 220,
     /// (account, contact): an item of the roster, or a request that waits. Written by the account.
     Contact = 8,
     /// (account, contact, resource): what an available resource of a foreign contact wants to be notified of. Written by the account.

@@ -60,6 +60,19 @@ impl AdminAddress {
         let address = listener.local_addr().map_err(failed)?;
         Ok(Self { listener, address })
     }
+
+    /// Opens the port with these routes.
+    pub(crate) fn serve(self, router: axum::Router, config: &Config) -> Admin {
+        let Self { listener, address } = self;
+        let (stop, stopped) = oneshot::channel();
+        let connections = config.limits.admin_connections_max;
+        let listening = tokio::spawn(listen(listener, router, usize::from(connections), stopped));
+        Admin {
+            address,
+            stop,
+            listening,
+        }
+    }
 }
 
 impl Admin {
@@ -74,7 +87,6 @@ impl Admin {
 
     /// Has `broker` answer at an address that was taken before there was one.
     pub fn start_at<B: Broker>(at: AdminAddress, config: &Config, broker: Arc<B>, options: AdminOptions) -> Self {
-        let AdminAddress { listener, address } = at;
         let service = AdminService::new(config, broker);
         let AdminOptions { token, metrics } = options;
         let hosts = config.admin.hosts.clone();
@@ -84,14 +96,7 @@ impl Admin {
             hosts,
             metrics,
         }));
-        let (stop, stopped) = oneshot::channel();
-        let connections = config.limits.admin_connections_max;
-        let listening = tokio::spawn(listen(listener, router, usize::from(connections), stopped));
-        Self {
-            address,
-            stop,
-            listening,
-        }
+        at.serve(router, config)
     }
 
     /// Where it listens.

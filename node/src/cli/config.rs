@@ -38,6 +38,8 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
             };
             let loaded = Loaded::load(&sources)?;
             loaded.check_runnable()?;
+            crate::gateways::check(&loaded.config.gateway)
+                .map_err(|sentence| Failure::new(failure::USAGE, sentence))?;
             for warning in certificates(&loaded.config)?
                 .iter()
                 .map(String::as_str)

@@ -11,6 +11,7 @@ mod context;
 mod export;
 mod failure;
 mod federation;
+mod gateway;
 mod hook;
 mod import;
 mod key;
@@ -66,6 +67,8 @@ struct ConfigurationArgs {
 enum Command {
     /// Start the broker
     Run(run::RunArgs),
+    /// Run gateways in a process of their own
+    Gateway(gateway::GatewayArgs),
     /// Accounts of a running broker
     #[command(subcommand)]
     User(user::UserCommand),
@@ -151,6 +154,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
     let config = || flags.load_with_context().map(|loaded| loaded.config);
     match command {
         Command::Run(args) => run::run(&args, &flags.load()?, &flags.flags())?,
+        Command::Gateway(args) => gateway::run(&args, &flags.load()?)?,
         Command::User(command) => user::run(command, &flags.load_with_context()?)?,
         Command::Key(command) => key::run(command, &config()?)?,
         Command::Ban(command) => ban::run(command, &config()?)?,

@@ -8,7 +8,7 @@ use clap::Args;
 use heronry_broker::shard::Stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Failure, say};
+use super::{Failure, failure, say};
 use crate::{
     StartError,
     admin::{Admin, AdminAddress, AdminOptions, Token, token},
@@ -37,15 +37,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// `flags` are those that other commands need to find this broker.
 pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Failure> {
     loaded.check_runnable()?;
-    let config = &loaded.config;
-    let filter = args.log.as_ref().unwrap_or(&config.log.filter);
-    // First, so that lines are counted.
-    let metrics = telemetry::metrics()?.with_former_names(config.admin.former_metric_names);
-    let format = args.log_format.unwrap_or(config.log.format);
-    telemetry::logs(filter, format, config.limits.log_bytes_waiting_max)?;
-    loaded.notices().for_each(|notice| tracing::info!("{notice}"));
-    data::make(config.data()).map_err(|error| StartError::data(config.data(), error))?;
-    small_pages();
+    let metrics = prepare(args, loaded)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(link_threads())
         .enable_all()
@@ -64,6 +56,21 @@ pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Fa
         Stop::Restart => Err(start_again()),
         Stop::Shutdown => Ok(()),
     }
+}
+
+/// Sets up metrics, the log and the data directory.
+pub(super) fn prepare(args: &RunArgs, loaded: &Loaded) -> Result<Recorded, Failure> {
+    crate::gateways::check(&loaded.config.gateway).map_err(|sentence| Failure::new(failure::USAGE, sentence))?;
+    let config = &loaded.config;
+    let filter = args.log.as_ref().unwrap_or(&config.log.filter);
+    // First, so that lines are counted.
+    let metrics = telemetry::metrics()?.with_former_names(config.admin.former_metric_names);
+    let format = args.log_format.unwrap_or(config.log.format);
+    telemetry::logs(filter, format, config.limits.log_bytes_waiting_max)?;
+    loaded.notices().for_each(|notice| tracing::info!("{notice}"));
+    data::make(config.data()).map_err(|error| StartError::data(config.data(), error))?;
+    small_pages();
+    Ok(metrics)
 }
 
 /// Replaces the process with a new start of its command line. Returns only when that fails.
@@ -175,7 +182,7 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str) {
             ready.push_str(&format!(", {name} {address}"));
         }
     }
-    for (name, address) in node.http() {
+    for (name, address) in node.http().iter().chain(&node.gateways()) {
         ready.push_str(&format!(", {name} {address}"));
     }
     let ready = format!("{ready}, admin {admin}");
@@ -210,7 +217,7 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str) {
     }
 }
 
-fn listen(kind: SignalKind) -> Result<Signal, StartError> {
+pub(super) fn listen(kind: SignalKind) -> Result<Signal, StartError> {
     signal(kind).map_err(|error| StartError::Failed(format!("signals cannot be received: {error}")))
 }
 
@@ -219,13 +226,13 @@ async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> 
 }
 
 /// SIGTERM and SIGINT.
-struct Signals {
+pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Signals {
-    fn new() -> Result<Self, StartError> {
+    pub(super) fn new() -> Result<Self, StartError> {
         Ok(Self {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
@@ -233,7 +240,7 @@ impl Signals {
     }
 
     /// Waits for one. Cancel safe.
-    async fn next(&mut self) -> &'static str {
+    pub(super) async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",

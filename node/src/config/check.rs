@@ -123,6 +123,7 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
     if config.auth.mechanisms.is_empty() {
         return refuse("auth.mechanisms", "is empty: nobody could log in".to_owned());
     }
+    super::gateway::check(config).or_else(|(key, problem)| refuse(key, problem))?;
     match (&config.tls.certificate, &config.tls.key) {
         (Some(_), None) => {
             return refuse(

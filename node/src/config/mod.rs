@@ -23,7 +23,6 @@ mod push;
 mod registration;
 mod show;
 pub mod things;
-mod units;
 mod upload;
 
 use std::{
@@ -38,6 +37,7 @@ use heronry_broker::{
     pubsub,
     shard::{self, Conflict},
 };
+use heronry_gateway::units;
 use heronry_xmpp::{
     jid::{BareJid, Jid},
     sasl::{self, ScramHash, UnknownUsers},

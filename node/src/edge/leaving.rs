@@ -25,7 +25,7 @@ impl Endpoints {
             Begins::Server { .. } | Begins::Component { .. } | Begins::Mqtt { .. } => None,
             Begins::Clear => self.clear.as_deref(),
             Begins::Tls => self.tls.as_deref(),
-            Begins::Http { .. } => None,
+            Begins::Http { .. } | Begins::Gateway => None,
         }
     }
 }

@@ -46,6 +46,8 @@ pub(crate) enum Begins {
     Tls,
     /// With an HTTP request.
     Http { site: Site, tls: bool },
+    /// With a gateway's preamble, then as [`Tls`](Self::Tls).
+    Gateway,
 }
 
 impl Begins {
@@ -127,6 +129,9 @@ async fn take_all(edge: &Arc<Edge>, listener: &TcpListener, begins: Begins) {
             tokio::task::yield_now().await;
         }
         match listener.accept().await {
+            Ok((stream, peer)) if begins == Begins::Gateway => {
+                tokio::spawn(super::gateways::introduced(Arc::clone(edge), stream, peer));
+            }
             Ok((stream, peer)) if proxied::is_proxy(edge.proxies(), peer.ip()) => {
                 tokio::spawn(introduced(Arc::clone(edge), stream, peer, begins));
             }
@@ -167,7 +172,7 @@ async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, proxy: SocketAddr, b
     }
 }
 
-fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
+pub(super) fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
     if let Begins::Server { tls } = begins {
         return super::federation::accept(edge, stream, peer, tls);
     }

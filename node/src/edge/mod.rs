@@ -10,6 +10,7 @@ mod connection;
 mod connections;
 mod deferral;
 pub(crate) mod federation;
+mod gateways;
 pub(crate) mod http;
 mod leaving;
 mod listener;
@@ -113,6 +114,8 @@ pub(crate) struct Edge {
     /// Set once, before there are listeners.
     mqtt: OnceLock<mqtt::Mqtt>,
     deferrals: Deferrals,
+    /// Set once, when the secret is known.
+    gateways: OnceLock<gateways::Gateways>,
     passwords: Passwords,
     stanzas: Stanzas,
     phases: Phases,
@@ -165,6 +168,7 @@ impl Edge {
             components: OnceLock::new(),
             mqtt: OnceLock::new(),
             deferrals,
+            gateways: OnceLock::new(),
             passwords: Passwords::start(password_threads, limits.passwords_waiting_max)?,
             stanzas: Stanzas::new(),
             phases: Phases::default(),

@@ -49,6 +49,7 @@ impl CorePart {
             limits: config.limits.shard_limits(),
             conflict: config.auth.resource_conflict.into(),
             iq_from_strangers: config.delivery.iq_from_strangers.into(),
+            presence_observers: config.gateway.presence_observers(),
             archive: config.archive.policies(&config.domains).map_err(StartError::Failed)?,
             push: config.push.settings().map_err(StartError::Failed)?,
             data_policy: config.stated_data_policy().unwrap_or_default(),

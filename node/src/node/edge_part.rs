@@ -150,6 +150,7 @@ impl Addresses {
             .into_iter()
             .flat_map(|(key, begins, addresses)| addresses.iter().map(move |address| (key, begins, *address)));
         let taken = addresses
+            .chain(config.gateway.listeners())
             .chain(config.federation.listeners())
             .chain(config.component.listeners())
             .chain(config.gateway.mqtt.listeners())
@@ -191,7 +192,7 @@ fn connections_max(config: &Config) -> usize {
 }
 
 /// How many files the process may have open; the soft limit is raised as far as that is allowed.
-fn files_max() -> usize {
+pub(crate) fn files_max() -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {

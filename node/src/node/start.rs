@@ -105,6 +105,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         agreed,
         tls: Arc::clone(&edge_part.tls),
         running: Mutex::new(Some(Running {
+            gateways: None,
             addresses,
             listeners: Listeners::default(),
             edge_part,
@@ -184,6 +185,7 @@ impl Node {
         if let Some(running) = self.running().as_mut() {
             running.listeners = listeners;
         }
+        self.open_gateways().await?;
         self.broker.opens();
         Ok(())
     }
@@ -206,7 +208,7 @@ impl Node {
     }
 }
 
-fn stopped() -> StartError {
+pub(super) fn stopped() -> StartError {
     StartError::Failed("the node has been stopped".to_owned())
 }
 

@@ -47,6 +47,11 @@ impl Threads {
         Ok(Self::Own(Some(runtime)))
     }
 
+    /// Starts `count` threads for gateways, which also derive keys from passwords.
+    pub(super) fn of_gateways(count: usize) -> Result<Self, StartError> {
+        Self::start(Run::Apart, Builder::new_multi_thread().enable_all(), "gateway", count)
+    }
+
     /// Runs `work` on these threads.
     pub(super) async fn run<T: Send + 'static>(
         &self,

@@ -27,7 +27,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 19] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 20] {
     [
         (
             "health",
@@ -66,6 +66,11 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 19] {
             "things",
             "Registry, provisioning and the bridge.",
             crate::shard::things_metrics::METRICS,
+        ),
+        (
+            "gateway",
+            "The gateways for HTTP, CoAP, O-MI, oneM2M and AMQP.",
+            crate::gateways::METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (
@@ -150,6 +155,7 @@ pub fn metrics() -> Result<Recorded, StartError> {
         .filter(|metric| !process::METRICS.contains(metric))
         .for_each(Metric::begin);
     metrics::gauge!("heronry_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    crate::gateways::begin_metrics();
     Ok(Recorded::new(handle))
 }
 

@@ -311,7 +311,7 @@ impl Shard {
         }
     }
 
-    fn end_all(
+    pub(crate) fn end_all(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,

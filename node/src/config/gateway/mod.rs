@@ -2,15 +2,139 @@
 
 mod mqtt;
 
+use std::{net::SocketAddr, path::PathBuf};
+
+use heronry_client::Server;
+use heronry_gateway::{Callbacks, Secret};
+use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::mqtt::Mqtt;
+use super::{Config, units};
+use crate::{edge::Begins, gateways};
+
+const SECRET_BYTES_MIN: usize = 16;
 
 /// `[gateway]`: protocols other than XMPP.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Gateway {
+    /// The secret of gateways, the same on all edges and for `heronry gateway`: at least 16 random characters. Tokens and standing subscriptions
+    /// are void when it changes. When not set: one of the cluster's own, which is not in backups. `heronry config show` leaves it out.
+    #[serde(skip_serializing)]
+    #[schemars(with = "Option<String>")]
+    pub secret: Option<SecretText>,
+    /// Where an edge accepts `heronry gateway` processes. Needs `secret`.
+    #[schemars(with = "Vec<units::Address>")]
+    pub accept: Vec<SocketAddr>,
+    /// For `heronry gateway`: the `accept` listeners of edges as `HOST:PORT`, tried in order.
+    pub broker: Vec<String>,
+    /// For `heronry gateway`: a PEM file that the edges' certificate is verified with. When not set: only SCRAM's channel binding authenticates
+    /// an edge.
+    #[schemars(with = "Option<units::Path>")]
+    pub broker_ca: Option<PathBuf>,
+    /// Accounts that get the presence of every account without a subscription, and so the connect and disconnect events of all devices. Read by
+    /// cores.
+    #[schemars(with = "Vec<units::BareJid>")]
+    pub presence_observers: Vec<String>,
+    /// HTTP requests to URLs that users name: webhooks, O-MI callbacks, oneM2M notifications.
+    pub callbacks: Callbacks,
     /// MQTT 3.1.1 and 5, served by edges. The largest packet is `limits.stanza_bytes_max`.
     pub mqtt: Mqtt,
+    /// The HTTP API, webhooks, and the web pages of devices.
+    pub http: heronry_http::Config,
+    /// CoAP and LwM2M.
+    pub coap: heronry_coap::Config,
+    /// O-MI and O-DF.
+    pub omi: heronry_omi::Config,
+    /// oneM2M and ETSI M2M.
+    pub onem2m: heronry_m2m::Config,
+    /// AMQP 1.0.
+    pub amqp: heronry_amqp::Config,
+}
+
+/// A text that `Debug` does not show.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
+pub struct SecretText(String);
+
+impl std::fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
+
+impl Gateway {
+    pub(crate) fn secret(&self) -> Option<Secret> {
+        self.secret.as_ref().map(|text| Secret::new(text.0.trim().as_bytes()))
+    }
+
+    pub(crate) fn brokers(&self) -> Vec<Server> {
+        self.broker.iter().filter_map(|server| server.parse().ok()).collect()
+    }
+
+    pub(crate) fn presence_observers(&self) -> Vec<BareJid> {
+        self.presence_observers
+            .iter()
+            .filter_map(|account| BareJid::parse(account).ok())
+            .collect()
+    }
+
+    /// An edge's listeners for gateways. Those of its own process use the first, a free port on loopback.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = (&'static str, Begins, SocketAddr)> {
+        let own = gateways::enabled(self)
+            .next()
+            .map(|_| SocketAddr::from(([127, 0, 0, 1], 0)));
+        let addresses = own.into_iter().chain(self.accept.iter().copied());
+        addresses.map(|address| ("gateway.accept", Begins::Gateway, address))
+    }
+}
+
+/// Returns the key that is wrong, and why.
+pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
+    let gateway = &config.gateway;
+    match &gateway.secret {
+        Some(text) if text.0.trim().len() < SECRET_BYTES_MIN => {
+            return Err((
+                "gateway.secret",
+                format!("has fewer than {SECRET_BYTES_MIN} characters"),
+            ));
+        }
+        None if !gateway.accept.is_empty() => return Err(("gateway.accept", "needs `gateway.secret`".to_owned())),
+        _ => {}
+    }
+    if let Some(server) = gateway.broker.iter().find(|server| server.parse::<Server>().is_err()) {
+        return Err(("gateway.broker", format!("names `{server}`, which is not HOST:PORT")));
+    }
+    let is_account = |jid: BareJid| jid.local().is_some() && config.domains.iter().any(|domain| domain == jid.domain());
+    if let Some(name) = gateway
+        .presence_observers
+        .iter()
+        .find(|name| !BareJid::parse(name).is_ok_and(is_account))
+    {
+        return Err((
+            "gateway.presence_observers",
+            format!("names `{name}`, which is no account of `domains`"),
+        ));
+    }
+    let has_scram = config
+        .auth
+        .mechanisms
+        .iter()
+        .any(|mechanism| mechanism.scram_hash().is_some());
+    if gateway.listeners().next().is_some() && !has_scram {
+        return Err((
+            "auth.mechanisms",
+            "has no SCRAM mechanism, which gateways log in with".to_owned(),
+        ));
+    }
+    let limits = &config.limits.gateway;
+    let timeouts = [
+        ("limits.gateway.idle_timeout", limits.idle_timeout),
+        ("limits.gateway.request_timeout", limits.request_timeout),
+        ("gateway.callbacks.timeout", gateway.callbacks.timeout),
+    ];
+    let zero = timeouts.into_iter().find(|(_, timeout)| timeout.is_zero());
+    zero.map_or(Ok(()), |(key, _)| Err((key, "must be more than zero".to_owned())))
 }

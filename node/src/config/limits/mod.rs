@@ -103,6 +103,8 @@ pub struct Limits {
     pub mqtt: mqtt::MqttLimits,
     /// `[limits.push]`
     pub push: push::Push,
+    /// `[limits.gateway]`
+    pub gateway: heronry_gateway::Limits,
     /// `[limits.things]`
     pub things: things::ThingLimits,
     /// `[limits.pubsub]`
@@ -179,6 +181,7 @@ impl Default for Limits {
             muc: muc::Muc::default(),
             mqtt: mqtt::MqttLimits::default(),
             push: push::Push::default(),
+            gateway: heronry_gateway::Limits::default(),
             things: things::ThingLimits::default(),
             pubsub: Pubsub::default(),
             group: Group::default(),

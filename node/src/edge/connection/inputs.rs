@@ -164,7 +164,9 @@ impl Task {
             if let Socket::Bosh(bosh) = &self.socket {
                 bosh.logged_in();
             }
-            let proxied = (!self.edge.proxies().is_empty()).then(|| Box::new(negotiation.stranger.address()));
+            let address = negotiation.stranger.address();
+            let is_gateway = self.edge.gateways.get().is_some() && self.socket.peer() != Some(address);
+            let proxied = (is_gateway || !self.edge.proxies().is_empty()).then(|| Box::new(address));
             let is_anonymous = self.connection.is_anonymous();
             let certified = negotiation.certified;
             let certificate_due = if certified {

@@ -1,0 +1,51 @@
+//! Connections of gateways. Each begins with a signed preamble that names the gateway's client, so bans and limits apply to that address and not
+//! to the gateway's. Then it is an ordinary connection with direct TLS.
+
+use std::{net::SocketAddr, pin::Pin, sync::Arc};
+
+use heronry_gateway::{Origin, Secret};
+use tokio::{io::AsyncReadExt as _, net::TcpStream, time::timeout};
+
+use super::{Begins, Edge, listener, metrics};
+
+/// The address under which the service account logs in. No client has it, so none can get it throttled.
+const SERVICE_ADDRESS: std::net::Ipv6Addr = std::net::Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);
+
+/// Creates the service account, or resets its keys.
+pub(crate) type EnsureAccount = Box<dyn Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
+
+pub(super) struct Gateways {
+    secret: Secret,
+    ensure_account: EnsureAccount,
+}
+
+impl Edge {
+    /// Accepts gateways that have this secret. Until then their connections are closed.
+    pub(crate) fn serve_gateways(&self, secret: Secret, ensure_account: EnsureAccount) {
+        let _ = self.gateways.set(Gateways { secret, ensure_account });
+    }
+}
+
+pub(super) async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, peer: SocketAddr) {
+    let (Some(gateways), Some(place)) = (edge.gateways.get(), edge.admission.place()) else {
+        return metrics::refused("full");
+    };
+    let mut preamble = [0; Origin::BYTES];
+    let Ok(Ok(_)) = timeout(edge.limits.tls_timeout, stream.read_exact(&mut preamble)).await else {
+        return metrics::refused("proxy");
+    };
+    let address = match gateways.secret.origin(&preamble) {
+        Some(Origin::Client(address)) => address,
+        Some(Origin::Gateway) => {
+            // At each login, so that the account is back after a restore or a removal.
+            (gateways.ensure_account)().await;
+            SERVICE_ADDRESS.into()
+        }
+        None => {
+            tracing::debug!(%peer, "a gateway has another `gateway.secret`");
+            return metrics::refused("proxy");
+        }
+    };
+    drop(place);
+    listener::take(&edge, stream, (address, peer.port()).into(), Begins::Tls);
+}

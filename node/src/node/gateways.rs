@@ -1,0 +1,113 @@
+//! Wiring of the gateways: their secret and service account, and the threads of those that run in this process.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    thread::available_parallelism,
+};
+
+use heronry_broker::shard::{Account, Existing};
+use heronry_client::Server;
+use heronry_gateway::{Gateway, Secret};
+use heronry_xmpp::{jid::BareJid, xep::gateway_store::SERVICE_ACCOUNT};
+
+use super::{LocalBroker, Node, Threads, secret::secret_of, start::stopped};
+use crate::{StartError, admin::Broker as _, edge::Begins, gateways};
+
+/// The gateways of this process. They end when it is dropped.
+pub(super) struct GatewayPart {
+    frame: Gateway,
+    _threads: Threads,
+}
+
+impl Drop for GatewayPart {
+    fn drop(&mut self) {
+        self.frame.stop();
+    }
+}
+
+impl Node {
+    /// The TCP listeners of the gateways in this process, each with its configuration key.
+    pub fn gateways(&self) -> Vec<(&'static str, SocketAddr)> {
+        let running = self.running();
+        let part = running.as_ref().and_then(|running| running.gateways.as_ref());
+        part.map(|part| part.frame.listening()).unwrap_or_default()
+    }
+
+    /// To be called when the edge listens.
+    pub(super) async fn open_gateways(&self) -> Result<(), StartError> {
+        let (edge, listeners) = self
+            .running()
+            .as_ref()
+            .map(|running| {
+                (
+                    Arc::clone(&running.edge_part.edge),
+                    running.listeners.addresses(Begins::Gateway),
+                )
+            })
+            .ok_or_else(stopped)?;
+        let Some(&own) = listeners.first() else { return Ok(()) };
+        let secret = self.gateway_secret().await.ok_or_else(stopped)?;
+        let (broker, account) = (Arc::downgrade(&self.broker), self.service_account(&secret)?);
+        edge.serve_gateways(
+            secret.clone(),
+            Box::new(move || Box::pin(ensure(broker.clone(), account.clone()))),
+        );
+
+        let names: Vec<_> = gateways::enabled(&self.config.gateway).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let threads = Threads::of_gateways(available_parallelism().map_or(1, usize::from))?;
+        let (config, tls) = (self.config.clone(), Arc::clone(&self.tls));
+        let starting = threads.run(async move {
+            let frame = gateways::frame(&config, vec![Server::Address(own)], secret, tls)?;
+            gateways::start(&names, &config, &frame).await.map(|()| frame)
+        });
+        let part = GatewayPart {
+            frame: starting.await??,
+            _threads: threads,
+        };
+        self.running().as_mut().ok_or_else(stopped)?.gateways = Some(part);
+        Ok(())
+    }
+
+    async fn gateway_secret(&self) -> Option<Secret> {
+        if let Some(configured) = self.config.gateway.secret() {
+            return Some(configured);
+        }
+        let mut map = self.member()?.map();
+        let map = map
+            .wait_for(|map| map.as_deref().and_then(secret_of).is_some())
+            .await
+            .ok()?;
+        Some(Secret::new(&secret_of(map.as_deref()?)?))
+    }
+
+    fn service_account(&self, secret: &Secret) -> Result<Account, StartError> {
+        let jid = BareJid::new(
+            Some(SERVICE_ACCOUNT),
+            self.config.domains.first().map_or("", String::as_str),
+        )
+        .map_err(|error| StartError::Failed(format!("the gateways can have no account: {error}")))?;
+        let keys = self
+            .config
+            .auth
+            .scram_hashes()
+            .into_iter()
+            .map(|hash| secret.account_keys(hash));
+        Ok(Account {
+            jid,
+            keys: keys.collect(),
+        })
+    }
+}
+
+/// Writes nothing if the account has these keys. After a failure the gateway's login fails too, and is retried.
+async fn ensure(broker: Weak<LocalBroker>, account: Account) {
+    let Some(broker) = broker.upgrade() else { return };
+    let lane = broker.import_lane(&account.jid);
+    if let Err(error) = broker.user_import(lane, Arc::from([account]), Existing::Replace).await {
+        tracing::debug!(?error, "the gateways' account cannot be created");
+    }
+}
