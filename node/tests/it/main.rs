@@ -26,6 +26,7 @@ mod federation;
 mod fleet;
 mod forward;
 mod full_disk;
+mod gateways;
 mod guide;
 mod inspection;
 mod interop;

@@ -74,8 +74,12 @@ class Node:
         return self
 
     def ready(self) -> "Node":
-        assert self.process.stdout.readline().startswith("heronry: ready")
+        self.announced = self.process.stdout.readline()
+        assert self.announced.startswith("heronry: ready")
         return self
+
+    def announced_port(self, listener: str) -> int:
+        return next(int(part.split(":")[-1]) for part in self.announced.split(", ") if part.startswith(f"{listener} "))
 
     def with_accounts(self) -> "Node":
         for name in ("juliet", "romeo"):

@@ -1,0 +1,31 @@
+//! Gateways, by other projects' clients. The scripts are in `node/tests/interop/gateways`.
+
+mod http;
+
+use std::{path::Path, process::Command};
+
+use crate::{
+    interop::python,
+    process::{ended, own_address},
+};
+
+/// Runs the functions `check_…` of a script, which starts its brokers with `bench.py`, and counts those that hold.
+fn checks(script: &str, expected: usize) {
+    let interop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop");
+    let output = Command::new(python())
+        .arg("-B")
+        .arg(interop.join("gateways").join(script))
+        .args([
+            "--heronry",
+            env!("CARGO_BIN_EXE_heronry"),
+            "--host",
+            &own_address().to_string(),
+        ])
+        .output();
+    let stdout = ended(output.unwrap()).ok().stdout;
+    assert_eq!(
+        stdout.lines().filter(|line| line.starts_with("ok ")).count(),
+        expected,
+        "{stdout}"
+    );
+}
