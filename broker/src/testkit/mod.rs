@@ -31,6 +31,8 @@ mod component_tests;
 #[cfg(test)]
 mod lost_sessions_tests;
 #[cfg(test)]
+mod mqtt;
+#[cfg(test)]
 mod presence_tests;
 #[cfg(test)]
 mod restart_tests;

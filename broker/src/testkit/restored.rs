@@ -22,7 +22,7 @@ const PATIENCE: usize = 60;
 /// The rows of all shards, by table.
 type Rows = BTreeMap<u8, BTreeMap<Key, Value>>;
 
-fn rows(world: &World) -> Rows {
+pub(super) fn rows(world: &World) -> Rows {
     let mut tables = Rows::new();
     for (key, value) in world.disks().flat_map(|disk| disk.rows()) {
         let table = tables.entry(key[2]).or_default();
@@ -120,7 +120,7 @@ fn step(world: &mut World, shard: usize, step: Restore) -> Administered {
 }
 
 /// A new world with what is in a backup, as `heronry restore` brings it there.
-fn restore(backup: &Rows) -> World {
+pub(super) fn restore(backup: &Rows) -> World {
     let mut world = World::of(Topology::Apart, 1, Vec::new());
     let shards = world.disks().count();
     let at = Timestamp(1);
@@ -259,6 +259,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
             }
         }
     }
+    // Conversations have no MQTT clients: `mqtt::sessions` restores a backup with rows of all these.
+    seen.extend(super::mqtt::TABLES.map(|table| table as u8));
     let unseen = Table::ALL.iter().filter(|table| !seen.contains(&(**table as u8)));
     let unseen: Vec<_> = unseen.collect();
     assert!(wrong.is_empty(), "{}\nunseen {unseen:?}", wrong.join("\n"));

@@ -50,7 +50,8 @@ fn occupied_room(topology: Topology, seed: u64) -> World {
     world
 }
 
-fn fault(draw: &mut Seed) -> Fault {
+/// A leader fails in one of its ways.
+pub(super) fn fault(draw: &mut Seed) -> Fault {
     let (shard, keep_messages, keep_batches) = (draw.below(3), draw.below(2) == 0, draw.below(2) == 0);
     match draw.below(4) {
         0 => Fault::Commit { shard },

@@ -202,6 +202,20 @@ impl World {
             if !socket.connection.wants_frames() || socket.input.is_empty() {
                 return;
             }
+            if socket.connection.is_mqtt() {
+                let mut bytes = std::mem::take(&mut socket.input);
+                let mut input: &[u8] = bytes.make_contiguous();
+                self.with_connection(place, conn, |connection, io| {
+                    connection.mqtt_input(&mut input, io);
+                });
+                if let Some(socket) = self.edges[place]
+                    .as_mut()
+                    .and_then(|edge| edge.connections.get_mut(&conn))
+                {
+                    socket.input.extend(input);
+                }
+                continue;
+            }
             let length = socket.input.len();
             let mut input: &[u8] = socket.input.make_contiguous();
             let frame = socket.framer.next(&mut input, &socket.connection.limits());

@@ -2,6 +2,7 @@
 
 mod edges;
 mod faults;
+mod mqtt;
 mod shards;
 
 use std::collections::BTreeSet;
@@ -61,6 +62,7 @@ pub struct World {
     edge_config: Arc<edge::Config>,
     shard_config: Config,
     pub(super) devices: Vec<Device>,
+    pub(super) clients: Vec<mqtt::Client>,
     elapsed: Duration,
     lives: u64,
     dead: BTreeSet<EdgeId>,
@@ -131,6 +133,7 @@ impl World {
             }),
             shard_config,
             devices,
+            clients: Vec::new(),
             elapsed: Duration::ZERO,
             lives: 0,
             dead: BTreeSet::new(),
@@ -387,6 +390,9 @@ impl World {
                     socket.peer = None;
                 }
                 self.with_connection(place, conn, |connection, io| connection.closed(io));
+            }
+            ((_, Party::Device(device @ mqtt::FIRST_CLIENT..)), parcel) => {
+                self.mqtt_arrives(device - mqtt::FIRST_CLIENT, parcel);
             }
             ((Party::Edge(_), Party::Device(device)), Parcel::Bytes(number, bytes)) => {
                 if self.devices[device].socket == number && !self.devices[device].is_offline() {

@@ -1,0 +1,147 @@
+//! MQTT clients in the world. They speak MQTT 5 to real connections, acknowledge what they get, and repeat what is unacknowledged when they reconnect.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::World;
+use super::edges::Socket;
+use crate::edge::{Connection, mqtt};
+use crate::link::{Conn, EdgeId};
+use crate::testkit::network::{Parcel, Party};
+use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Version};
+use heronry_xmpp::sasl::{CertifiedName, ChannelBindings};
+
+/// On the network clients are the devices from this number on.
+pub(super) const FIRST_CLIENT: usize = 1 << 16;
+
+#[derive(Default)]
+pub(in crate::testkit) struct Client {
+    /// The localpart of its account.
+    pub(in crate::testkit) user: String,
+    pub(in crate::testkit) connect: Connect,
+    /// It does not acknowledge messages.
+    pub(in crate::testkit) is_stalled: bool,
+    /// What its application has got.
+    pub(in crate::testkit) messages: Vec<Publish>,
+    /// The other packets.
+    pub(in crate::testkit) answers: Vec<Packet>,
+    /// Its PUBLISH and PUBREL packets that are not answered, with their identifiers.
+    pub(in crate::testkit) unanswered: Vec<(u16, Packet)>,
+    /// Where its socket is, and how many it has had.
+    pub(in crate::testkit) edge: Option<EdgeId>,
+    pub(in crate::testkit) sockets: u32,
+    unreleased: BTreeSet<u16>,
+}
+
+impl Client {
+    /// Takes a packet, and returns the one that answers it.
+    fn receive(&mut self, packet: Packet) -> Option<Packet> {
+        let answer = match &packet {
+            Packet::Publish(publish) => return self.message(publish).filter(|_| !self.is_stalled),
+            Packet::PubRel(ack) => {
+                self.unreleased.remove(&ack.id);
+                return Some(Packet::PubComp(Ack::new(ack.id)));
+            }
+            Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack) => {
+                self.unanswered.retain(|(id, _)| *id != ack.id);
+                (matches!(packet, Packet::PubRec(_)) && !ack.reason.is_error())
+                    .then(|| Packet::PubRel(Ack::new(ack.id)))
+            }
+            _ => None,
+        };
+        self.answers.push(packet);
+        answer
+    }
+
+    fn message(&mut self, publish: &Publish) -> Option<Packet> {
+        if publish.qos != QoS::ExactlyOnce || self.unreleased.insert(publish.id) {
+            self.messages.push(publish.clone());
+        }
+        match publish.qos {
+            QoS::AtMostOnce => None,
+            QoS::AtLeastOnce => Some(Packet::PubAck(Ack::new(publish.id))),
+            QoS::ExactlyOnce => Some(Packet::PubRec(Ack::new(publish.id))),
+        }
+    }
+}
+
+impl World {
+    /// A client opens a socket with the certificate of its account, and sends its CONNECT and what is unanswered.
+    pub(in crate::testkit) fn mqtt_connect(&mut self, number: usize) {
+        let edges = self.edges.iter().flatten().count();
+        let edge = self.edges.iter_mut().flatten().nth(number % edges).expect("an edge");
+        let client = &mut self.clients[number];
+        (client.edge, client.sockets) = (Some(edge.id), client.sockets + 1);
+        edge.conns += 1;
+        let level = &self.edge_config.responder.feature_level;
+        level.store(crate::mqtt::FEATURE_LEVEL, Ordering::Relaxed);
+        let config = mqtt::Config {
+            edge: Arc::clone(&self.edge_config),
+            limits: mqtt::Limits::default(),
+        };
+        let name = CertifiedName::Host(format!("{}.example.org", client.user).into());
+        let tls = ChannelBindings::none().with_client(vec![name]);
+        let socket = Socket {
+            connection: Connection::mqtt(Conn(edge.conns), Arc::new(config), Some(tls), self.elapsed),
+            framer: heronry_xmpp::xml::Framer::new(),
+            input: VecDeque::new(),
+            peer: Some((FIRST_CLIENT + number, client.sockets)),
+            taken: 0,
+        };
+        edge.connections.insert(Conn(edge.conns), socket);
+        let (connect, unanswered) = (client.connect.clone(), std::mem::take(&mut client.unanswered));
+        self.mqtt_send(number, Packet::Connect(Box::new(connect)));
+        for (_, packet) in unanswered {
+            self.mqtt_send(number, packet);
+        }
+    }
+
+    pub(in crate::testkit) fn mqtt_send(&mut self, number: usize, packet: Packet) {
+        let (client, mut bytes) = (&mut self.clients[number], Vec::new());
+        packet.encode(Version::V5, &mut bytes);
+        if let Packet::Publish(Publish { id: id @ 1.., .. }) | Packet::PubRel(Ack { id, .. }) = packet {
+            client.unanswered.push((id, packet));
+        }
+        if let Some(edge) = client.edge {
+            let parcel = Parcel::Bytes(client.sockets, bytes);
+            self.network
+                .send(Party::Device(FIRST_CLIENT + number), Party::Edge(edge), parcel);
+        }
+    }
+
+    /// A client's socket closes.
+    pub(in crate::testkit) fn mqtt_cut(&mut self, number: usize) {
+        let client = &mut self.clients[number];
+        if let Some(edge) = client.edge.take() {
+            let parcel = Parcel::End(client.sockets);
+            self.network
+                .send(Party::Device(FIRST_CLIENT + number), Party::Edge(edge), parcel);
+        }
+    }
+
+    pub(super) fn mqtt_arrives(&mut self, number: usize, parcel: Parcel) {
+        let current = self.clients[number].edge.map(|_| self.clients[number].sockets);
+        match parcel {
+            Parcel::End(socket) if Some(socket) == current => self.mqtt_cut(number),
+            Parcel::Bytes(socket, bytes) if Some(socket) == current => {
+                let mut input = &bytes[..];
+                while let Some(frame) = Framer::default().next(&mut input, usize::MAX).expect("a frame") {
+                    let packet = Packet::decode(frame, Version::V5).expect("a packet");
+                    if let Some(answer) = self.clients[number].receive(packet) {
+                        self.mqtt_send(number, answer);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Changes the configuration of all shards, and of their next leaders.
+    pub(in crate::testkit) fn configure(&mut self, change: impl Fn(&mut crate::shard::Config)) {
+        change(&mut self.shard_config);
+        for host in &mut self.hosts {
+            change(Arc::make_mut(&mut host.shard.config));
+        }
+    }
+}
