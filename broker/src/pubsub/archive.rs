@@ -8,7 +8,7 @@ use heronry_rows::Timestamp;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind};
-use heronry_xmpp::xep::date_time::{date_time, parse_date_time};
+use heronry_xmpp::xep::date_time::{date_time, date_time_micros, parse_date_time};
 use heronry_xmpp::xep::rsm::{Given, Page, Position};
 use heronry_xmpp::xml::{CLIENT, Element};
 
@@ -119,7 +119,13 @@ impl Evaluation<'_> {
         let entry = item_element(heronry_xmpp::xep::pubsub::NS_EVENT, &node.config, id, item, true);
         let event = Element::new("event", heronry_xmpp::xep::pubsub::NS_EVENT)
             .with_child(items_event(&self.address.node, [entry]));
-        let delay = Element::new("delay", NS_DELAY).with_attr("stamp", date_time(item.at));
+        // Gateways take this for the time of a value, and devices publish several in a second.
+        let stamp = if node.config.topic {
+            date_time_micros(item.at)
+        } else {
+            date_time(item.at)
+        };
+        let delay = Element::new("delay", NS_DELAY).with_attr("stamp", stamp);
         Element::new("forwarded", NS_FORWARD)
             .with_child(delay)
             .with_child(Element::new("message", CLIENT).with_child(event))

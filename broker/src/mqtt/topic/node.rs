@@ -9,7 +9,7 @@ use crate::mqtt::link::Message;
 use crate::mqtt::peer::Publication;
 use crate::mqtt::rows::{RetainedRow, retained_key};
 use crate::mqtt::{FEATURE_LEVEL, SECOND};
-use crate::pubsub::config::PublishModel;
+use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress};
 use crate::shard::{Io, Shard, Transaction};
@@ -62,10 +62,11 @@ impl Evaluation<'_> {
     /// The defaults of a new topic.
     pub(crate) fn topic_config(&self, config: Config) -> Config {
         let mut config = Config { topic: true, ..config };
+        config.set_itemreply(ItemReply::Publisher);
         if self.config.topics_are_open {
             config.set_publish_model(PublishModel::Open);
         } else {
-            config.set_access_model(crate::pubsub::AccessModel::Whitelist);
+            config.set_access_model(AccessModel::Whitelist);
         }
         config
     }
