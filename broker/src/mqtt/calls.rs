@@ -104,6 +104,7 @@ impl Shard {
 
     /// A shard has a new leader: what it has not answered is sent again, except messages with QoS 0.
     pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId, io: &mut Io<'_>) {
+        self.mqtt.topics.credits.remove(&to);
         let mut repeated = Vec::new();
         for (number, Pending { call, is_held, .. }) in &mut self.mqtt.calls.open {
             if call.to != to || *is_held {

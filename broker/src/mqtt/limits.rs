@@ -13,6 +13,8 @@ pub struct Limits {
     pub queue_bytes_max: usize,
     /// Unacknowledged deliveries to one client, unless its Receive Maximum is lower. Beyond: they wait in its queue.
     pub in_flight_max: u16,
+    /// Bytes of messages with QoS 0 under way from one shard to another or to an edge. Beyond: they are dropped and counted.
+    pub qos0_bytes_max: usize,
     /// Bytes that one shard caches of topics: their rights and their last value with QoS 0. Beyond: others are evicted.
     pub topic_cache_bytes: usize,
 }
@@ -25,6 +27,7 @@ impl Default for Limits {
             session_expiry_max: 90 * 24 * 3600,
             queue_bytes_max: 64 << 20,
             in_flight_max: 64,
+            qos0_bytes_max: 64 << 20,
             topic_cache_bytes: 4 << 20,
         }
     }

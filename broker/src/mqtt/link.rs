@@ -45,7 +45,7 @@ pub struct Request {
     #[prost(bool, tag = "3")]
     pub repeat: bool,
     /// What the client wants.
-    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub action: Option<Action>,
 }
 
@@ -88,6 +88,9 @@ pub enum Action {
     /// The socket is gone; answered by [`Notice::Closed`] once the frames before it are done.
     #[prost(message, tag = "13")]
     Disconnect(Disconnect),
+    /// Answers [`Notice::Probe`].
+    #[prost(uint64, tag = "14")]
+    Echo(u64),
 }
 
 /// CONNECT.
@@ -200,13 +203,16 @@ pub enum Notice {
     /// The connection has no session, for this reason: refused, taken over, or disconnected. The edge may forget it.
     #[prost(uint32, tag = "5")]
     Closed(u32),
+    /// Answered at once by [`Action::Echo`], whatever the socket does: it shows how far the edge is behind.
+    #[prost(uint64, tag = "6")]
+    Probe(u64),
 }
 
 /// A [`Notice`] as a message of its own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Envelope {
     /// `None` if it is of a newer program.
-    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6")]
     pub notice: Option<Notice>,
 }
 

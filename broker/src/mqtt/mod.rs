@@ -5,13 +5,14 @@
 //!        shard of its account      shard of the node         shards of their accounts
 //! ```
 //!
-//! - [`link`], [`peer`]: what edges and shards say to each other; `calls`: queries that wait for another shard;
+//! - [`link`], [`peer`]: what edges and shards say to each other; `calls`: queries that wait for another shard; `credit`: the bound on QoS 0;
 //! - `session`: connections, subscriptions, queues and wills of clients;
 //! - `topic`: rights, routes and retained values of pubsub nodes;
 //! - `index`: the filters that match a topic; `convert`: messages as XML payloads and back.
 
 mod calls;
 mod convert;
+mod credit;
 mod index;
 mod limits;
 pub mod link;
@@ -90,13 +91,15 @@ impl Shard {
                 Some(PeerBody::Retained(read)) => self.answer_retained(from, message.call, &read, io),
                 Some(PeerBody::Reply(reply)) => self.call_answered(message.call, reply, io),
                 Some(PeerBody::Deliver(deliver)) => self.volatile_delivery_arrives(deliver, io),
+                Some(PeerBody::Probe(probe)) => self.ready.push_back(PeerBody::Echo(probe).to(from, 0)),
+                Some(PeerBody::Echo(probe)) => self.mqtt.topics.credits.entry(from).or_default().echo(probe),
                 None => {}
             },
             Task::Connected(ticket, connected) => self.client_connected(&ticket, connected, io),
             Task::Step(ticket, reason) => self.frame_step(&ticket, 0, reason, io),
             Task::Queued(queued) => self.queue_row_committed(*queued, io),
             Task::SendQueue(client) => self.send_queue(&client, io),
-            Task::DeliverOnce(deliver) => self.deliver_at_most_once(&deliver),
+            Task::DeliverOnce(deliver) => self.deliver_at_most_once(&deliver, io),
             Task::Expel(account, why) => {
                 self.disconnect_clients(&account.into(), why, io);
             }

@@ -20,7 +20,7 @@ pub struct PeerMessage {
     /// The number that a query shares with its reply; 0 if no reply is wanted.
     #[prost(uint64, tag = "1")]
     pub(super) call: u64,
-    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub(super) body: Option<PeerBody>,
 }
 
@@ -40,6 +40,11 @@ pub(super) enum PeerBody {
     /// A message with QoS 0.
     #[prost(message, tag = "6")]
     Deliver(Deliver),
+    /// Answered at once by its echo: what was sent before has been taken.
+    #[prost(uint64, tag = "7")]
+    Probe(u64),
+    #[prost(uint64, tag = "8")]
+    Echo(u64),
 }
 
 impl PeerBody {

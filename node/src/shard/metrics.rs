@@ -26,6 +26,7 @@ const REFUSALS: &[&str] = &[
     "mqtt-publish",
     "mqtt-subscribe",
     "mqtt-groups",
+    "mqtt-behind",
     "forward-timeout",
     "outbox-full",
     "delivery-deadline",

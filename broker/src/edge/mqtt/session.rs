@@ -181,6 +181,7 @@ impl Session {
         match notice {
             Notice::Connected(granted) => self.connected(granted, cx),
             Notice::Done(done) => self.done(&done, cx)?,
+            Notice::Probe(probe) => self.tell(Action::Echo(probe), cx),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),
             Notice::Flush(()) if cx.io.bytes.is_empty() => self.tell(Action::Flushed(()), cx),

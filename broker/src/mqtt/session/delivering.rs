@@ -7,10 +7,11 @@ use prost::Message as _;
 use super::{State, notice_to};
 use crate::link::{Conn, EdgeId, ShardId, ToEdge};
 use crate::mqtt::Task;
+use crate::mqtt::credit::DELIVERY_BYTES;
 use crate::mqtt::link::{Delivery, Fanout, Message, Notice, Options};
 use crate::mqtt::peer::Deliver;
 use crate::mqtt::rows::{ProgressRow, QueueRow, account_of};
-use crate::shard::{Effect, Io, Shard, Transaction};
+use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::Value;
 
@@ -105,7 +106,7 @@ impl Shard {
             .pipeline
             .is_committed(self.pipeline.waits_for(Some(deliver.service())))
         {
-            return self.deliver_at_most_once(&deliver);
+            return self.deliver_at_most_once(&deliver, io);
         }
         let mut transaction = deliver.transaction();
         transaction
@@ -115,7 +116,7 @@ impl Shard {
     }
 
     /// To the connected subscribers that get it with QoS 0: one message for all at an edge that get the same.
-    pub(in crate::mqtt) fn deliver_at_most_once(&mut self, deliver: &Deliver) {
+    pub(in crate::mqtt) fn deliver_at_most_once(&mut self, deliver: &Deliver, io: &mut Io<'_>) {
         let messages = &deliver.publication.messages;
         let qos = messages.first().map_or(0, |message| message.qos);
         let mut conns: Vec<((EdgeId, Recipient), Conn)> = Vec::new();
@@ -132,19 +133,34 @@ impl Shard {
             .chunk_by(|one, other| one.0 == other.0)
             .flat_map(|alike| alike.chunks(FANOUT_MAX))
         {
-            let [((edge, recipient), first), others @ ..] = alike else {
+            let Some(((edge, recipient), _)) = alike.first() else {
                 continue;
             };
             for message in messages {
-                let delivery = recipient.gets(message).into();
-                self.ready.push_back(if others.is_empty() {
-                    notice_to(*edge, *first, Notice::Deliver(delivery))
-                } else {
-                    let conns = alike.iter().map(|(_, conn)| conn.0).collect();
-                    Effect::Edge(*edge, ToEdge::MqttFanout(Box::new(Fanout { delivery, conns })))
-                });
+                let (delivery, conns) = (
+                    recipient.gets(message).into(),
+                    alike.iter().map(|(_, conn)| conn.0).collect(),
+                );
+                self.fan_out_to_edge(*edge, Fanout { delivery, conns }, io);
             }
         }
+    }
+
+    fn fan_out_to_edge(&mut self, edge: EdgeId, fanout: Fanout, io: &mut Io<'_>) {
+        let Some(&last) = fanout.conns.last() else { return };
+        let max = self.config.limits.mqtt.qos0_bytes_max;
+        let credit = self.mqtt.sessions.credits.entry(edge).or_default();
+        if !credit.take(fanout.conns.len() * DELIVERY_BYTES + fanout.delivery.encoded_len(), max) {
+            io.out.push(Output::Count(Event::Refused("mqtt-behind")));
+        } else if fanout.conns.len() == 1 {
+            self.ready
+                .push_back(notice_to(edge, Conn(last), Notice::Deliver(fanout.delivery)));
+        } else {
+            self.ready
+                .push_back(Effect::Edge(edge, ToEdge::MqttFanout(Box::new(fanout))));
+        }
+        let probe = credit.probe(max).map(Notice::Probe);
+        self.ready.extend(probe.map(|probe| notice_to(edge, Conn(last), probe)));
     }
 
     /// Queues the messages of a durable effect. Rows that do not fit into the batch that notes the effect go into batches before it, each of which

@@ -126,6 +126,7 @@ impl Shard {
                     .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
                 self.finish(transaction, io);
             }
+            (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
             (_, None) => {}
             (Action::Resume(received), _) => self.resume_client(&name, received, io),
             (Action::Received(seq), _) => self.delivery_received(&name, seq, io),

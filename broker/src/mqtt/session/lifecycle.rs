@@ -288,6 +288,7 @@ impl Shard {
     }
 
     pub(crate) fn mqtt_edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.mqtt.sessions.credits.remove(&edge);
         self.lose_clients(|client| client.edge == edge, io);
     }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 pub(crate) use queue::Queued;
 
+use super::credit::Credit;
 use super::index::{Index, with_prefix};
 use super::link::{Notice, Options};
 use super::rows::{SessionRow, account_of};
@@ -36,6 +37,8 @@ pub(crate) struct Sessions {
     subscriptions: Index<Options>,
     /// The deadline of each session without a connection.
     deadlines: BTreeSet<(u64, Box<str>)>,
+    /// For QoS 0 to edges.
+    credits: BTreeMap<EdgeId, Credit>,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,
     /// Messages to JIDs that wait for their recipient's shard, with their packet identifier if they have QoS 2.

@@ -12,6 +12,8 @@ mod routes;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::credit::Credit;
+use crate::link::ShardId;
 pub(super) use access::Accounts;
 pub(crate) use node::AsTopic;
 
@@ -19,6 +21,8 @@ pub(crate) use node::AsTopic;
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     pub(super) routes: routes::Routes,
+    /// For QoS 0 to the shards of subscribers.
+    pub(super) credits: BTreeMap<ShardId, Credit>,
     cache: cache::Cache,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,

@@ -8,6 +8,7 @@ use prost::Message;
 
 use super::access::Access;
 use crate::link::{Durable, ShardId};
+use crate::mqtt::credit::DELIVERY_BYTES;
 use crate::mqtt::index::Index;
 use crate::mqtt::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route};
 use crate::mqtt::rows::{RouteRow, account_of};
@@ -113,9 +114,21 @@ impl Shard {
             } else if is_durable {
                 self.enqueue_mqtt(transaction, shard, EffectBody::Deliver(deliver), io);
             } else {
-                transaction.effects.push(PeerBody::Deliver(deliver).to(shard, 0));
+                self.send_at_most_once(transaction, shard, deliver, io);
             }
         }
+    }
+
+    fn send_at_most_once(&mut self, transaction: &mut Transaction, to: ShardId, deliver: Deliver, io: &mut Io<'_>) {
+        let max = self.config.limits.mqtt.qos0_bytes_max;
+        let credit = self.mqtt.topics.credits.entry(to).or_default();
+        if credit.take(DELIVERY_BYTES + deliver.encoded_len(), max) {
+            transaction.effects.push(PeerBody::Deliver(deliver).to(to, 0));
+        } else {
+            io.out.push(Output::Count(Event::Refused("mqtt-behind")));
+        }
+        let probe = credit.probe(max).map(PeerBody::Probe);
+        transaction.effects.extend(probe.map(|probe| probe.to(to, 0)));
     }
 
     /// One member of each matching shared subscription (§4.8.2), in turns among those who may read the topic and, if any is, are connected.

@@ -27,6 +27,10 @@ pub struct MqttLimits {
     pub queue_bytes_max: usize,
     /// Unacknowledged deliveries to one client, unless its Receive Maximum is lower; the others wait in its queue.
     pub in_flight_max: u16,
+    /// Messages with QoS 0 under way from one shard to another or to an edge; beyond it they are dropped and counted as `mqtt-behind`.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub qos0_bytes_max: usize,
     /// Memory of each shard for the rights and the last QoS 0 value of topics; beyond it topics are evicted.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
@@ -41,6 +45,7 @@ impl MqttLimits {
             session_expiry_max: u32::try_from(self.session_expiry_max.as_secs()).unwrap_or(u32::MAX),
             queue_bytes_max: self.queue_bytes_max,
             in_flight_max: self.in_flight_max,
+            qos0_bytes_max: self.qos0_bytes_max,
             topic_cache_bytes: self.topic_cache_bytes,
         }
     }
@@ -55,6 +60,7 @@ impl Default for MqttLimits {
             session_expiry_max: Duration::from_secs(limits.session_expiry_max.into()),
             queue_bytes_max: limits.queue_bytes_max,
             in_flight_max: limits.in_flight_max,
+            qos0_bytes_max: limits.qos0_bytes_max,
             topic_cache_bytes: limits.topic_cache_bytes,
         }
     }
