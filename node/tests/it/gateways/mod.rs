@@ -1,6 +1,7 @@
 //! Gateways, by other projects' clients. The scripts are in `node/tests/interop/gateways`.
 
 mod http;
+mod mqtt;
 
 use std::{path::Path, process::Command};
 
