@@ -32,6 +32,16 @@ pub(super) fn is_wild(key: &str) -> bool {
         .is_some_and(|(_, levels)| levels.contains(WILDCARDS))
 }
 
+/// A topic or filter as clients write it.
+pub(super) fn unqualified(name: &str) -> &str {
+    name.split_once('/').unwrap_or_default().1
+}
+
+/// Whether a client's topic or filter is the server's, and names no pubsub node.
+pub(super) fn is_reserved(name: &str) -> bool {
+    name.starts_with('$') && matches!(name.split('/').next(), Some("$xmpp" | "$SYS" | "$share"))
+}
+
 /// The entries whose keys begin with `prefix`.
 pub(super) fn with_prefix<'m, V, P: AsRef<str>>(
     map: &'m BTreeMap<Box<str>, V>,
@@ -87,14 +97,19 @@ impl<V> Index<V> {
             if with_prefix(&self.wild, &path).next().is_none() {
                 continue;
             }
+            // §4.7.2: no wildcard matches a first level that begins with `$`.
+            let takes_wildcards = length > 0 || !levels.starts_with('$');
             if let Some(rest) = rest {
                 let (next, rest) = rest
                     .split_once('/')
                     .map_or((rest, None), |(next, rest)| (next, Some(rest)));
-                open.extend([(path.len(), next, rest), (path.len(), "+", rest)]);
+                open.push((path.len(), next, rest));
+                open.extend(takes_wildcards.then_some((path.len(), "+", rest)));
             }
-            path.push_str("#\0");
-            found.extend(with_prefix(&self.wild, &path));
+            if takes_wildcards {
+                path.push_str("#\0");
+                found.extend(with_prefix(&self.wild, &path));
+            }
         }
         found
     }
@@ -151,11 +166,11 @@ mod tests {
     }
 
     fn filters() -> Vec<String> {
-        let paths = paths(&["", "a", "a-", "+", "#"]).into_iter();
+        let paths = paths(&["", "a", "a-", "$", "+", "#"]).into_iter();
         paths.filter(|filter| is_filter(filter)).collect()
     }
 
-    const LEVELS: [&str; 5] = ["", "a", "a-", "a0", "b"];
+    const LEVELS: [&str; 5] = ["", "a", "a-", "a0", "$"];
 
     #[test]
     fn the_index_finds_what_comparing_every_filter_finds() {
@@ -166,7 +181,10 @@ mod tests {
         for topic in paths(&LEVELS) {
             let mut found: Vec<_> = index.matching(&topic).into_iter().map(|(_, filter)| *filter).collect();
             found.sort();
-            let expected: Vec<_> = filters.iter().filter(|filter| matches(filter, &topic)).collect();
+            let expected: Vec<_> = filters
+                .iter()
+                .filter(|filter| matches(unqualified(filter), unqualified(&topic)))
+                .collect();
             assert_eq!(found, expected, "{topic}");
         }
     }

@@ -7,6 +7,7 @@ use super::messages::TO_JID;
 use super::{Ticket, qualified, transaction_of};
 use crate::mqtt::Task;
 use crate::mqtt::calls::Call;
+use crate::mqtt::index::is_reserved;
 use crate::mqtt::link::{self, Message};
 use crate::mqtt::peer::{EffectBody, PeerBody, Publish};
 use crate::mqtt::rows::received_key;
@@ -37,7 +38,7 @@ impl Shard {
         if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
             return Err(Reason::TOPIC_NAME_INVALID);
         }
-        if topic.starts_with('$') || self.is_client_barred(client) {
+        if is_reserved(topic) || self.is_client_barred(client) {
             return Err(Reason::NOT_AUTHORIZED);
         }
         qualified(&self.config, client, topic)

@@ -7,6 +7,7 @@ use super::subscribing::Scope;
 use super::{State, Ticket, transaction_of};
 use crate::link::ShardId;
 use crate::mqtt::calls::Call;
+use crate::mqtt::index::unqualified;
 use crate::mqtt::link::{Notice, Options};
 use crate::mqtt::peer::{PeerBody, Read, Reply};
 use crate::mqtt::rows::{SubscriptionRow, subscription_key};
@@ -32,11 +33,6 @@ impl Retrieval {
             self.pages.retain(|(_, read)| read.filter != filter);
         }
     }
-}
-
-/// A filter as its client wrote it.
-fn unqualified(filter: &str) -> &str {
-    filter.split_once('/').unwrap_or_default().1
 }
 
 impl Shard {

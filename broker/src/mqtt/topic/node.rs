@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Topics;
 use super::access::Access;
 use crate::link::ShardId;
+use crate::mqtt::index::is_reserved;
 use crate::mqtt::link::Message;
 use crate::mqtt::peer::Publication;
 use crate::mqtt::rows::{RetainedRow, retained_key};
@@ -48,7 +49,7 @@ impl Evaluation<'_> {
     /// Whether MQTT can name the node.
     pub(super) fn has_topic_name(&self) -> bool {
         let name = self.address.node.as_str();
-        self.can_be_topic() && topic::is_name(name) && !name.starts_with('$')
+        self.can_be_topic() && topic::is_name(name) && !is_reserved(name)
     }
 
     /// Whether the node that these items create is a topic: they are payloads of a gateway.

@@ -4,7 +4,7 @@ use prost::Message as _;
 
 use super::access::reads;
 use crate::link::ShardId;
-use crate::mqtt::index::{is_wild, literal_prefix, seek_after};
+use crate::mqtt::index::{is_wild, literal_prefix, seek_after, unqualified};
 use crate::mqtt::link::Message;
 use crate::mqtt::peer::{PeerBody, Read, Reply, transaction_of_topic};
 use crate::mqtt::rows::{RetainedRow, retained_key, topic_of_retained};
@@ -66,7 +66,7 @@ impl Shard {
                 if bytes >= PAGE_BYTES {
                     return Some(name.to_owned());
                 }
-                if topic::matches(&read.filter, name)
+                if topic::matches(unqualified(&read.filter), unqualified(name))
                     && let Ok(row) = RetainedRow::decode(value.clone())
                     && let Some(message) = self.retained_for(&read.account, name, &row, io)
                 {

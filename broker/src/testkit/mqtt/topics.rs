@@ -153,6 +153,18 @@ fn messages_expire_while_they_are_queued_or_retained() {
 }
 
 #[test]
+fn a_leading_wildcard_skips_names_with_a_dollar() {
+    let mut world = world();
+    for (filter, values) in [("#", 0), ("+/b", 0), ("$a/+", 2), ("$a/b", 2)] {
+        let client = world.client("ann/c");
+        world.publish(client, retained("$a/b", "kept"));
+        world.subscribe(client, filter, options(0));
+        world.publish(client, message("$a/b", "live", 0));
+        assert_eq!(world.got(client).len(), values, "{filter}");
+    }
+}
+
+#[test]
 fn no_local_and_unsubscribe_stop_deliveries() {
     let mut world = world();
     let (own, other) = (world.client("ann/own"), world.subscriber("ann/other", "t/#", 1));
