@@ -86,7 +86,7 @@ impl Rig {
                     credentials,
                 },
                 io,
-            )
+            );
         });
         assert_eq!(rig.shard_gets(), ["connect"]);
         rig
