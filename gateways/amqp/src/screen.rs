@@ -24,6 +24,12 @@ const LINKS_MAX: usize = 256;
 /// Bytes of one connection's messages that wait to be published. More: `amqp:resource-limit-exceeded`.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
+/// Deliveries of one disposition, whose range the library walks through.
+const DISPOSED_MAX: u32 = 1 << 16;
+
+/// The shortest period of heartbeats that a client may ask for.
+const IDLE_TIMEOUT_MILLIS_MIN: u32 = 100;
+
 /// What a buffered frame counts besides its bytes.
 const FRAME_OVERHEAD_BYTES: usize = 512;
 
@@ -94,6 +100,15 @@ impl Screen {
             .ok_or_else(undecodable)?;
         let channel = decoded.channel;
         match decoded.body {
+            FrameBody::Open(open) if matches!(open.idle_time_out, Some(1..IDLE_TIMEOUT_MILLIS_MIN)) => {
+                return Err(error(AmqpError::InvalidField, "idle-time-out is too short"));
+            }
+            FrameBody::Disposition(range) if range.last > Some(range.first.saturating_add(DISPOSED_MAX)) => {
+                return Err(error(
+                    AmqpError::InvalidField,
+                    "a disposition covers too many deliveries",
+                ));
+            }
             FrameBody::Attach(attach) => self.attach((channel, attach.handle.0))?,
             FrameBody::Detach(detach) => drop(self.links.remove(&(channel, detach.handle.0))),
             FrameBody::End(_) => self.links.retain(|id, _| id.0 != channel),
