@@ -13,6 +13,7 @@ use heronry_xmpp::xml::{Element, Limits, XmlError};
 const LIMITS: Limits = Limits {
     stanza_bytes_max: usize::MAX,
     depth_max: 64,
+    namespace_bytes_max: 256,
     namespaces_max: u16::MAX,
     ..Limits::after_auth()
 };

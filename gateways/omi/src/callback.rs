@@ -130,26 +130,13 @@ impl Push {
         loop {
             let tree = updates.next().await?;
             let reply = self.deliver(vec![Outcome::ok().with_tree(tree)]).await;
-            if reply.is_some_and(|reply| self.is_cancelled_by(reply)) {
+            if reply.is_some_and(|reply| cancels(reply, &self.id)) {
                 return Ok(());
             }
             if let Some(job) = job.filter(|_| !updates.state.is_periodic()) {
                 job.save(&updates.state).await?;
             }
         }
-    }
-
-    /// A callback has not logged in, so all it may piggy-back on its reply is the end of its own subscription.
-    fn is_cancelled_by(&self, reply: Envelope) -> bool {
-        let mut piggybacked = reply
-            .into_outcomes()
-            .into_iter()
-            .filter_map(|outcome| outcome.piggyback);
-        piggybacked.any(|envelope| {
-            envelope
-                .requests()
-                .any(|request| request.verb == Verb::Cancel && request.ids.contains(&self.id))
-        })
     }
 
     /// Returns the callback's reply. Results that it refuses, or does not take within the ttl, are dropped.
@@ -205,4 +192,46 @@ pub(crate) fn post(url: &str, envelope: &Envelope) -> Outgoing {
 
 pub(crate) fn parse_jid(text: &str) -> Result<Jid, Error> {
     Jid::parse(text).map_err(|_| bad_request("xmpp: must be followed by a JID"))
+}
+
+/// A callback has not logged in, so all it may piggy-back on its reply is the end of its own subscription.
+fn cancels(reply: Envelope, id: &str) -> bool {
+    let mut piggybacked = reply
+        .into_outcomes()
+        .into_iter()
+        .filter_map(|outcome| outcome.piggyback);
+    piggybacked.any(|envelope| {
+        envelope
+            .requests()
+            .any(|request| request.verb == Verb::Cancel && request.ids == [id])
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::envelope::{Request, Ttl};
+
+    #[test]
+    fn a_callback_cancels_only_its_own_subscription() {
+        for (verb, id, expected) in [
+            (Verb::Cancel, "7", true),
+            (Verb::Cancel, "8", false),
+            (Verb::Read, "7", false),
+        ] {
+            let piggyback = Some(Envelope::request(
+                Dialect::V2,
+                Ttl::Connection,
+                Request::about(verb, id),
+            ));
+            let reply = Envelope::response(
+                Dialect::V2,
+                vec![Outcome {
+                    piggyback,
+                    ..Outcome::ok()
+                }],
+            );
+            assert_eq!(cancels(reply, "7"), expected);
+        }
+    }
 }

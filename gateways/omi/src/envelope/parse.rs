@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use heronry_gateway::{Error, xml};
 use heronry_xmpp::xml::Element;
+use url::{Position, Url};
 
 use super::{Envelope, Interval, Msg, Outcome, Part, Query, Request, Ttl, Verb};
 use crate::{
@@ -171,8 +172,14 @@ fn msg(parent: &Element) -> Result<Option<Msg>, Error> {
 }
 
 fn node(node: &Element) -> Result<String, Error> {
-    let uri = url::Url::parse(&trimmed(node));
-    uri.map(String::from).map_err(|_| bad_request("<node> must be a URI"))
+    let uri = Url::parse(&trimmed(node)).ok().filter(is_strict);
+    uri.map(String::from).ok_or_else(|| bad_request("<node> must be a URI"))
+}
+
+/// The URL parser tolerates what an `xs:anyURI` may not have, and a result repeats its node.
+fn is_strict(uri: &Url) -> bool {
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    uri.as_str().split('%').skip(1).all(is_escape) && !uri[Position::BeforePath..].contains(['[', ']', '#'])
 }
 
 fn is_device(element: &Element) -> Result<bool, Error> {

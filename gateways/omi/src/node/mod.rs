@@ -207,7 +207,7 @@ impl Exchange<'_> {
             ));
         }
         let (subscription, failures) = Subscription::start(self.session, read.tree()?.leaves(), interval).await?;
-        if !failures.is_empty() {
+        if !failures.is_empty() && interval != Interval::NewItems {
             return Ok(failures.after(None));
         }
         if let Some(callback) = callback {

@@ -39,7 +39,10 @@ const IN_FLIGHT_MAX: usize = 8;
 pub(crate) struct Failures(BTreeMap<u16, (Error, Vec<Path>)>);
 
 impl Failures {
-    pub(crate) fn add(&mut self, path: Path, error: Error) {
+    pub(crate) fn add(&mut self, path: Path, mut error: Error) {
+        if error.kind == ErrorKind::NotFound {
+            error = not_found();
+        }
         let (_, paths) = self
             .0
             .entry(error.status().as_u16())
@@ -91,7 +94,7 @@ pub(crate) async fn expand(
             list(session, prefix, leaf, depth, &mut paths).await?;
         }
         if paths.len() == before && leaf.depth() > 0 {
-            failures.add(leaf.clone(), Error::new(ErrorKind::NotFound, "there is no such Object"));
+            failures.add(leaf.clone(), not_found());
         }
     }
     Ok(paths)
@@ -122,6 +125,10 @@ async fn list(
         };
     }
     check_count(usize::MAX)
+}
+
+fn not_found() -> Error {
+    Error::new(ErrorKind::NotFound, "the paths in the msg do not exist")
 }
 
 fn check_count(paths: usize) -> Result<(), Error> {
