@@ -61,6 +61,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &sm::SPEC,
         &csi::SPEC,
         &heronry_xmpp::xep::component::SPEC,
+        &heronry_xmpp::xep::component::SPEC_GATEWAYS,
         &stream::websocket::SPEC,
         &bosh::SPEC,
         &bosh::SPEC_XMPP,

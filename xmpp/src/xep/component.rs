@@ -16,6 +16,15 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
+/// Registration at the component of a gateway.
+pub static SPEC_GATEWAYS: Spec = Spec {
+    document: "XEP-0100",
+    title: "Gateway Interaction",
+    version: "1.0",
+    host_features: &[],
+    account_features: &[],
+};
+
 /// The text of the `<handshake/>` that proves knowledge of `secret` on the stream with this id (§3).
 pub fn handshake(stream_id: &str, secret: &str) -> String {
     let hash = Sha1::new().chain_update(stream_id).chain_update(secret).finalize();
