@@ -20,14 +20,20 @@ const USAGE: &str = "usage: HERONRY_GATEWAY__SECRET=SECRET lines DOMAIN BROKER L
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let [_, domain, broker, listen] = Vec::from_iter(env::args()).try_into().map_err(|_| USAGE)?;
     let secret = env::var("HERONRY_GATEWAY__SECRET").map_err(|_| USAGE)?;
-    let gateway = Gateway::new(Config::new(&domain, broker.parse()?, Secret::new(secret.as_bytes())))?;
+    start(&domain, &broker, &secret, &listen)?;
+    println!("listening at {listen}");
+    Ok(tokio::signal::ctrl_c().await?)
+}
+
+/// Connects to the broker's `gateway.accept` and listens for devices.
+pub fn start(domain: &str, broker: &str, secret: &str, listen: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let gateway = Gateway::new(Config::new(domain, broker.parse()?, Secret::new(secret.as_bytes())))?;
     let shared = gateway.clone();
     gateway.accept("LISTEN", &[listen.parse()?], move |socket, peer| {
         let gateway = shared.clone();
         async move { serve(&gateway, socket, peer.ip()).await.unwrap_or(()) }
     })?;
-    println!("listening at {listen}");
-    Ok(tokio::signal::ctrl_c().await?)
+    Ok(())
 }
 
 /// Serves one device, which is available as long as its session is held.

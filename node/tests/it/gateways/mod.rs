@@ -1,7 +1,10 @@
 //! Gateways, by other projects' clients. The scripts are in `node/tests/interop/gateways`.
 
+mod amqp;
 mod http;
 mod mqtt;
+mod omi;
+mod smallest;
 
 use std::{path::Path, process::Command};
 

@@ -1,0 +1,66 @@
+"""Piggy-backing: romeo is a fridge that only ever calls out."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+from bench import Bench, Receiver, run, until
+from omi_peer import Peer, Response, odf, request, result, settings, single
+
+DEVICE = {"targetType": "device"}
+
+
+def call_in(fridge: Peer) -> Response:
+    return fridge.write("romeo/power", 43)
+
+
+def check_a_fridge_answers_ten_reads_in_a_row_while_a_core_dies(bench: Bench) -> None:
+    cores, edges = bench.cluster(*settings(bench, port=0))
+    first, second = (edge.announced_port("gateway.omi.listen") for edge in edges)
+    owner, fridges = Peer(bench, port=first), [Peer(bench, "romeo", "1.0", port) for port in (first, second)]
+    ids = [owner.read(f"romeo/shelf{n}", -1, **DEVICE).expect(202).id for n in range(10)]
+    response = call_in(fridges[1])
+    for n in range(10):
+        assert response.piggyback.find("{*}read") is not None and response.names == [f"shelf{n}"]
+        if n == 5:
+            max(cores, key=lambda core: core.metric("heronry_shard_sessions")).kill()
+        response = fridges[n % 2].send(result(f"romeo/shelf{n}", n))
+    assert response.expect(200).piggyback is None
+    assert [owner.poll(id_).values for id_ in ids] == [[str(n)] for n in range(10)]
+
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(owner.read, "romeo/door", **DEVICE)
+        until(lambda: call_in(fridges[1]).names == ["door"])
+        fridges[1].send(result("romeo/door", "shut"))
+        # Sooner than the request's own timeout, after which it would look by itself.
+        assert waiting.result(timeout=25).values == ["shut"]
+
+
+def check_commands_wait_expire_and_are_cancelled(bench: Bench) -> None:
+    (_, owner), fridge, receiver = single(bench), Peer(bench, "romeo"), Receiver(bench)
+    owner.read("nobody/t", **DEVICE).expect(404)
+    owner.read("romeo/t", 0.2, **DEVICE).expect(503)
+    owner.cancel(owner.read("romeo/t", -1, **DEVICE).id).expect(200)
+    assert call_in(fridge).piggyback is None
+
+    written = owner.write("romeo/setpoint", 3.5, 600, callback=receiver.url, **DEVICE).expect(200).id
+    arguments = f"<value type='odf'><Objects>{odf('for/minutes', '<value>20</value>')}</Objects></value>"
+    called = owner.send(request("call", odf("romeo/defrost", arguments)), -1).id
+    opaque = owner.send("<write msgformat='csv'><nodeList><node>xmpp:romeo@localhost</node></nodeList><msg>1,2</msg></write>", -1).id
+    got = call_in(fridge)
+    assert (got.id, got.values) == (written, ["3.5"]) and 0 < float(got.piggyback.get("ttl")) < 600
+    assert call_in(fridge).piggyback is None, "one at a time"
+    owner.poll(called).expect(202)
+    assert fridge.send(result()).names == ["defrost", "minutes"]
+    assert Response(receiver.next().body).expect(200).id == written
+
+    owner.cancel(called).expect(200)
+    assert fridge.send(result("romeo/defrost", "late")).all("msg")[0].text == "1,2"
+    question = fridge.envelope(request("read", odf("romeo/power")))
+    assert fridge.send(result(more=question).replace("200", "501")).values == ["43"]
+    assert owner.poll(opaque).expect(501).all("node")[0].text == "xmpp:romeo@localhost"
+    owner.poll(opaque).expect(404)
+    owner.send(request("read", odf("romeo/t"), **DEVICE) * 64, -1).expect(*[202] * 64)
+    owner.read("romeo/t", -1, **DEVICE).expect(429)
+
+
+if __name__ == "__main__":
+    run(globals())
