@@ -51,6 +51,15 @@ pub static FEATURES: &[&dyn Feature] = &[
 /// What is done with messages, whoever asks for it: no requests.
 pub(crate) static MESSAGES: &[&Spec] = &[&stored::SPEC, &delay::SPEC, &hints::SPEC, &stanza_ids::SPEC, &amp::SPEC];
 
+/// Spoken by the HTTP gateway, as a client of devices.
+static HTTP_OVER_XMPP: Spec = Spec {
+    document: "XEP-0332",
+    title: "HTTP over XMPP transport",
+    version: "0.5.1",
+    host_features: &[],
+    account_features: &[],
+};
+
 /// What the broker speaks, for disco, docs/extensions.md and the DOAP file: stream-level extensions first, then [`FEATURES`].
 pub fn specs() -> impl Iterator<Item = &'static Spec> {
     let streams = [
@@ -108,6 +117,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &rsm::SPEC,
         &date_time::SPEC,
         &forwarding::SPEC,
+        &HTTP_OVER_XMPP,
     ];
     streams
         .chain(stream::SPECS)

@@ -75,28 +75,33 @@ impl Tunnel<'_> {
         let body = body.ok_or_else(|| Error::new(ErrorKind::BadRequest, "the request cannot be forwarded"))?;
         let device = self.device.clone();
         let tap = self.session.tap(move |stanza| stanza.from.as_ref() == Some(&device));
-        let (data, chunks) = encode(&body);
-        let req = self.req(&head, resource, body.len()).with_children(data);
-        let client = self.session.client();
-        let asking = async {
-            Ok::<_, Error>(
-                client
-                    .request(heronry_client::Request::set(req).to(self.device.clone()))
-                    .await?,
-            )
+        let resp = match self.ask(self.req("req", &head, resource, body.len()), &body).await {
+            // slixmpp knows the element only by another name.
+            Err(error) if error.kind == ErrorKind::Unsupported => {
+                self.ask(self.req("request", &head, resource, body.len()), &body).await
+            }
+            resp => resp,
         };
+        resp?
+            .and_then(|resp| self.response(&resp, tap))
+            .ok_or_else(|| failure("has sent a malformed response"))
+    }
+
+    async fn ask(&self, req: Element, body: &[u8]) -> Result<Option<Element>, Error> {
+        let (data, chunks) = encode(body);
+        let request = heronry_client::Request::set(req.with_children(data)).to(self.device.clone());
+        let client = self.session.client();
+        let asking = async { client.request(request).await.map_err(Error::from) };
         let sending = async {
             for chunk in &chunks {
                 client.send(message(&self.device, chunk)).await?;
             }
             Ok(())
         };
-        let (resp, ()) = futures::try_join!(asking, sending)?;
-        resp.and_then(|resp| self.response(&resp, tap))
-            .ok_or_else(|| failure("has sent a malformed response"))
+        futures::try_join!(asking, sending).map(|(resp, ())| resp)
     }
 
-    fn req(&self, head: &Parts, resource: &str, body_bytes: usize) -> Element {
+    fn req(&self, name: &'static str, head: &Parts, resource: &str, body_bytes: usize) -> Element {
         let length = body_bytes.to_string();
         let passed = head
             .headers
@@ -110,7 +115,7 @@ impl Tunnel<'_> {
                     .with_attr("name", name)
                     .with_text(value)
             });
-        Element::new("req", NS)
+        Element::new(name, NS)
             .with_attr("method", head.method.as_str())
             .with_attr("resource", resource)
             .with_attr("version", "1.1")

@@ -4,11 +4,13 @@ import asyncio
 import base64
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import patch
 from xml.etree.ElementTree import SubElement
 
 from bench import Bench, Client, Node, run, tool, xmpp
 from curl import PORT, single
 from slixmpp import Iq
+from slixmpp.plugins.xep_0332.stanza import HTTPRequest, HTTPResponse
 from things import inbox, take
 
 NS = "{urn:xmpp:http}"
@@ -32,6 +34,7 @@ async def device(node: Node) -> Client:
             message.send()
 
     async def serve(iq: Iq) -> None:
+        assert iq.xml[0].tag == NS + HTTPRequest.name
         request, reply = iq["http-req"], iq.reply()
         code, headers, text = {
             "/": (200, {"Content-Type": "text/html", "Set-Cookie": "own=1; Domain=pages.localhost"}, PAGE),
@@ -81,6 +84,9 @@ def check_a_page_at_its_own_host(bench: Bench) -> None:
     browse(bench, "host", f"gateway.http.pages_url=http://*.pages.localhost:{PORT}")
 
 
+# slixmpp deviates from the XEP in these names.
+@patch.object(HTTPRequest, "name", "req")
+@patch.object(HTTPResponse, "name", "resp")
 def check_encodings_and_the_end_of_a_link(bench: Bench) -> None:
     node, api = single(bench)
     token = api(201, "POST", "/v1/tokens").json()
