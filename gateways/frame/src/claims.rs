@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::{Error, ErrorKind, Gateway, Record, Store, link::ping, lock, metrics, peers::PEER_TIMEOUT, retry::Backoff};
 
 /// Between scans that nothing has asked for; they repair what a lost notice has left.
-const SCAN_INTERVAL: Duration = Duration::from_secs(300);
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 const SCAN_RETRY_MAX: Duration = Duration::from_secs(5);
 const RESTART_MAX: Duration = Duration::from_secs(60);
 

@@ -112,7 +112,12 @@ pub struct Limits {
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub body_bytes_max: usize,
-    /// Bytes of messages or events that wait for one slow reader; then its stream ends.
+    /// Bytes of all HTTP requests in progress; the next gets status 503.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub bodies_bytes_max: usize,
+    /// Bytes that wait for one slow reader or callback. Further values are read from their topic later, as far as it stores them; a stream of
+    /// messages or connection events ends.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub queue_bytes_max: usize,
@@ -132,6 +137,7 @@ impl Default for Limits {
             request_timeout: Duration::from_secs(30),
             payload_bytes_max: 92 << 10,
             body_bytes_max: 1 << 20,
+            bodies_bytes_max: 256 << 20,
             queue_bytes_max: 4 << 20,
             tokens_per_account_max: 100,
             jobs_per_account_max: 1000,

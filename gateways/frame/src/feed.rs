@@ -53,6 +53,11 @@ impl Feed {
         value.ok_or_else(|| Error::new(ErrorKind::Unavailable, "the subscription has ended"))
     }
 
+    /// See [`Subscription::missed`].
+    pub const fn missed(&self) -> u64 {
+        self.subscription.missed()
+    }
+
     /// Names the value that was taken last, until it is committed. The name is the same when the value is repeated after a restart.
     pub fn sequence(&self) -> String {
         format!("{}+{}", self.committed, self.taken)

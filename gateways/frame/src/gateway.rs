@@ -8,6 +8,7 @@ use rustls::{
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) claims: Claims,
     pub(crate) listeners: Listeners,
     pub(crate) stopped: CancellationToken,
+    /// Bytes for the bodies of HTTP requests.
+    pub(crate) bodies: Semaphore,
     trust: Trust,
     http: HttpClient,
 }
@@ -47,6 +50,7 @@ impl Gateway {
             claims: Claims::default(),
             listeners: Listeners::default(),
             stopped: CancellationToken::new(),
+            bodies: Semaphore::new(config.limits.bodies_bytes_max.min(Semaphore::MAX_PERMITS)),
             trust: trust(config.broker_ca.as_deref())?,
             http: HttpClient::new(&config.callbacks, config.limits.body_bytes_max)?,
             config,

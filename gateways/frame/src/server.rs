@@ -12,8 +12,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header},
     response::{IntoResponse as _, Response},
 };
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use http_body_util::BodyExt as _;
 use hyper::{
     body::{Body as _, Incoming},
     server::conn::http1,
@@ -26,6 +25,7 @@ use hyper_util::{
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
+    sync::SemaphorePermit,
     time::timeout,
 };
 use tokio_util::{either::Either, io::InspectReader, sync::CancellationToken};
@@ -115,8 +115,10 @@ impl Gateway {
 
     async fn handle(self, request: Request<Incoming>, peer: IpAddr, router: Router) -> Result<Response, Infallible> {
         let (mut head, body) = request.into_parts();
-        let body = match self.read_body(body).await {
-            Ok(body) => Body::from(body),
+        let late = |_| Err((StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time\n"));
+        let read = timeout(self.limits().request_timeout, self.read_body(body)).await;
+        let (body, _room) = match read.unwrap_or_else(late) {
+            Ok(read) => read,
             Err((status, text)) => {
                 metrics::limited("body");
                 return Ok((status, [(header::CONNECTION, "close")], text).into_response());
@@ -135,26 +137,27 @@ impl Gateway {
         Ok(response)
     }
 
-    async fn read_body(&self, body: Incoming) -> Result<Bytes, (StatusCode, String)> {
-        let max = self.limits().body_bytes_max;
-        let too_large = || {
-            (
-                StatusCode::PAYLOAD_TOO_LARGE,
-                format!("a body has at most {max} bytes\n"),
-            )
+    /// Only bytes that have arrived count against `bodies_bytes_max`: announcing a large body takes nothing from others.
+    async fn read_body(&self, mut body: Incoming) -> Result<(Body, SemaphorePermit<'_>), (StatusCode, &'static str)> {
+        let reserve = |bytes: usize| {
+            let room = self.0.bodies.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
+            room.map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, "too many requests are in progress\n"))
         };
-        if body.size_hint().lower() > max as u64 {
-            return Err(too_large());
+        let (mut bytes, mut room) = (Vec::new(), reserve(0)?);
+        while body.size_hint().lower().saturating_add(bytes.len() as u64) <= self.limits().body_bytes_max as u64 {
+            let Some(frame) = body.frame().await else {
+                return Ok((bytes.into(), room));
+            };
+            let frame = frame.map_err(|_| (StatusCode::BAD_REQUEST, "the body is incomplete\n"))?;
+            if let Some(data) = frame.data_ref() {
+                room.merge(reserve(data.len())?);
+                bytes.extend_from_slice(data);
+            }
         }
-        match timeout(self.limits().request_timeout, Limited::new(body, max).collect()).await {
-            Ok(Ok(body)) => Ok(body.to_bytes()),
-            Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-            Ok(Err(_)) => Err((StatusCode::BAD_REQUEST, "the body is incomplete\n".to_owned())),
-            Err(_) => Err((
-                StatusCode::REQUEST_TIMEOUT,
-                "the body did not arrive in time\n".to_owned(),
-            )),
-        }
+        Err((
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "the body exceeds limits.gateway.body_bytes_max\n",
+        ))
     }
 
     /// The last address of the chain that is no trusted proxy.

@@ -7,9 +7,11 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use heronry_client::pubsub::{Change, Following, SubscribeOptions, Subscribed, SubscriptionState};
+use heronry_client::pubsub::{Change, Following, Missed, SubscribeOptions, Subscribed, SubscriptionState};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Error, ErrorKind, Position, Topic, Value, lock};
+use crate::{Error, ErrorKind, Position, Topic, Value, lock, metrics};
 
 /// The broker's subscription to a topic; locked while it is made or ended.
 type Shared = Arc<tokio::sync::Mutex<Option<Subscribed>>>;
@@ -18,14 +20,32 @@ type Shared = Arc<tokio::sync::Mutex<Option<Subscribed>>>;
 #[derive(Default)]
 pub(crate) struct Followers(Mutex<HashMap<String, (usize, Shared)>>);
 
-/// The values of a topic, in order. What a slow reader misses is fetched from the topic, as far as it is still stored.
+/// The values of a topic, in order. What does not fit a slow reader's queue is fetched from the topic, as far as it is still stored.
 #[derive(Debug)]
 pub struct Subscription {
     share: Share,
+    /// Bounded by the permits in it.
+    queue: mpsc::UnboundedReceiver<Queued>,
+    position: Option<Position>,
+    missed: u64,
+    _reading: AbortOnDropHandle<Option<()>>,
+}
+
+#[derive(Debug)]
+struct Queued {
+    value: Value,
+    missed: u64,
+    _room: OwnedSemaphorePermit,
+}
+
+/// Makes values of a node's changes.
+struct Reader {
+    topic: String,
     following: Following,
     /// Read already.
     ahead: Option<Change>,
-    position: Option<Position>,
+    /// Where the last gap began, and how many of its values have not been recovered.
+    gap: (Option<Position>, u64),
 }
 
 /// Unsubscribes when the last one is dropped.
@@ -63,11 +83,20 @@ impl Topic {
                 "the topic's owner has to approve subscribers",
             ));
         }
-        Ok(Subscription {
-            share,
+        let (sender, queue) = mpsc::unbounded_channel();
+        let reader = Reader {
+            topic: self.name().to_owned(),
             following,
             ahead: None,
+            gap: (None, 0),
+        };
+        let reading = tokio::spawn(reader.fill(sender, self.session.gateway.limits().queue_bytes_max));
+        Ok(Subscription {
+            share,
+            queue,
             position,
+            missed: 0,
+            _reading: AbortOnDropHandle::new(reading),
         })
     }
 
@@ -83,31 +112,81 @@ impl Topic {
 impl Subscription {
     /// The next value; `None` when the topic, the right to read it or the session is gone. Cancel safe.
     pub async fn next(&mut self) -> Option<Value> {
-        let topic = &self.share.topic;
-        let item = loop {
-            let change = match self.ahead.take() {
-                Some(change) if !topic.session.is_closed() => change,
-                _ => topic.session.while_open(self.following.next()).await??,
-            };
-            if let Change::Published(item) = change {
-                break item;
-            }
-        };
-        self.position = self.following.position().cloned();
-        // The position of recovered values follows the last of them.
-        self.ahead = self.following.next().now_or_never().flatten();
-        if self.ahead.is_none() {
-            self.position = self.following.position().cloned();
-        }
-        Some(Value {
-            position: self.position.clone(),
-            ..Value::of(topic.name(), item, Some(SystemTime::now()))
-        })
+        let queued = self.share.topic.session.while_open(self.queue.recv()).await??;
+        self.position.clone_from(&queued.value.position);
+        self.missed = queued.missed;
+        Some(queued.value)
+    }
+
+    /// How many changes of the topic could not be recovered in the gap that the last value has ended; usually 0.
+    pub const fn missed(&self) -> u64 {
+        self.missed
     }
 
     /// Where to resume without missing a value that was not taken. Recovered values may be repeated from there.
     pub const fn position(&self) -> Option<&Position> {
         self.position.as_ref()
+    }
+}
+
+impl Reader {
+    async fn fill(mut self, queue: mpsc::UnboundedSender<Queued>, bytes_max: usize) -> Option<()> {
+        let bytes_max = bytes_max.clamp(1, u32::MAX as usize);
+        let room = Arc::new(Semaphore::new(bytes_max));
+        loop {
+            let (value, missed) = self.next().await?;
+            if missed > 0 {
+                metrics::limited("queue");
+            }
+            let properties = value
+                .payload
+                .properties
+                .iter()
+                .map(|(name, text)| name.len() + text.len());
+            let bytes = size_of::<Queued>() + value.topic.len() + value.payload.bytes.len() + properties.sum::<usize>();
+            let _room = Arc::clone(&room)
+                .acquire_many_owned(bytes.min(bytes_max) as u32)
+                .await
+                .ok()?;
+            queue.send(Queued { value, missed, _room }).ok()?;
+        }
+    }
+
+    async fn next(&mut self) -> Option<(Value, u64)> {
+        let item = loop {
+            let change = match self.ahead.take() {
+                Some(change) => change,
+                None => self.following.next().await?,
+            };
+            match change {
+                Change::Published(item) => break item,
+                Change::Missed(Missed::Recovered(count) | Missed::Lost(count)) => {
+                    self.gap = (self.following.position().cloned(), self.gap.1 + count);
+                }
+                _ => {}
+            }
+        };
+        // Recovered values have no positions of their own: one follows the last of them.
+        let mut position = self.following.position().cloned();
+        if position == self.gap.0 {
+            self.gap.1 = self.gap.1.saturating_sub(1);
+        }
+        self.ahead = self.following.next().now_or_never().flatten();
+        if self.ahead.is_none() {
+            position = self.following.position().cloned();
+        }
+        let missed = if position == self.gap.0 {
+            0
+        } else {
+            std::mem::take(&mut self.gap.1)
+        };
+        Some((
+            Value {
+                position,
+                ..Value::of(&self.topic, item, Some(SystemTime::now()))
+            },
+            missed,
+        ))
     }
 }
 

@@ -40,6 +40,13 @@ async fn post_values(job: &Job<Webhook>, topic: &str) -> Result<Infallible, Erro
     let mut feed = job.follow(topic).await?;
     loop {
         let value = feed.next().await?;
+        if feed.missed() > 0 {
+            report(
+                job,
+                format!("up to {} values of {topic} were no longer stored", feed.missed()),
+            )
+            .await;
+        }
         let parts = [
             job.session.account().as_str(),
             &job.id,
