@@ -121,6 +121,41 @@ upload:
   # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
 
+# Protocols other than XMPP (docs/gateways/README.md). Their other settings are in config.gateway.
+gateways:
+  # Ports at the Service NAME for MQTT, and at NAME-gateways for the others. 0: off. Those without Tls take passwords in clear.
+  ports:
+    mqtt: 0
+    mqttTls: 0
+    mqttWebsocket: 0
+    mqttWebsocketTls: 0
+    http: 0
+    httpTls: 0
+    coap: 0
+    coapTls: 0
+    omi: 0
+    omiTls: 0
+    onem2m: 0
+    onem2mTls: 0
+    amqp: 0
+    amqpTls: 0
+  service:
+    type: LoadBalancer
+    # CoAP needs all datagrams of a client at one pod.
+    sessionAffinity: ClientIP
+    annotations: {}
+  # A secret whose key `secret` is gateway.secret. Empty: the chart makes NAME-gateway. Keep a copy with your backups.
+  existingSecret: ""
+  pods:
+    # Pods of their own for all but MQTT. 0: the edges run them.
+    count: 0
+    resources:
+      requests: {cpu: 100m, memory: 256Mi}
+      limits: {memory: 2Gi}
+    nodeSelector: {}
+    tolerations: []
+    affinity: {}
+
 # The certificate that devices see: of a secret with tls.crt and tls.key, or of an issuer of cert-manager. With neither the chart signs one
 # itself. A renewed one is used without a restart.
 tls:

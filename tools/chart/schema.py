@@ -25,6 +25,9 @@ OURS = {
     "federation.listen_tls",
     "edge.http",
     "edge.https",
+    "gateway.accept",
+    "gateway.broker",
+    "gateway.secret",
     "limits.edge.connections_max",
     "limits.edge.handovers_per_second_max",
     "peer.advertise",
@@ -75,7 +78,7 @@ def config() -> Schema:
         "properties": {},
     }
     for key, takes in re.findall(r"^### `(\S+)`$.*?^- takes (.*?)$", PAGE.read_text(), re.MULTILINE | re.DOTALL):
-        if key in OURS:
+        if key in OURS or re.fullmatch(r"gateway\.\w+\.listen\w*", key):
             continue
         *sections, name = key.split(".")
         at = schema

@@ -1,4 +1,4 @@
-{{/* The broker's configuration file: dict "root" $ "role" core|edge|single. What the chart knows goes before what `config` says. */}}
+{{/* The broker's configuration file: dict "root" $ "role" core|edge|single|gateway. What the chart knows goes before what `config` says. */}}
 {{- define "heronry.config" -}}
 {{- $values := .root.Values }}
 {{- $any := include "heronry.any" .root }}
@@ -12,6 +12,7 @@
 {{- if ne .role "core" }}
 {{- $_ := set $ours "edge" (dict "c2s" (list (printf "%s:5222" $any)) "c2s_tls" (list (printf "%s:5223" $any))) }}
 {{- $_ := set $ours "tls" (dict "certificate" "/etc/heronry/tls/tls.crt" "key" "/etc/heronry/tls/tls.key") }}
+{{- $_ := set $ours "gateway" (include "heronry.gatewayConfig" . | fromJson) }}
 {{- $_ := set $ours "limits" (dict "edge" (dict
   "connections_max" $values.edges.connectionsMax
   "handovers_per_second_max" $values.edges.handoversPerSecond
@@ -22,7 +23,9 @@
 {{- $_ := set $ours "federation" (dict "enabled" true "listen" (list (printf "%s:5369" $any)) "listen_tls" (list (printf "%s:5370" $any))) }}
 {{- end }}
 {{- $ours = mergeOverwrite $ours (include "heronry.webConfig" . | fromYaml) }}
-{{- if ne .role "single" }}
+{{- if eq .role "gateway" }}
+{{- $ours = pick $ours "domains" "storage" "admin" "tls" "gateway" }}
+{{- else if ne .role "single" }}
 {{- /* Cores beyond the third join those three, so more of them change nothing here, and restart nobody. */}}
 {{- $seeds := list }}
 {{- range $core := until 3 }}{{ $seeds = append $seeds (include "heronry.coreAddress" (dict "root" $.root "core" $core)) }}{{ end }}

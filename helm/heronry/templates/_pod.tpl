@@ -50,6 +50,9 @@ spec:
           valueFrom: {secretKeyRef: {name: {{ . }}, key: secrets}}
         {{- end }}
         {{- include "heronry.tokenVariable" .root | nindent 8 }}
+        {{- if and (include "heronry.hasGateways" .root) (ne .role "core") }}
+        {{- include "heronry.gatewaySecretVariable" .root | nindent 8 }}
+        {{- end }}
         {{- if ne .role "single" }}
         {{- $field := eq .role "core" | ternary "metadata.name" "status.podIP" }}
         - name: POD

@@ -15,6 +15,9 @@ spec:
             matchLabels:
               app.kubernetes.io/instance: {{ .Release.Name }}
       ports:
+        {{- if .Values.gateways.pods.count }}
+        - {port: 5224}
+        {{- end }}
         - {port: 5269}
         - {port: 5280}
     {{- with .Values.networkPolicy.adminFrom }}
@@ -32,6 +35,9 @@ spec:
     - ports:
         {{- range include "heronry.webPorts" . | fromJsonArray }}
         - {port: {{ .pod }}}
+        {{- end }}
+        {{- range include "heronry.gatewayPorts" (dict "root" . "of" "all") | fromJsonArray }}
+        - {port: {{ .pod }}, protocol: {{ .protocol }}}
         {{- end }}
         - {port: 5222}
         - {port: 5223}

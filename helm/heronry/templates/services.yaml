@@ -22,6 +22,9 @@ spec:
   ports:
     - {name: c2s, port: {{ .Values.service.c2s }}, targetPort: c2s}
     - {name: c2s-tls, port: {{ .Values.service.c2sTls }}, targetPort: c2s-tls}
+    {{- range include "heronry.gatewayPorts" (dict "root" . "of" "mqtt") | fromJsonArray }}
+    - {name: {{ .name }}, port: {{ .service }}, targetPort: {{ .pod }}}
+    {{- end }}
     {{- if .Values.federation.enabled }}
     - {name: s2s, port: {{ .Values.federation.s2s }}, targetPort: s2s}
     - {name: s2s-tls, port: {{ .Values.federation.s2sTls }}, targetPort: s2s-tls}
