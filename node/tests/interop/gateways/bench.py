@@ -67,5 +67,5 @@ async def xmpp(node: Node, name: str, *plugins: str) -> Client:
     for plugin in plugins:
         client.register_plugin(plugin)
     assert await client.log_in() == "session_start"
-    await client["xep_0199"].send_ping("localhost", timeout=PATIENCE)
+    await client.plugin["xep_0199"].send_ping("localhost", timeout=PATIENCE)
     return client

@@ -43,7 +43,7 @@ class Api:
 
     def __call__(self, status: int, method: str, path: str, body: bytes | dict | None = None, *flags: str) -> Answer:
         answer = self.attempt(method, path, body, *flags)
-        assert answer.status == status, (method, path, answer)
+        assert answer.status == status, (method, path[-60:], answer.status, answer.body[:300])
         if path.startswith("/v1/") and status < 300:
             assert_described(method, path.split("?")[0], answer)
         return answer

@@ -1,11 +1,14 @@
 """The HTTP API with curl; slixmpp is the other side."""
 
 import asyncio
+import re
 import socket
+import subprocess
 from asyncio import to_thread
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-from bench import PASSWORD, PATIENCE, Bench, run, until, xmpp
+from bench import PASSWORD, PATIENCE, Bench, Receiver, run, until, xmpp
 from curl import OPENAPI, PORT, Api, single
 from things import SERVICE, Actuator, Sensor, ask
 
@@ -88,7 +91,7 @@ def check_streams_resume_and_end_with_the_right(bench: Bench) -> None:
 
     async def cast_out() -> None:
         juliet = await xmpp(node, "juliet", "xep_0060")
-        await juliet["xep_0060"].modify_affiliations("pubsub.localhost", "a", [("romeo@localhost", "outcast")])
+        await juliet.plugin["xep_0060"].modify_affiliations("pubsub.localhost", "a", [("romeo@localhost", "outcast")])
         await juliet.leave()
 
     asyncio.run(cast_out())
@@ -141,7 +144,9 @@ def check_bans_and_throttling_apply_to_the_clients_address(bench: Bench) -> None
 
 
 def check_sessions_and_connections_are_bounded(bench: Bench) -> None:
-    node, api = single(bench, "limits.gateway.sessions_max=1", "limits.gateway.connections_max=20")
+    limits = ["sessions_max=1", "connections_max=20", "bodies_bytes_max=100"]
+    node, api = single(bench, *(f"limits.gateway.{limit}" for limit in limits))
+    api(503, "PUT", "/v1/topics/t", b"x" * 101)
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda _: api(200, "PUT", "/v1/topics/t", b"1"), range(8)))
     assert node.command("session", "list").count("juliet@") == 1
@@ -192,9 +197,9 @@ def check_things_are_read_set_and_commanded(bench: Bench) -> None:
         sensor._add_field("Power", "numeric", "W")
         sensor._add_field_momentary_data("Power", "239.40")
         actuator._add_control_field("Level", "int", "0")
-        thing["xep_0323"].register_node("hall", sensor, PATIENCE)
-        thing["xep_0325"].register_node("hall", actuator, PATIENCE)
-        thing["xep_0050"].add_command(node="blink", handler=lambda _, session: session | {"notes": [("info", "done")]})
+        thing.plugin["xep_0323"].register_node("hall", sensor, PATIENCE)
+        thing.plugin["xep_0325"].register_node("hall", actuator, PATIENCE)
+        thing.plugin["xep_0050"].add_command(node="blink", handler=lambda _, session: session | {"notes": [("info", "done")]})
 
         (field,) = (await to_thread(api, 200, "GET", "/v1/things/romeo?field=Power")).json()["fields"]
         assert (field["node"], field["value"], field["unit"]) == ("hall", 239.4, "W")
@@ -204,6 +209,14 @@ def check_things_are_read_set_and_commanded(bench: Bench) -> None:
         await thing.leave()
 
     asyncio.run(operate())
+
+
+def check_the_manual(bench: Bench) -> None:
+    _, api = single(bench, f"gateway.callbacks.allow={bench.host}")
+    page = (Path(__file__).parents[4] / "docs/gateways/http.md").read_text()
+    script = "".join(re.findall("```sh\n(.*?)```", page, re.DOTALL)).replace("https://app.example.org", Receiver(bench).url)
+    prologue = f'API={api.url}/v1; curl() {{ command curl -fsS "$@"; }}\n'
+    assert b'"text":"21.5"' in subprocess.check_output(["sh", "-ec", prologue + script], env=bench.environment)
 
 
 if __name__ == "__main__":

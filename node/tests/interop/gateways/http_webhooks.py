@@ -3,9 +3,11 @@
 import base64
 import hmac
 import json
+from contextlib import closing
+from http.client import HTTPConnection
 
-from bench import PASSWORD, Bench, Receiver, run, until
-from curl import single
+from bench import PASSWORD, PATIENCE, Bench, Receiver, run, until
+from curl import PORT, single
 
 
 def check_signatures_retries_and_order(bench: Bench) -> None:
@@ -37,6 +39,45 @@ def check_signatures_retries_and_order(bench: Bench) -> None:
     api.as_user("romeo")(404, "DELETE", "/v1/webhooks/h")
     api(204, "DELETE", "/v1/webhooks/h")
     until(lambda: node.metric("heronry_gateway_jobs") == 0)
+
+
+def check_a_backlog_is_delivered_and_a_loss_is_reported(bench: Bench) -> None:
+    node, api = single(bench, f"gateway.callbacks.allow={bench.host}")
+    receiver = Receiver(bench)
+    hook = {"url": receiver.url, "topics": ["t"]}
+    api(201, "PUT", "/v1/webhooks/h", hook)
+
+    def publish(numbers: range) -> None:
+        with closing(HTTPConnection(bench.host, PORT, timeout=PATIENCE)) as connection:
+            login = {"authorization": f"Basic {base64.b64encode(f'romeo:{PASSWORD}'.encode()).decode()}"}
+            for number in numbers:
+                connection.request("PUT", "/v1/topics/t", str(number), login)
+                assert "id" in json.load(connection.getresponse())
+
+    def delivered_until(last: int) -> list[int]:
+        numbers = []
+        while last not in numbers:
+            if (call := receiver.next()).status == 204:
+                numbers.append(int(json.loads(call.body)["text"]))
+        return numbers
+
+    # More than the topic stores waits in the gateway.
+    receiver.status = lambda body: 503
+    publish(range(1))
+    receiver.next()
+    publish(range(1, 150))
+    receiver.status = lambda body: 204
+    assert delivered_until(149) == list(range(150))
+    assert api(200, "GET", "/v1/webhooks/h").json()["last_error"] is None
+
+    node.command("user", "passwd", "juliet", "--password", "new")
+    publish(range(150, 260))
+    api = api.as_user("juliet", "new")
+    api(200, "PUT", "/v1/webhooks/h", hook)
+    assert delivered_until(259) == list(range(160, 260))
+    publish(range(260, 261))
+    assert delivered_until(260) == [260]
+    assert "no longer stored" in api(200, "GET", "/v1/webhooks/h").json()["last_error"]["detail"]
 
 
 def check_targets_are_the_operators_choice(bench: Bench) -> None:

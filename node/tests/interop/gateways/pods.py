@@ -59,6 +59,15 @@ def check_a_pod_needs_the_secret(bench: Bench) -> None:
     assert "of the check" not in node.command("config", "show")
 
 
+def check_the_service_account_cannot_be_registered(bench: Bench) -> None:
+    node = Node(bench, 0, "auth.registration=true", "tls.required=false").start().ready()
+    stream = "<stream:stream xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams' to='localhost' version='1.0'>"
+    query = "<query xmlns='jabber:iq:register'><username>Heronry-Gateway</username><password>wherefore</password></query>"
+    connection = node.connect("edge.c2s", f"{stream}<iq type='set' id='1'>{query}</iq></stream:stream>".encode())
+    with connection.sock.makefile("rb") as answer:
+        assert b"this cannot be a username" in answer.read()
+
+
 def check_a_killed_core_is_not_noticed(bench: Bench) -> None:
     # Port 0: both edges have the same settings, and the ready line tells where they listen.
     cores, edges = bench.cluster(f"gateway.http.listen={bench.host}:0", f"gateway.callbacks.allow={bench.host}")

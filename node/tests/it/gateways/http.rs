@@ -4,12 +4,12 @@ use super::checks;
 
 #[test]
 fn curl_publishes_reads_streams_and_commands() {
-    checks("http_api.py", 9);
+    checks("http_api.py", 10);
 }
 
 #[test]
 fn webhooks_are_signed_retried_and_ordered() {
-    checks("http_webhooks.py", 3);
+    checks("http_webhooks.py", 4);
 }
 
 #[test]
@@ -19,5 +19,5 @@ fn a_devices_page_opens_in_chromium_apart_from_the_api() {
 
 #[test]
 fn tokens_and_webhooks_outlive_gateways_cores_and_a_restore() {
-    checks("pods.py", 4);
+    checks("pods.py", 5);
 }

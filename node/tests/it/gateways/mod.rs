@@ -33,3 +33,8 @@ fn checks(script: &str, expected: usize) {
         "{stdout}"
     );
 }
+
+#[test]
+fn one_value_is_the_same_over_all_six_protocols() {
+    checks("one_value.py", 1);
+}
