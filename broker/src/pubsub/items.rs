@@ -304,7 +304,10 @@ impl Evaluation<'_> {
     /// Whether who asks may know of items, whichever subscription it has.
     pub(crate) fn may_retrieve_at_all(&self, node: &Node) -> Result<(), Refusal> {
         let found = self.subscriptions_of(node, &self.origin.to_bare())?;
-        let subid = found.iter().find(|found| !found.row.pending).map(|found| &*found.subid);
+        let mut own = found
+            .iter()
+            .filter(|found| found.jid == *self.origin || found.jid.is_bare());
+        let subid = own.find(|found| !found.row.pending).map(|found| &*found.subid);
         self.may_retrieve(node, subid)
     }
 }
