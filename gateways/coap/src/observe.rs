@@ -10,7 +10,7 @@ use std::{
 };
 
 use coap_lite::{CoapOption, Packet, ResponseType};
-use heronry_gateway::{ErrorKind, Inbox, Session, Subscription};
+use heronry_gateway::{ErrorKind, Inbox, Session, Subscription, Topic};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -40,15 +40,28 @@ impl From<Packet> for Reply {
 }
 
 pub(crate) enum Source {
-    Topic(Box<Subscription>),
+    Topic(Box<Subscription>, Box<Topic>),
     Messages(Inbox),
 }
 
 impl Source {
+    /// The error that a new request would get, as far as it can be told.
+    async fn why_ended(&mut self, session: &Session) -> Failure {
+        let refusal = match self {
+            Self::Topic(_, topic) => Box::pin(topic.position()).await.err(),
+            Self::Messages(_) => None,
+        };
+        match refusal {
+            Some(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Forbidden) => error.into(),
+            None if !session.is_closed() => Failure::of(ErrorKind::Unavailable, "the observation has ended"),
+            _ => Failure::of(ErrorKind::Unauthorized, "the session has ended"),
+        }
+    }
+
     async fn next(&mut self) -> Option<Packet> {
         let content = response(ResponseType::Content);
         match self {
-            Self::Topic(subscription) => Some(content.with_payload(&subscription.next().await?.payload)),
+            Self::Topic(subscription, _) => Some(content.with_payload(&subscription.next().await?.payload)),
             Self::Messages(inbox) => {
                 let message = inbox.next().await?;
                 let content = content.with_payload(&message.payload);
@@ -138,27 +151,26 @@ impl Observations {
 impl Notifier {
     /// Notifies until the client loses interest, or until there is an error to tell it (§4.2).
     async fn run(&self, request: &Request, mut source: Source, session: Session) -> Result<(), Failure> {
-        let ended = || match session.is_closed() {
-            true => Failure::of(ErrorKind::Unauthorized, "the session has ended"),
-            false => Failure::of(
-                ErrorKind::NotFound,
-                "the topic was deleted, or access to it was withdrawn",
-            ),
-        };
         // Messages are never skipped, so they wait in the inbox.
-        let may_skip = matches!(source, Source::Topic(_));
+        let may_skip = matches!(source, Source::Topic(..));
         let mut backlog = VecDeque::new();
         loop {
             let next = match backlog.pop_front() {
                 Some(next) => next,
-                None => source.next().await.ok_or_else(ended)?,
+                None => match source.next().await {
+                    Some(next) => next,
+                    None => return Err(source.why_ended(&session).await),
+                },
             };
             let mut notifying = Box::pin(self.notify(request, next));
             let interested = loop {
                 tokio::select! {
                     biased;
                     interested = &mut notifying => break interested?,
-                    next = source.next(), if may_skip => backlog.push_back(next.ok_or_else(ended)?),
+                    next = source.next(), if may_skip => match next {
+                        Some(next) => backlog.push_back(next),
+                        None => return Err(source.why_ended(&session).await),
+                    },
                 }
                 if backlog.len() > BACKLOG_MAX {
                     backlog.pop_front();

@@ -2,7 +2,10 @@
 
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -50,6 +53,7 @@ pub(crate) struct PeerHandle {
     requests: mpsc::Sender<Box<Packet>>,
     outbound: mpsc::Receiver<Box<Outbound>>,
     task: AbortOnDropHandle<()>,
+    stateful: Arc<AtomicBool>,
 }
 
 impl PeerHandle {
@@ -68,14 +72,22 @@ impl PeerHandle {
             observations: Observations::new(link.clone(), downloads.clone()),
             downloads,
             registration: None,
+            stateful: Arc::default(),
         };
+        let stateful = peer.stateful.clone();
         let task = AbortOnDropHandle::new(tokio::spawn(peer.run(receiver)));
         Self {
             link,
             requests,
             outbound,
             task,
+            stateful,
         }
+    }
+
+    /// Whether its last request left the client with a connection, an observation or a registration.
+    pub(crate) fn is_stateful(&self) -> bool {
+        self.stateful.load(Ordering::Relaxed)
     }
 
     /// Takes a request or a response from the client.
@@ -111,6 +123,7 @@ struct Peer {
     downloads: Arc<Mutex<Downloads>>,
     observations: Observations,
     registration: Option<Registration>,
+    stateful: Arc<AtomicBool>,
 }
 
 impl Peer {
@@ -166,6 +179,8 @@ impl Peer {
         self.server.gateway.count(Protocol::Coap, outcome);
         let response = result.unwrap_or_else(Failure::into_response).with_token(&token);
         let wanted = unwanted_classes & 1 << (response.class() - 1) == 0;
+        let stateful = self.session.is_some() || self.registration.is_some() || self.observations.count() > 0;
+        self.stateful.store(stateful, Ordering::Relaxed);
         self.link.respond(id, wanted.then_some(response)).await;
         self.observations.responded();
         if let Some(registration) = &mut self.registration {

@@ -61,7 +61,10 @@ async fn read(topic: &Topic, request: &Request) -> Result<Packet, Failure> {
 /// Subscribes before it reads, so that no value falls in between.
 async fn observe(topic: &Topic) -> Result<Reply, Failure> {
     topic.ensure().await?;
-    let source = Some(Source::Topic(Box::new(topic.subscribe().await?)));
+    let source = Some(Source::Topic(
+        Box::new(topic.subscribe().await?),
+        Box::new(topic.clone()),
+    ));
     let mut response = response(ResponseType::Content);
     if let Some(value) = topic.latest().await? {
         response = response.with_payload(&value.payload);

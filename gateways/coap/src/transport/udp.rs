@@ -1,6 +1,15 @@
 //! UDP listeners: one task for each client address, with or without DTLS.
 
-use std::{collections::HashMap, mem, net::SocketAddr, sync::Arc, time::Instant};
+use std::{
+    collections::HashMap,
+    mem,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
 
 use heronry_gateway::{ErrorKind, Protocol, StartError};
 use tokio::{net::UdpSocket, sync::mpsc, task::JoinSet, time::sleep_until};
@@ -16,6 +25,8 @@ use crate::{
 
 /// Datagrams of one client that wait for its task. More are dropped, as by a full socket buffer.
 const DATAGRAMS_MAX: usize = 128;
+/// How long a full listener that could evict hardly anybody waits before it searches again.
+const EVICTION_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn listen(
     server: &Arc<Server>,
@@ -33,6 +44,7 @@ pub(super) async fn listen(
             dtls: dtls.clone(),
             clients: HashMap::new(),
             tasks: JoinSet::new(),
+            next_eviction: Instant::now(),
         };
         server.gateway.spawn(listener.run());
     }
@@ -43,8 +55,17 @@ struct Listener {
     server: Arc<Server>,
     socket: Arc<UdpSocket>,
     dtls: Option<Arc<dimpl::Config>>,
-    clients: HashMap<SocketAddr, mpsc::Sender<Box<[u8]>>>,
+    clients: HashMap<SocketAddr, Route>,
     tasks: JoinSet<SocketAddr>,
+    next_eviction: Instant,
+}
+
+/// The way to a client's task, which ends when this is dropped.
+struct Route {
+    datagrams: mpsc::Sender<Box<[u8]>>,
+    last_seen: Instant,
+    /// See [`PeerHandle::is_stateful`].
+    stateful: Arc<AtomicBool>,
 }
 
 impl Listener {
@@ -66,15 +87,18 @@ impl Listener {
     }
 
     fn knows(&self, address: SocketAddr) -> bool {
-        self.clients.get(&address).is_some_and(|client| !client.is_closed())
+        self.clients
+            .get(&address)
+            .is_some_and(|client| !client.datagrams.is_closed())
     }
 
     fn route(&mut self, address: SocketAddr, datagram: &[u8]) {
         if !self.knows(address) && self.is_opening(datagram) {
             self.admit(address);
         }
-        if let Some(client) = self.clients.get(&address) {
-            let _ = client.try_send(datagram.into());
+        if let Some(client) = self.clients.get_mut(&address) {
+            client.last_seen = Instant::now();
+            let _ = client.datagrams.try_send(datagram.into());
         }
     }
 
@@ -86,10 +110,30 @@ impl Listener {
         }
     }
 
+    /// When the listener is full, evicts the older half of the clients that have no state. So neither forged source
+    /// addresses nor many devices that each send one value keep others out.
+    fn make_room(&mut self) -> bool {
+        let (clients_max, now) = (self.server.gateway.limits().connections_max, Instant::now());
+        if self.clients.len() >= clients_max && now >= self.next_eviction {
+            let stateless = self
+                .clients
+                .iter()
+                .filter(|(_, route)| !route.stateful.load(Ordering::Relaxed));
+            let mut stateless: Vec<_> = stateless.map(|(address, route)| (route.last_seen, *address)).collect();
+            stateless.sort_unstable();
+            for (_, address) in &stateless[..stateless.len().div_ceil(2)] {
+                self.clients.remove(address);
+            }
+            if stateless.len() <= clients_max / 100 {
+                self.next_eviction = now + EVICTION_PAUSE;
+            }
+        }
+        self.clients.len() < clients_max
+    }
+
     fn admit(&mut self, address: SocketAddr) {
-        let gateway = &self.server.gateway;
-        if self.tasks.len() >= gateway.limits().connections_max {
-            return gateway.count(Protocol::Coap, Err(ErrorKind::Busy));
+        if !self.make_room() {
+            return self.server.gateway.count(Protocol::Coap, Err(ErrorKind::Busy));
         }
         let (sender, datagrams) = mpsc::channel(DATAGRAMS_MAX);
         let connection = if self.dtls.is_some() {
@@ -105,8 +149,16 @@ impl Listener {
             reliability: Reliability::new(),
             peer: PeerHandle::spawn(&self.server, address.ip(), connection),
         };
-        self.clients.insert(address, sender);
-        self.tasks.spawn(client.run(datagrams));
+        let stateful = Arc::<AtomicBool>::default();
+        self.clients.insert(
+            address,
+            Route {
+                datagrams: sender,
+                last_seen: Instant::now(),
+                stateful: stateful.clone(),
+            },
+        );
+        self.tasks.spawn(client.run(datagrams, stateful));
     }
 }
 
@@ -120,17 +172,21 @@ struct Client {
 }
 
 impl Client {
-    async fn run(mut self, mut datagrams: mpsc::Receiver<Box<[u8]>>) -> SocketAddr {
+    async fn run(mut self, mut datagrams: mpsc::Receiver<Box<[u8]>>, stateful: Arc<AtomicBool>) -> SocketAddr {
         let mut deadline: Option<Instant> = None;
         loop {
             tokio::select! {
-                Some(datagram) = datagrams.recv() => self.receive(&datagram),
+                datagram = datagrams.recv() => match datagram {
+                    Some(datagram) => self.receive(&datagram),
+                    None => break,
+                },
                 outbound = self.peer.outbound() => match outbound {
                     Some(outbound) => self.reliability.send(outbound, Instant::now()),
                     None => break,
                 },
                 () = sleep_until(deadline.unwrap_or_else(Instant::now).into()), if deadline.is_some() => {}
             }
+            stateful.store(self.peer.is_stateful(), Ordering::Relaxed);
             deadline = self.flush().await;
             if self.dtls.as_ref().is_some_and(Dtls::is_closed) {
                 break;
