@@ -42,12 +42,14 @@ pub struct Remote {
     pub standard: Standard,
     /// The name of the gateway's application there. The oneM2M originator is this name with a `C` in front.
     pub application: String,
-    /// The value of the `Authorization` header, if it needs one.
-    pub credentials: String,
+    /// The value of the `Authorization` header, if it needs one. `heronry config show` leaves it out.
+    #[serde(skip_serializing)]
+    pub credentials: Option<String>,
     /// The local account that reads exported topics and publishes imported values.
     pub account: String,
-    /// That account's password, or one of its tokens.
-    pub password: String,
+    /// That account's password, or one of its tokens. `heronry config show` leaves it out.
+    #[serde(skip_serializing)]
+    pub password: Option<String>,
     /// Topics whose new values become content instances there.
     pub export: Vec<String>,
     /// Containers there, as paths below `url`, whose new content instances are published to the topic `NAME/PATH`.
@@ -85,9 +87,9 @@ impl Default for Remote {
             name: "remote".to_owned(),
             standard: Standard::default(),
             application: "heronry".to_owned(),
-            credentials: String::new(),
+            credentials: None,
             account: String::new(),
-            password: String::new(),
+            password: None,
             export: Vec::new(),
             import: Vec::new(),
         }
@@ -100,39 +102,40 @@ impl Config {
         !self.listen.is_empty() || !self.listen_tls.is_empty() || !self.remote.url.is_empty()
     }
 
-    /// The first mistake, beginning with its key.
-    pub fn check(&self) -> Result<(), String> {
-        for (key, name) in [("name", &self.name), ("cse_id", &self.cse_id)] {
-            if !is_name(name) || etsi::ROOTS.contains(&name.as_str()) || name == remote::NOTIFY {
-                return Err(format!("{key}: `{name}` is reserved or not a resource name"));
-            }
-        }
-        let remote = &self.remote;
-        let rules = [
-            (is_url(&remote.url), "url must begin with http:// or https://"),
-            (is_name(&remote.name), "name is not a resource name"),
-            (is_name(&remote.application), "application is not a resource name"),
-            (!remote.password.is_empty(), "password is missing"),
-            (
-                remote.import.is_empty() || is_url(&self.public_url),
-                "import needs gateway.onem2m.public_url",
-            ),
-            (
-                remote
-                    .import
-                    .iter()
-                    .all(|path| path.split('/').all(|level| !level.is_empty())),
-                "import takes paths such as meter/power",
-            ),
-            (
-                !remote.export.iter().any(|topic| topic.contains(['+', '#'])),
-                "export takes no wildcards",
-            ),
+    /// Checks the values without opening anything.
+    ///
+    /// # Errors
+    /// The first key that is wrong, and why.
+    pub fn check(&self) -> Result<(), (&'static str, &'static str)> {
+        let require = |holds: bool, key, reason| holds.then_some(()).ok_or((key, reason));
+        let names = [
+            ("gateway.onem2m.name", &self.name),
+            ("gateway.onem2m.cse_id", &self.cse_id),
+            ("gateway.onem2m.remote.name", &self.remote.name),
+            ("gateway.onem2m.remote.application", &self.remote.application),
         ];
-        match rules.iter().find(|(holds, _)| !holds) {
-            Some((_, mistake)) if *remote != Remote::default() => Err(format!("remote.{mistake}")),
-            _ => Ok(()),
+        for (key, name) in names {
+            let is_reserved = etsi::ROOTS.contains(&name.as_str()) || name == remote::NOTIFY;
+            require(is_name(name) && !is_reserved, key, "is reserved or not a resource name")?;
         }
+        if self.remote == Remote::default() {
+            return Ok(());
+        }
+        let Remote {
+            url,
+            password,
+            export,
+            import,
+            ..
+        } = &self.remote;
+        require(is_url(url), "gateway.onem2m.remote.url", "must be an HTTP or HTTPS URL")?;
+        require(password.is_some(), "gateway.onem2m.remote.password", "is missing")?;
+        let is_reachable = import.is_empty() || is_url(&self.public_url);
+        require(is_reachable, "gateway.onem2m.public_url", "is needed for imports")?;
+        let are_paths = !import.iter().any(|path| path.split('/').any(str::is_empty));
+        require(are_paths, "gateway.onem2m.remote.import", "takes paths such as a/b")?;
+        let are_topics = !export.iter().any(|topic| topic.contains(['+', '#']));
+        require(are_topics, "gateway.onem2m.remote.export", "takes no wildcards")
     }
 }
 
@@ -150,11 +153,8 @@ mod tests {
     fn a_mistake_names_its_key() {
         let check = |config| serde_json::from_value::<Config>(config).unwrap().check();
         assert_eq!(check(json!({})), Ok(()));
-        assert!(check(json!({ "name": "m2m" })).unwrap_err().starts_with("name:"));
+        assert_eq!(check(json!({ "name": "m2m" })).unwrap_err().0, "gateway.onem2m.name");
         let remote = json!({ "remote": { "url": "http://localhost/cse", "password": "x", "import": ["a"] } });
-        assert_eq!(
-            check(remote).unwrap_err(),
-            "remote.import needs gateway.onem2m.public_url"
-        );
+        assert_eq!(check(remote).unwrap_err().0, "gateway.onem2m.public_url");
     }
 }

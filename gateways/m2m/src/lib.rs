@@ -48,7 +48,7 @@ impl Service {
 pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
     config
         .check()
-        .map_err(|reason| StartError::Config(format!("gateway.onem2m.{reason}")))?;
+        .map_err(|(key, reason)| StartError::Config(format!("{key} {reason}")))?;
     let service = Arc::new(Service {
         config: config.clone(),
         gateway: gateway.clone(),

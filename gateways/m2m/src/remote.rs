@@ -162,7 +162,7 @@ impl Bridge {
         Ok(url)
     }
 
-    /// The name is derived from the value, so that sending it twice creates one instance.
+    /// The name is derived from the value's ID and position, so that the remote can recognize a retry.
     async fn create_instance(&self, container: &str, value: &Value) -> Result<()> {
         let position = value.position.as_ref().map(ToString::to_string).unwrap_or_default();
         let name = self.sign("instance", &format!("{position} {}", value.id));
@@ -180,8 +180,8 @@ impl Bridge {
 
     /// Creates a resource unless it exists. `BadRequest` means that a retry would not help.
     async fn ensure(&self, mut request: Outgoing) -> Result<()> {
-        if !self.remote().credentials.is_empty() {
-            request = request.header("authorization", &self.remote().credentials);
+        if let Some(credentials) = &self.remote().credentials {
+            request = request.header("authorization", credentials);
         }
         let result = self
             .service
@@ -217,7 +217,10 @@ impl Bridge {
         let Remote { account, password, .. } = self.remote();
         self.service
             .gateway
-            .login(&Credentials::password(account, password), None)
+            .login(
+                &Credentials::password(account, password.as_deref().unwrap_or_default()),
+                None,
+            )
             .await
     }
 

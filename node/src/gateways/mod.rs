@@ -47,10 +47,7 @@ gateways! {
 pub(crate) fn check(config: &config::gateway::Gateway) -> Result<(), String> {
     config.http.check().map_err(|error| error.to_string())?;
     config.omi.check().map_err(|error| error.to_string())?;
-    config
-        .onem2m
-        .check()
-        .map_err(|mistake| format!("gateway.onem2m.{mistake}"))
+    config.onem2m.check().map_err(|(key, reason)| format!("{key} {reason}"))
 }
 
 /// What the gateways of this process share. It connects to `broker` in the background.

@@ -131,6 +131,11 @@ impl Tree {
     pub(crate) async fn delete(&self, resource: &Resource) -> Result<(), Failure> {
         self.authorize(resource, Right::Delete).await?;
         if resource.kind == Kind::Instance {
+            // No affiliation tells the right to delete from the right to publish.
+            let container = self.find(resource.parent()).await?.ok_or_else(not_found)?;
+            if !container.attributes.policies.is_empty() {
+                self.authorize(&container, Right::Delete).await?;
+            }
             self.session.topic(resource.parent())?.retract(resource.name()).await?;
             return Ok(self.announce(Event::ChildDeleted, resource).await?);
         }
