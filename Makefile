@@ -95,6 +95,7 @@ check: setup
 
 test-rust:
 	@tools/venv.sh >/dev/null
+	@tools/venv.sh node/tests/interop/gateways/acme-requirements.txt >/dev/null
 	@tools/npm.sh >/dev/null
 	@tools/prometheus.sh
 	@tools/nextest.sh

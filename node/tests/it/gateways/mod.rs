@@ -1,7 +1,9 @@
 //! Gateways, by other projects' clients. The scripts are in `node/tests/interop/gateways`.
 
 mod amqp;
+mod coap;
 mod http;
+mod m2m;
 mod mqtt;
 mod omi;
 mod smallest;
