@@ -25,6 +25,7 @@ pub mod extensions;
 pub mod feature;
 pub mod federation;
 mod foreign;
+mod lazy_box;
 pub mod link;
 pub mod mqtt;
 pub mod muc;

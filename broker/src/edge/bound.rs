@@ -1,6 +1,5 @@
 //! A connection with a session: frames in, deliveries out, stream management (XEP-0198).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +8,11 @@ use super::component;
 use super::forged::without_forged;
 use super::inactive::can_wait;
 use super::outgoing::{Outgoing, Progress};
+use super::pending::{Pending, UnacceptedFrame};
 use super::silence::{Silence, Verdict};
 use super::{Config, EdgeLimits, End, Io, Output};
 use crate::account::ping;
+use crate::lazy_box::LazyBox;
 use crate::link::{
     Addressee, Attachment, Binding, Conn, Delivery, Finding, Managed, SessionFlags, SessionId, ShardId, ToEdge, ToShard,
 };
@@ -34,44 +35,21 @@ pub(super) struct Bound {
     lang: Option<Box<str>>,
     /// Frames up to here are accepted.
     accepted: u64,
-    /// The frames after that.
-    frames: VecDeque<UnacceptedFrame>,
-    frames_bytes: usize,
+    pending: LazyBox<Pending>,
     outgoing: Outgoing,
-    /// XEP-0198, once enabled.
-    managed: Option<Managing>,
-    /// A stanza that changes the password: keys are made of it, and nothing is read until they are.
-    changing: Option<Box<Stanza>>,
-    /// `<enable/>` has been sent to the shard; nothing is read until it answers.
-    enabling: Option<sm::Enable>,
+    /// XEP-0198, once enabled: the frame after which the device's stanzas count.
+    managed: Option<u64>,
     /// The last presence without a `to`, while available.
     presence: Option<Arc<Stanza>>,
     /// What else the device has said, as the shard puts it.
     flags: Option<Arc<SessionFlags>>,
     repeats: Option<Box<Repeats>>,
-    /// When something was sent to the shard that it has not answered.
-    waits_since: Option<Duration>,
     silence: Silence,
     /// How long the session may be resumed when its socket is gone, in seconds; 0: not at all.
     resumable_for: u32,
     /// Nothing is written any more: the stream's end has been (RFC 6120 §4.4), or the socket is gone. What the device has said before it could
     /// know is taken as ever.
     mute: bool,
-}
-
-/// A frame the shard has not accepted.
-#[derive(Clone)]
-struct UnacceptedFrame {
-    stanza: Arc<Stanza>,
-    finding: Option<Box<Finding>>,
-}
-
-/// The device's side of XEP-0198.
-struct Managing {
-    /// The frame after which its stanzas count.
-    base: u64,
-    /// The device asked how far we are, when this many frames had come.
-    asked: Option<(u64, Duration)>,
 }
 
 impl Bound {
@@ -93,19 +71,12 @@ impl Bound {
             prefixes,
             lang,
             accepted: binding.accepted,
-            frames: VecDeque::new(),
-            frames_bytes: 0,
+            pending: LazyBox::default(),
             outgoing,
-            managed: binding.managed.map(|managed| Managing {
-                base: managed.base,
-                asked: None,
-            }),
-            changing: None,
-            enabling: None,
+            managed: binding.managed.map(|managed| managed.base),
             presence: binding.presence,
             flags: binding.flags,
             repeats: Repeats::of(binding.given, io.elapsed),
-            waits_since: None,
             silence: Silence::since(io.elapsed),
             resumable_for,
             mute: false,
@@ -129,10 +100,10 @@ impl Bound {
     }
 
     pub(super) fn wants_frames(&self, limits: &EdgeLimits) -> bool {
-        self.enabling.is_none()
-            && self.changing.is_none()
-            && self.frames.len() < limits.frames_max
-            && self.frames_bytes < limits.frames_bytes_max
+        self.pending.enabling.is_none()
+            && self.pending.changing.is_none()
+            && self.pending.frames.len() < limits.frames_max
+            && self.pending.frames_bytes < limits.frames_bytes_max
     }
 
     pub(super) fn frame(&mut self, conn: Conn, config: &Config, frame: Frame, io: &mut Io<'_>) -> Result<(), End> {
@@ -180,7 +151,7 @@ impl Bound {
             None => self.stanza(conn, change.stanza, None, io),
             Some(Err(error)) => self.stanza(conn, change.stanza, Some(Finding::Refused(error)), io),
             Some(Ok(keys)) => {
-                self.changing = Some(Box::new(change.stanza));
+                self.pending.make_mut().changing = Some(Box::new(change.stanza));
                 io.out.push(Output::Password(Box::new(PasswordJob::Derive(keys))));
                 Ok(())
             }
@@ -189,7 +160,7 @@ impl Bound {
 
     /// Keys have been made of the new password, or will not be.
     pub(super) fn password_changes(&mut self, conn: Conn, finding: Finding, io: &mut Io<'_>) -> Result<(), End> {
-        match self.changing.take() {
+        match self.pending.make_mut().changing.take() {
             Some(stanza) => self.stanza(conn, *stanza, Some(finding), io),
             None => Ok(()),
         }
@@ -219,13 +190,13 @@ impl Bound {
     fn keep_and_submit(&mut self, conn: Conn, stanza: Arc<Stanza>, finding: Option<Finding>, io: &mut Io<'_>) {
         let finding = finding.map(Box::new);
         let kept = UnacceptedFrame { stanza, finding };
-        self.frames_bytes += kept.stanza.size();
-        self.frames.push_back(kept.clone());
+        self.pending.make_mut().frames_bytes += kept.stanza.size();
+        self.pending.make_mut().frames.push_back(kept.clone());
         self.submit(conn, self.last_frame(), kept, false, io);
     }
 
     fn last_frame(&self) -> u64 {
-        self.accepted + self.frames.len() as u64
+        self.accepted + self.pending.frames.len() as u64
     }
 
     fn submit(&mut self, conn: Conn, frame: u64, kept: UnacceptedFrame, repeat: bool, io: &mut Io<'_>) {
@@ -241,7 +212,7 @@ impl Bound {
             finding,
         };
         self.send(message, io);
-        self.waits_since.get_or_insert(io.elapsed);
+        self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
     }
 
     fn send(&self, message: ToShard, io: &mut Io<'_>) {
@@ -264,7 +235,7 @@ impl Bound {
             // It could not be told.
             Nonza::Enable(_) if self.mute => {}
             Nonza::Enable(enable) => {
-                self.enabling = Some(enable);
+                self.pending.make_mut().enabling = Some(enable);
                 self.enable(conn, io);
             }
             Nonza::Resume(_) => self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io),
@@ -285,7 +256,7 @@ impl Bound {
     }
 
     fn enable(&mut self, conn: Conn, io: &mut Io<'_>) {
-        let Some(enable) = self.enabling else { return };
+        let Some(enable) = self.pending.enabling else { return };
         let base = self.last_frame();
         let (session, resume, max) = (self.session, enable.resume, enable.max_seconds);
         self.send(
@@ -298,23 +269,33 @@ impl Bound {
             },
             io,
         );
-        self.waits_since.get_or_insert(io.elapsed);
+        self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
     }
 
     /// XEP-0198 §4: `<r/>` is answered at once, or as soon as what came before it is accepted.
     fn acknowledge(&mut self, io: &mut Io<'_>) {
         let last = self.last_frame();
-        if let Some(managed) = &mut self.managed {
-            managed.asked.get_or_insert((last, io.elapsed)).0 = last;
-            self.answer_request(false, io);
+        if last == self.accepted && self.pending.asked.is_none() {
+            return self.write_ack(io);
         }
+        self.pending.make_mut().asked.get_or_insert((last, io.elapsed)).0 = last;
+        self.answer_request(false, io);
     }
 
     fn answer_request(&mut self, now: bool, io: &mut Io<'_>) {
-        let accepted = self.accepted;
-        let Some(managed) = &mut self.managed else { return };
-        if managed.asked.take_if(|(frame, _)| now || *frame <= accepted).is_some() {
-            let h = Counter(accepted.saturating_sub(managed.base) as u32);
+        if self
+            .pending
+            .asked
+            .is_some_and(|(frame, _)| now || frame <= self.accepted)
+        {
+            self.pending.make_mut().asked = None;
+            self.write_ack(io);
+        }
+    }
+
+    fn write_ack(&self, io: &mut Io<'_>) {
+        if let Some(base) = self.managed {
+            let h = Counter(self.accepted.saturating_sub(base) as u32);
             self.write_nonza(&Nonza::Ack(sm::Ack { h }), io);
         }
     }
@@ -360,20 +341,13 @@ impl Bound {
 
     /// Whether the device waits for frames to be accepted.
     pub(super) fn awaits_acceptance(&self, limits: &EdgeLimits) -> bool {
-        !self.wants_frames(limits) || self.managed.as_ref().is_some_and(|managed| managed.asked.is_some())
+        !self.wants_frames(limits) || self.pending.asked.is_some()
     }
 
     /// The shard has accepted frames.
     pub(super) fn note_accepted(&mut self, up_to: u64) {
-        while self.accepted < up_to {
-            let Some(kept) = self.frames.pop_front() else { break };
-            self.frames_bytes -= kept.stanza.size();
-            self.accepted += 1;
-        }
-        if self.frames.is_empty() && self.enabling.is_none() {
-            self.waits_since = None;
-            // An idle session holds no buffers.
-            self.frames = VecDeque::new();
+        if let Some(pending) = self.pending.get_mut() {
+            self.accepted += pending.accept(up_to.saturating_sub(self.accepted));
         }
     }
 
@@ -446,19 +420,16 @@ impl Bound {
     }
 
     fn managed(&mut self, managed: &Managed, config: &Config, io: &mut Io<'_>) {
-        if self.enabling.take().is_none() {
+        if self.pending.make_mut().enabling.take().is_none() {
             return;
         }
-        if self.frames.is_empty() {
-            self.waits_since = None;
+        if self.pending.frames.is_empty() {
+            self.pending.make_mut().waits_since = None;
         }
         // The shard gave these before: they do not count.
         self.write_held(io);
         self.outgoing.count_from_here();
-        self.managed = Some(Managing {
-            base: managed.base,
-            asked: None,
-        });
+        self.managed = Some(managed.base);
         self.resumable_for = resumable_for(managed);
         self.write_nonza(&Nonza::Enabled(enabled(managed, config)), io);
     }
@@ -484,7 +455,7 @@ impl Bound {
 
     pub(super) fn tick(&mut self, conn: Conn, config: &Config, io: &mut Io<'_>) {
         let timeout = config.limits.acknowledge_timeout;
-        let asked = self.managed.as_ref().and_then(|managed| managed.asked);
+        let asked = self.pending.asked;
         if asked.is_some_and(|(_, since)| io.elapsed.saturating_sub(since) >= timeout) {
             self.answer_request(true, io);
         }
@@ -492,6 +463,8 @@ impl Bound {
             self.tell(conn, io);
         }
         self.repeats.take_if(|repeats| repeats.is_stale(io.elapsed));
+        self.pending.shrink();
+        self.outgoing.shrink();
     }
 
     /// Something has come from the device.
@@ -528,7 +501,7 @@ impl Bound {
 
     /// From now on the shard is waited for.
     pub(super) fn waits_from(&mut self, elapsed: Duration) {
-        self.waits_since = Some(elapsed);
+        self.pending.make_mut().waits_since = Some(elapsed);
     }
 
     /// Whether the shard has not answered for too long.
@@ -546,20 +519,21 @@ impl Bound {
     pub(super) fn given_up_at(&self, clean: bool, limits: &EdgeLimits) -> Option<Duration> {
         let resumable_for = if clean { 0 } else { self.resumable_for };
         let keep = Duration::from_secs(resumable_for.into()).max(limits.orphan_timeout);
-        self.waits_since.map(|since| since + keep)
+        self.pending.waits_since.map(|since| since + keep)
     }
 
     /// When the shard will have been waited for for too long.
     pub(super) fn orphaned_at(&self, limits: &EdgeLimits) -> Option<Duration> {
-        self.waits_since.map(|since| since + limits.orphan_timeout)
+        self.pending.waits_since.map(|since| since + limits.orphan_timeout)
     }
 
     /// When time matters next. What the shard has accepted, and what it has not been told, is seen to soon: buffers are given back then.
     pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
-        if !self.frames.is_empty() || self.outgoing.has_news() {
+        let can_shrink = self.pending.can_shrink() || self.outgoing.can_shrink();
+        if !self.pending.frames.is_empty() || self.outgoing.has_news() || can_shrink {
             return Some(Duration::ZERO);
         }
-        let asked = self.managed.as_ref().and_then(|managed| managed.asked);
+        let asked = self.pending.asked;
         let deadlines = [
             asked.map(|(_, since)| since + limits.acknowledge_timeout),
             self.orphaned_at(limits),
@@ -593,7 +567,7 @@ impl Bound {
 
     /// The socket is gone.
     pub(super) fn say_detached(&mut self, conn: Conn, clean: bool, io: &mut Io<'_>) {
-        self.waits_since.get_or_insert(io.elapsed);
+        self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
         if io.shards.leading(self.shard).is_some() {
             let Progress { released, voided, .. } = self.outgoing.tell();
             self.send(
@@ -647,12 +621,14 @@ impl Bound {
         if self.outgoing.is_inactive() != self.flags.as_ref().is_some_and(|flags| flags.inactive) {
             self.tell(conn, io);
         }
-        let frames: Vec<UnacceptedFrame> = self.frames.iter().cloned().collect();
+        let frames: Vec<UnacceptedFrame> = self.pending.frames.iter().cloned().collect();
         for (frame, kept) in (self.accepted + 1..).zip(frames) {
             self.submit(conn, frame, kept, true, io);
         }
         self.enable(conn, io);
-        self.waits_since = (self.waits_since.is_some()).then_some(io.elapsed);
+        if self.pending.waits_since.is_some() {
+            self.waits_from(io.elapsed);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ mod inactive;
 pub mod mqtt;
 mod negotiating;
 mod outgoing;
+mod pending;
 mod redemption;
 mod silence;
 

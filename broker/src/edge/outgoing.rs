@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::inactive::Held;
+use crate::lazy_box::{Idle, LazyBox};
 use crate::link::Delivery;
 use heronry_xmpp::xep::sm::{Counter, HandledCountTooHigh};
 
@@ -13,7 +14,7 @@ pub(super) struct Outgoing {
     received: u64,
     /// The last delivery the shard may forget.
     released: u64,
-    queue: VecDeque<Item>,
+    in_flight: LazyBox<InFlight>,
     /// What came after that and waits: the device is inactive (XEP-0352).
     held: Option<Box<Held>>,
     /// Bytes of the stream that are in the hands of the operating system.
@@ -23,9 +24,27 @@ pub(super) struct Outgoing {
     /// What the shard has been told.
     reported_received: u64,
     reported_released: u64,
-    /// Bytes released since.
+}
+
+/// What there is only until the shard has been told that everything is released.
+#[derive(Debug, Default)]
+struct InFlight {
+    queue: VecDeque<Item>,
+    /// Bytes released since the shard was told last.
     untold_bytes: usize,
     voided: Vec<u64>,
+}
+
+impl Idle for InFlight {
+    const IDLE: &'static Self = &Self {
+        queue: VecDeque::new(),
+        untold_bytes: 0,
+        voided: Vec::new(),
+    };
+
+    fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.untold_bytes == 0 && self.voided.is_empty()
+    }
 }
 
 #[derive(Debug)]
@@ -63,14 +82,12 @@ impl Outgoing {
         Self {
             received: released,
             released,
-            queue: VecDeque::new(),
+            in_flight: LazyBox::default(),
             held: None,
             written: 0,
             counters,
             reported_received: released,
             reported_released: released,
-            untold_bytes: 0,
-            voided: Vec::new(),
         }
     }
 
@@ -83,7 +100,7 @@ impl Outgoing {
 
     /// The delivery is not for the device: it has had the stanza.
     pub(super) fn void(&mut self, seq: u64) {
-        self.voided.push(seq);
+        self.in_flight.make_mut().voided.push(seq);
         self.catch_up();
     }
 
@@ -93,7 +110,10 @@ impl Outgoing {
         if let Some(counters) = &mut self.counters {
             counters.sent = counters.sent.plus(1);
         }
-        self.queue.push_back(Item { delivery, end, counted });
+        self.in_flight
+            .make_mut()
+            .queue
+            .push_back(Item { delivery, end, counted });
     }
 
     /// The delivery will not be in the stream, which has ended: it stays unreleased.
@@ -120,7 +140,11 @@ impl Outgoing {
 
     fn release_written(&mut self) {
         let written = self.written;
-        while let Some(item) = self.queue.pop_front_if(|item| !item.counted && item.end <= written) {
+        while let Some(in_flight) = self.in_flight.get_mut()
+            && let Some(item) = in_flight
+                .queue
+                .pop_front_if(|item| !item.counted && item.end <= written)
+        {
             self.forget(&item);
         }
         self.catch_up();
@@ -136,7 +160,9 @@ impl Outgoing {
         counters.asked = false;
         while handled > 0 {
             // What it has handled it has been sent, and so has everything before.
-            let Some(item) = self.queue.pop_front() else { break };
+            let Some(item) = self.in_flight.make_mut().queue.pop_front() else {
+                break;
+            };
             handled -= u32::from(item.counted);
             self.forget(&item);
         }
@@ -146,12 +172,12 @@ impl Outgoing {
 
     fn forget(&mut self, item: &Item) {
         self.released = item.delivery.seq;
-        self.untold_bytes += item.delivery.stanza.size();
+        self.in_flight.make_mut().untold_bytes += item.delivery.stanza.size();
     }
 
     /// With nothing under way, everything that came is released, up to what waits.
     fn catch_up(&mut self) {
-        if self.queue.is_empty() {
+        if self.in_flight.queue.is_empty() {
             let waits = self.held().first();
             self.released = waits.map_or(self.received, |delivery| delivery.seq - 1);
         }
@@ -218,32 +244,48 @@ impl Outgoing {
 
     /// What is not released, oldest first.
     pub(super) fn unreleased(&self) -> Vec<Delivery> {
-        let sent = self.queue.iter().map(|item| &item.delivery);
+        let sent = self.in_flight.queue.iter().map(|item| &item.delivery);
         sent.chain(self.held()).cloned().collect()
     }
 
     /// Bytes released that the shard has not been told of.
     pub(super) fn untold_bytes(&self) -> usize {
-        self.untold_bytes
+        self.in_flight.untold_bytes
     }
 
     /// Whether the shard does not know how far deliveries have come.
     pub(super) fn has_news(&self) -> bool {
-        self.reported_released != self.released || self.reported_received != self.received || !self.voided.is_empty()
+        self.reported_released != self.released
+            || self.reported_received != self.received
+            || !self.in_flight.voided.is_empty()
     }
 
     /// Whether a sender may be waiting to hear that its stanza has come here.
     pub(super) fn has_received_news(&self) -> bool {
-        self.reported_received != self.received || !self.voided.is_empty()
+        self.reported_received != self.received || !self.in_flight.voided.is_empty()
+    }
+
+    /// Whether [`Self::shrink`] would free anything.
+    pub(super) fn can_shrink(&self) -> bool {
+        self.in_flight.can_shrink()
+    }
+
+    /// Frees the buffers if nothing is in flight.
+    pub(super) fn shrink(&mut self) {
+        self.in_flight.shrink();
     }
 
     /// What the shard is told now.
     pub(super) fn tell(&mut self) -> Progress {
-        (self.reported_received, self.reported_released, self.untold_bytes) = (self.received, self.released, 0);
+        (self.reported_received, self.reported_released) = (self.received, self.released);
+        let voided = self.in_flight.get_mut().map(|in_flight| {
+            in_flight.untold_bytes = 0;
+            std::mem::take(&mut in_flight.voided)
+        });
         Progress {
             received: self.received,
             released: self.released,
-            voided: std::mem::take(&mut self.voided),
+            voided: voided.unwrap_or_default(),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::row::is_waiting;
+use crate::lazy_box::LazyBox;
 use crate::link::{Addressee, Delivery, Origin, SessionId, ShardId, shared};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::FullJid;
@@ -21,7 +22,7 @@ pub(crate) struct Outbound {
     /// XEP-0198: how many counted deliveries lie at or below `released`, modulo 2^32.
     acknowledged: u32,
     bytes: usize,
-    queue: VecDeque<Queued>,
+    queue: LazyBox<VecDeque<Queued>>,
 }
 
 /// A stanza for a session.
@@ -85,7 +86,7 @@ impl Outbound {
             base,
             acknowledged,
             bytes: 0,
-            queue: VecDeque::new(),
+            queue: LazyBox::default(),
         }
     }
 
@@ -141,7 +142,7 @@ impl Outbound {
     fn keep(&mut self, delivery: Delivery, row: Option<Key>, receipt: Option<Receipt>) {
         self.last = delivery.seq;
         self.bytes += delivery.stanza.size();
-        self.queue.push_back(Queued {
+        self.queue.make_mut().push_back(Queued {
             delivery,
             row,
             receipt,
@@ -153,7 +154,7 @@ impl Outbound {
     pub(crate) fn restore(&mut self, delivery: Delivery) {
         self.last = self.last.max(delivery.seq);
         self.bytes += delivery.stanza.size();
-        self.queue.push_back(Queued {
+        self.queue.make_mut().push_back(Queued {
             delivery,
             row: None,
             receipt: None,
@@ -170,7 +171,7 @@ impl Outbound {
     /// A delivery under way of that origin, and whether its edge has it.
     pub(crate) fn find(&mut self, origin: Origin) -> Option<(&mut Queued, bool)> {
         let received = self.received;
-        let queued = self.queue.iter_mut().find(|queued| queued.delivery.origin == origin)?;
+        let queued = self.queued_mut().find(|queued| queued.delivery.origin == origin)?;
         let there = queued.delivery.seq <= received;
         Some((queued, there))
     }
@@ -200,7 +201,7 @@ impl Outbound {
 
     /// Notes in which rows that is, as far as it is in any.
     pub(crate) fn find_rows(&mut self, mut row_of: impl FnMut(&Delivery) -> Option<Key>) {
-        for queued in &mut self.queue {
+        for queued in self.queued_mut() {
             queued.row = row_of(&queued.delivery);
         }
     }
@@ -208,7 +209,7 @@ impl Outbound {
     /// The edge dropped this delivery as a repeat: it will not count.
     pub(crate) fn void(&mut self, seq: u64) {
         if let Ok(place) = self.queue.binary_search_by_key(&seq, |queued| queued.delivery.seq) {
-            self.queue[place].voided = true;
+            self.queue.make_mut()[place].voided = true;
         }
     }
 
@@ -218,8 +219,7 @@ impl Outbound {
             Some(kept) => kept == row,
             None => queued.delivery.origin == origin,
         };
-        self.queue
-            .iter_mut()
+        self.queued_mut()
             .find(same)
             .map(|queued| queued.row = Some(row.clone()))
             .is_some()
@@ -229,8 +229,7 @@ impl Outbound {
     pub(crate) fn received(&mut self, received: u64) -> Vec<Receipt> {
         self.received = self.received.max(received.min(self.last));
         let heard = self.queue.partition_point(|queued| queued.delivery.seq <= received);
-        self.queue
-            .iter_mut()
+        self.queued_mut()
             .take(heard)
             .filter_map(|queued| queued.receipt.take())
             .collect()
@@ -239,18 +238,27 @@ impl Outbound {
     /// Forgets deliveries up to `released` and returns them.
     pub(crate) fn release(&mut self, released: u64) -> Vec<Queued> {
         let mut done = Vec::new();
-        while let Some(queued) = self.queue.pop_front_if(|queued| queued.delivery.seq <= released) {
+        while let Some(queue) = self.queue.get_mut()
+            && let Some(queued) = queue.pop_front_if(|queued| queued.delivery.seq <= released)
+        {
             self.forget(&queued);
             done.push(queued);
         }
         self.released = self.released.max(released.min(self.last));
+        self.queue.shrink();
         done
     }
 
     /// Takes everything that is not released, oldest first.
     pub(crate) fn take(&mut self) -> Vec<Queued> {
         self.bytes = 0;
-        std::mem::take(&mut self.queue).into()
+        let queue = self.queue.get_mut().map(std::mem::take);
+        self.queue.shrink();
+        queue.unwrap_or_default().into()
+    }
+
+    fn queued_mut(&mut self) -> impl Iterator<Item = &mut Queued> {
+        self.queue.get_mut().into_iter().flatten()
     }
 
     fn counts(&self, queued: &Queued) -> bool {

@@ -4,7 +4,6 @@
 //! The session's edge drops repeats. What it remembers goes with the session: to a new leader when it attaches, from there into the
 //! session's row when it loses its socket, and to the edge at which it is resumed.
 
-use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use super::FRAMES_MAX;
@@ -23,15 +22,18 @@ const SENDERS_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     now: Period,
-    before: Period,
+    before: Option<Box<Period>>,
     began: Duration,
 }
 
+/// Sorted lists: most devices hear from one or two senders, and numbers mostly come in order.
 #[derive(Debug, Default)]
 struct Period {
-    senders: HashMap<SessionId, Frames>,
-    /// Answers and stored stanzas do not.
-    odd: HashSet<Origin>,
+    senders: Vec<(SessionId, Frames)>,
+    /// The frames of the device that were answered.
+    answers: Vec<u64>,
+    /// The stamps of stored stanzas.
+    stored: Vec<u64>,
 }
 
 /// Which frames of one sender have come. Of a stream no more than [`FRAMES_MAX`] are open, and only those may be sent again.
@@ -76,18 +78,21 @@ impl Repeats {
 
     /// Whether the stanza has come.
     pub(crate) fn contains(&self, origin: Origin) -> bool {
-        self.now.contains(origin) || self.before.contains(origin)
+        self.now.contains(origin) || self.before.as_ref().is_some_and(|before| before.contains(origin))
     }
 
     /// The stanza is not to count as one that has come.
     pub(crate) fn retract(&mut self, origin: Origin) {
         self.now.retract(origin);
-        self.before.retract(origin);
+        if let Some(before) = &mut self.before {
+            before.retract(origin);
+        }
     }
 
     /// What is remembered, for whoever deals with the session next. The older period comes first.
     pub(crate) fn seen(&self) -> Vec<Origin> {
-        self.before.origins().chain(self.now.origins()).collect()
+        let before = self.before.iter().flat_map(|before| before.origins());
+        before.chain(self.now.origins()).collect()
     }
 
     /// Whether nothing is remembered that still matters.
@@ -101,9 +106,9 @@ impl Repeats {
     }
 
     fn next_period(&mut self, elapsed: Duration) {
-        let full = self.now.odd.len() >= ODD_MAX || self.now.senders.len() >= SENDERS_MAX;
+        let full = self.now.answers.len() + self.now.stored.len() >= ODD_MAX || self.now.senders.len() >= SENDERS_MAX;
         if full || elapsed.saturating_sub(self.began) > REMEMBER {
-            self.before = std::mem::take(&mut self.now);
+            self.before = (!self.now.is_empty()).then(|| Box::new(std::mem::take(&mut self.now)));
             self.began = elapsed;
         }
     }
@@ -111,24 +116,37 @@ impl Repeats {
 
 impl Period {
     fn is_empty(&self) -> bool {
-        self.senders.is_empty() && self.odd.is_empty()
+        self.senders.is_empty() && self.answers.is_empty() && self.stored.is_empty()
+    }
+
+    fn sender(&self, session: SessionId) -> Result<usize, usize> {
+        self.senders.binary_search_by_key(&session, |(sender, _)| *sender)
     }
 
     fn note(&mut self, origin: Origin) {
         match origin {
             Origin::None => {}
-            Origin::Frame { session, frame } => self.senders.entry(session).or_default().note(frame),
-            Origin::Answer { .. } | Origin::Stored { .. } => {
-                self.odd.insert(origin);
+            Origin::Frame { session, frame } => {
+                let position = self.sender(session).unwrap_or_else(|position| {
+                    if self.senders.is_empty() {
+                        self.senders.reserve_exact(1);
+                    }
+                    self.senders.insert(position, (session, Frames::default()));
+                    position
+                });
+                self.senders[position].1.note(frame);
             }
+            Origin::Answer { frame } => insert_sorted(&mut self.answers, frame),
+            Origin::Stored { stamp } => insert_sorted(&mut self.stored, stamp),
         }
     }
 
     fn contains(&self, origin: Origin) -> bool {
         match origin {
             Origin::None => false,
-            Origin::Frame { session, frame } => self.senders.get(&session).is_some_and(|frames| frames.contains(frame)),
-            Origin::Answer { .. } | Origin::Stored { .. } => self.odd.contains(&origin),
+            Origin::Frame { session, frame } => self.sender(session).is_ok_and(|at| self.senders[at].1.contains(frame)),
+            Origin::Answer { frame } => search(&self.answers, frame).is_ok(),
+            Origin::Stored { stamp } => search(&self.stored, stamp).is_ok(),
         }
     }
 
@@ -136,22 +154,40 @@ impl Period {
         match origin {
             Origin::None => {}
             Origin::Frame { session, frame } => {
-                if let Some(frames) = self.senders.get_mut(&session) {
-                    frames.retract(frame);
+                if let Ok(position) = self.sender(session) {
+                    self.senders[position].1.retract(frame);
                 }
             }
-            Origin::Answer { .. } | Origin::Stored { .. } => {
-                self.odd.remove(&origin);
-            }
+            Origin::Answer { frame } => self.answers.retain(|other| *other != frame),
+            Origin::Stored { stamp } => self.stored.retain(|other| *other != stamp),
         }
     }
 
+    /// Who has room for only some takes the last. So answers and stored stanzas alternate, and the newest of both come last.
     fn origins(&self) -> impl Iterator<Item = Origin> {
-        let frames = |(session, frames): (&SessionId, &Frames)| {
-            let session = *session;
-            frames.each().map(move |frame| Origin::Frame { session, frame })
-        };
-        self.senders.iter().flat_map(frames).chain(self.odd.iter().copied())
+        let frames =
+            |&(session, frames): &(SessionId, Frames)| frames.each().map(move |frame| Origin::Frame { session, frame });
+        let ages = (0..self.answers.len().max(self.stored.len())).rev();
+        let others = ages.flat_map(|age| {
+            let answer = self.answers.iter().nth_back(age).map(|&frame| Origin::Answer { frame });
+            let stored = self.stored.iter().nth_back(age).map(|&stamp| Origin::Stored { stamp });
+            answer.into_iter().chain(stored)
+        });
+        self.senders.iter().flat_map(frames).chain(others)
+    }
+}
+
+/// A binary search that looks at the end first.
+fn search(sorted: &[u64], number: u64) -> Result<usize, usize> {
+    match sorted.last() {
+        Some(last) if *last >= number => sorted.binary_search(&number),
+        _ => Err(sorted.len()),
+    }
+}
+
+fn insert_sorted(sorted: &mut Vec<u64>, number: u64) {
+    if let Err(position) = search(sorted, number) {
+        sorted.insert(position, number);
     }
 }
 

@@ -1,8 +1,11 @@
 //! The sessions of a shard: a slab, found by id, by account and by edge.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::{BuildHasher as _, Hash};
 use std::ops::Range;
 use std::time::Duration;
+
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
 use crate::link::{Conn, EdgeId, Origin, SessionId};
 use crate::session::Session;
@@ -14,11 +17,15 @@ pub(crate) struct SessionIndex(u32);
 /// A slab of sessions: an idle one costs its record, its addresses and two index entries.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    slab: Vec<Option<Session>>,
+    slab: Vec<Option<Box<Session>>>,
     free: Vec<SessionIndex>,
-    by_id: HashMap<SessionId, SessionIndex>,
-    /// The sessions of each account that has any, oldest first.
-    by_account: HashMap<Box<str>, SessionIndexes>,
+    /// The indexes hold no keys: those are in the records.
+    by_id: HashTable<Entry>,
+    /// Accounts with one session, which are nearly all.
+    by_account: HashTable<Entry>,
+    /// Accounts with more, oldest first.
+    by_shared_account: HashMap<Box<str>, Vec<SessionIndex>>,
+    hasher: DefaultHashBuilder,
     /// When detached sessions end.
     until: BTreeSet<(u64, SessionIndex)>,
     /// Sessions that remember what their devices were given, and when that is looked at next.
@@ -31,20 +38,28 @@ const LOOK_AT_GIVEN: Duration = Duration::from_secs(60);
 /// Sessions looked at in one tick.
 const LOOKED_AT: usize = 1024;
 
-/// Nearly always one.
+/// An entry of an index. It keeps its hash, so that a table grows without reading every record.
 #[derive(Debug)]
-enum SessionIndexes {
-    One(SessionIndex),
-    Many(Vec<SessionIndex>),
+struct Entry {
+    hash: u32,
+    place: SessionIndex,
 }
 
-impl SessionIndexes {
-    fn as_slice(&self) -> &[SessionIndex] {
-        match self {
-            Self::One(place) => std::slice::from_ref(place),
-            Self::Many(places) => places,
+impl Entry {
+    fn insert(self, index: &mut HashTable<Self>) {
+        index.insert_unique(widen(self.hash), self, |entry| widen(entry.hash));
+    }
+
+    fn remove(self, index: &mut HashTable<Self>) {
+        if let Ok(entry) = index.find_entry(widen(self.hash), |entry| entry.place == self.place) {
+            entry.remove();
         }
     }
+}
+
+/// The table uses the lowest and the highest bits of a hash.
+fn widen(hash: u32) -> u64 {
+    (u64::from(hash) << 32) | u64::from(hash)
 }
 
 impl Sessions {
@@ -62,14 +77,14 @@ impl Sessions {
         self.slab
             .iter()
             .enumerate()
-            .filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_ref()?)))
+            .filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
     }
 
     /// Those with these numbers, of all that there can be ([`is_beyond`](Self::is_beyond)).
     pub(crate) fn numbered(&self, numbers: Range<u32>) -> impl Iterator<Item = &Session> {
         let end = (numbers.end as usize).min(self.slab.len());
         let slab = self.slab.get(numbers.start as usize..end);
-        slab.into_iter().flatten().filter_map(Option::as_ref)
+        slab.into_iter().flatten().filter_map(Option::as_deref)
     }
 
     /// Whether there may be sessions with this number or a greater one.
@@ -78,15 +93,31 @@ impl Sessions {
     }
 
     pub(crate) fn get(&self, place: SessionIndex) -> Option<&Session> {
-        self.slab.get(place.0 as usize)?.as_ref()
+        self.slab.get(place.0 as usize)?.as_deref()
     }
 
     pub(crate) fn get_mut(&mut self, place: SessionIndex) -> Option<&mut Session> {
-        self.slab.get_mut(place.0 as usize)?.as_mut()
+        self.slab.get_mut(place.0 as usize)?.as_deref_mut()
     }
 
     pub(crate) fn find(&self, id: SessionId) -> Option<SessionIndex> {
-        self.by_id.get(&id).copied()
+        self.look_up(&self.by_id, id, |session| session.id == id).copied()
+    }
+
+    fn look_up<'i>(
+        &self,
+        index: &'i HashTable<Entry>,
+        key: impl Hash,
+        has_key: impl Fn(&Session) -> bool,
+    ) -> Option<&'i SessionIndex> {
+        let hash = self.hasher.hash_one(key) as u32;
+        let matches = |entry: &Entry| entry.hash == hash && self.get(entry.place).is_some_and(&has_key);
+        index.find(widen(hash), matches).map(|entry| &entry.place)
+    }
+
+    fn entry(&self, key: impl Hash, place: SessionIndex) -> Entry {
+        let hash = self.hasher.hash_one(key) as u32;
+        Entry { hash, place }
     }
 
     /// The session, if that connection of that edge holds it.
@@ -98,7 +129,24 @@ impl Sessions {
 
     /// The sessions of an account, oldest first.
     pub(crate) fn of_account(&self, bare: &str) -> &[SessionIndex] {
-        self.by_account.get(bare).map_or(&[], SessionIndexes::as_slice)
+        match self.look_up(&self.by_account, bare, |session| session.full.bare_str() == bare) {
+            Some(place) => std::slice::from_ref(place),
+            None => self.by_shared_account.get(bare).map_or(&[], Vec::as_slice),
+        }
+    }
+
+    /// Replaces the list of an account's sessions.
+    fn set_account(&mut self, bare: &str, places: Vec<SessionIndex>) {
+        match *self.of_account(bare) {
+            [] => {}
+            [only] => self.entry(bare, only).remove(&mut self.by_account),
+            _ => drop(self.by_shared_account.remove(bare)),
+        }
+        match places[..] {
+            [] => {}
+            [only] => self.entry(bare, only).insert(&mut self.by_account),
+            _ => drop(self.by_shared_account.insert(bare.into(), places)),
+        }
     }
 
     /// The session of an account with this resource.
@@ -151,52 +199,34 @@ impl Sessions {
         if session.given.is_some() {
             self.remembering.push_back((elapsed + LOOK_AT_GIVEN, session.id));
         }
-        let (id, bare) = (session.id, Box::from(session.full.bare_str()));
+        let (id, full) = (session.id, session.full.clone());
         let place = self.free.pop().unwrap_or_else(|| {
             self.slab.push(None);
             SessionIndex(u32::try_from(self.slab.len() - 1).expect("a process cannot hold 2^32 sessions"))
         });
         if let Some(free) = self.slab.get_mut(place.0 as usize) {
-            *free = Some(session);
+            *free = Some(Box::new(session));
         }
-        self.by_id.insert(id, place);
-        let mut places = match self.by_account.get(&bare) {
-            Some(places) => places.as_slice().to_vec(),
-            None => {
-                self.by_account.insert(bare, SessionIndexes::One(place));
-                return place;
-            }
-        };
+        if let Some(former) = self.find(id) {
+            self.entry(id, former).remove(&mut self.by_id);
+        }
+        self.entry(id, place).insert(&mut self.by_id);
+        let mut places = self.of_account(full.bare_str()).to_vec();
         // A new leader hears first of those that are attached, however old they are.
         let is_younger = |other: &SessionIndex| self.get(*other).is_some_and(|other| other.id > id);
         let position = places.iter().position(is_younger).unwrap_or(places.len());
         places.insert(position, place);
-        self.by_account.insert(bare, SessionIndexes::Many(places));
+        self.set_account(full.bare_str(), places);
         place
     }
 
     pub(super) fn remove(&mut self, place: SessionIndex) -> Option<Session> {
-        let session = self.slab.get_mut(place.0 as usize)?.take()?;
+        let full = self.get(place)?.full.clone();
+        let others = self.of_account(full.bare_str()).iter().filter(|other| **other != place);
+        self.set_account(full.bare_str(), others.copied().collect());
+        let session = *self.slab.get_mut(place.0 as usize)?.take()?;
         self.free.push(place);
-        self.by_id.remove(&session.id);
-        let bare = session.full.bare_str();
-        let left: Vec<SessionIndex> = self
-            .of_account(bare)
-            .iter()
-            .copied()
-            .filter(|other| *other != place)
-            .collect();
-        match left.as_slice() {
-            [] => {
-                self.by_account.remove(bare);
-            }
-            [one] => {
-                self.by_account.insert(bare.into(), SessionIndexes::One(*one));
-            }
-            _ => {
-                self.by_account.insert(bare.into(), SessionIndexes::Many(left));
-            }
-        }
+        self.entry(session.id, place).remove(&mut self.by_id);
         if let Some(until) = session.detached_until() {
             self.until.remove(&(until, place));
         }
