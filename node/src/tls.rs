@@ -21,28 +21,36 @@ use crate::{
     config::{self, Config, ExpiredList, TlsVersion},
 };
 
+mod accept;
 #[cfg(test)]
 mod both_sides;
 mod certificate;
 mod clients;
+mod key_exchange;
+mod record;
 mod self_signed;
 mod sessions;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod unique;
 mod watch;
 
+pub(crate) use accept::{Accept, Accepted};
 #[cfg(test)]
 pub(crate) use both_sides::both_sides;
 pub(crate) use certificate::{ascii, covers};
 pub(crate) use clients::{XMPP_ADDR, names, roots};
-pub(crate) use unique::Noting;
+pub(crate) use stream::Stream;
 pub(crate) use watch::METRICS;
 pub use watch::{Looked, Tls};
 
 /// The one place that says which implementation of cryptography TLS uses.
 pub fn crypto_provider() -> Arc<CryptoProvider> {
-    Arc::new(unique::provider())
+    Arc::new(CryptoProvider {
+        kx_groups: key_exchange::groups(),
+        ..unique::provider()
+    })
 }
 
 /// Reads the files that [`TlsMaterial::load`] would read, and makes none. Says what an operator should know, a sentence each.

@@ -14,13 +14,12 @@ use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio_rustls::TlsAcceptor;
 
 use super::{
     metrics,
     rates::{Block, Buckets, Rate},
 };
-use crate::clock::SystemRandom;
+use crate::{clock::SystemRandom, tls::Accept};
 
 /// Connections that are told at a time. Full: the next is closed without a word.
 const PLACES: usize = 2048;
@@ -89,7 +88,7 @@ async fn defer(stream: TcpStream, tls: Option<Arc<ServerConfig>>, after: Duratio
     let told = match tls {
         None => tokio::time::timeout(TIMEOUT, say(stream, said)).await,
         Some(tls) => {
-            let told = async { say(TlsAcceptor::from(tls).accept(stream).await?, said).await };
+            let told = async { say(Accept::new(tls, stream).await?.stream, said).await };
             tokio::time::timeout(TIMEOUT + after, told).await
         }
     };

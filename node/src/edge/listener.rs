@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,6 @@ use rustix::net::sockopt;
 use rustls::ServerConfig;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::{
     Edge, EdgeLimits,
@@ -18,9 +18,10 @@ use super::{
     http::{self, Site},
     metrics::{self, Phase},
     proxied,
-    socket::{self, Socket},
+    socket::Socket,
+    tcp::Tcp,
 };
-use crate::tls::Noting;
+use crate::tls::{Accept, Accepted};
 
 /// Connections that wait for us to accept them.
 const BACKLOG: u32 = 4096;
@@ -79,6 +80,14 @@ impl Reserved {
         .map(Self)
     }
 
+    /// Opens the listener with the options of its connections, which inherit them.
+    pub(super) fn open_for(self, edge: &Edge, begins: Begins) -> io::Result<TcpListener> {
+        prepare(&self.0, &edge.limits)?;
+        // MQTT has no packet with which a server could probe a client whose keep-alive is 0.
+        self.0.set_keepalive(edge.mqtt_at(begins).is_some())?;
+        self.open()
+    }
+
     /// Opens the listener; nothing is accepted yet.
     pub(super) fn open(self) -> io::Result<TcpListener> {
         // Its connections have it too, and so are in nobody's way later.
@@ -111,7 +120,7 @@ pub(super) async fn accept(edge: Arc<Edge>, listener: TcpListener, address: Sock
         if leaving.wait_for(Option::is_none).await.is_err() {
             return;
         }
-        match Reserved::take(address).and_then(Reserved::open) {
+        match Reserved::take(address).and_then(|reserved| reserved.open_for(&edge, begins)) {
             Ok(bound) => listener = Some(bound),
             Err(error) => {
                 tracing::warn!(%address, %error, "connections cannot be accepted again");
@@ -193,21 +202,18 @@ pub(super) fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins
             return;
         }
     };
-    if let Err(error) = prepare(&stream, &edge.limits) {
-        return tracing::debug!(%error, "a connection was gone at once");
-    }
     let edge = Arc::clone(edge);
     if begins.is_direct_tls() {
         tokio::spawn(begin_tls(edge, place, stranger, stream, begins));
     } else {
-        tokio::spawn(Task::new(edge, place, stranger, Socket::Plain(stream), None, begins));
+        Task::new(edge, place, stranger, Socket::Plain(stream.into()), None, begins).start();
     }
 }
 
 /// Tells the operating system what matters to a connection.
-pub(super) fn prepare(stream: &TcpStream, limits: &EdgeLimits) -> io::Result<()> {
+pub(super) fn prepare(stream: &impl AsFd, limits: &EdgeLimits) -> io::Result<()> {
     // Stanzas are small and must not wait for each other's acknowledgement.
-    stream.set_nodelay(true)?;
+    sockopt::set_tcp_nodelay(stream, true)?;
     if limits.unsent_bytes_max > 0 {
         let bytes = u32::try_from(limits.unsent_bytes_max).unwrap_or(u32::MAX);
         SockRef::from(stream).set_tcp_notsent_lowat(bytes)?;
@@ -220,19 +226,12 @@ pub(super) fn prepare(stream: &TcpStream, limits: &EdgeLimits) -> io::Result<()>
 
 /// Takes a connection of a network that is simulated, which begins in the clear.
 #[cfg(test)]
-pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn socket::Simulated>, peer: std::net::IpAddr) {
+pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn super::Simulated>, peer: std::net::IpAddr) {
     let Ok((place, stranger)) = edge.admission.admit(peer, edge.clock.elapsed()) else {
         return;
     };
     let socket = Socket::Simulated(stream);
-    tokio::spawn(Task::new(
-        Arc::clone(edge),
-        place,
-        stranger,
-        socket,
-        None,
-        Begins::Clear,
-    ));
+    Task::new(Arc::clone(edge), place, stranger, socket, None, Begins::Clear).start();
 }
 
 /// The handshake comes first; its memory is given back when the connection begins.
@@ -245,27 +244,23 @@ async fn begin_tls(
 ) {
     let tls = edge.tls.current();
     let config = edge.mqtt_at(begins).map_or(&tls.direct, |_| &tls.mqtt);
-    let Some((stream, unique)) = handshake(&edge, Arc::clone(config), stream).await else {
+    let Some(accepted) = handshake(&edge, Arc::clone(config), stream).await else {
         return;
     };
-    let shown = tls.shown(stream.get_ref().1.server_name());
-    let bindings = socket::bindings(&stream, unique, shown.server_end_point());
-    let socket = Socket::Tls(Box::new(stream));
-    tokio::spawn(Task::new(edge, place, stranger, socket, Some(bindings), begins));
+    let shown = tls.shown(accepted.server_name.as_deref());
+    let bindings = accepted.bindings.with_server_end_point(shown.server_end_point());
+    let socket = Socket::Tls(accepted.stream);
+    Task::new(edge, place, stranger, socket, Some(bindings), begins).start();
 }
 
-/// The TLS handshake with which a connection begins, and its `tls-unique`. `None`: it has failed or taken too long.
-pub(super) async fn handshake(
-    edge: &Edge,
-    config: Arc<ServerConfig>,
-    stream: TcpStream,
-) -> Option<(TlsStream<TcpStream>, Option<[u8; 12]>)> {
+/// The TLS handshake with which a connection begins. `None`: it has failed or taken too long.
+pub(super) async fn handshake(edge: &Edge, config: Arc<ServerConfig>, stream: TcpStream) -> Option<Accepted<Tcp>> {
     let began = edge.clock.elapsed();
-    let accept = Noting::new(TlsAcceptor::from(config).accept(stream));
+    let accept = Box::new(Accept::new(config, Tcp::from(stream)));
     edge.phases.enter(Phase::Handshake);
     let handshake = tokio::time::timeout(edge.limits.tls_timeout, accept).await;
     edge.phases.leave(Phase::Handshake);
-    let (stream, unique) = match handshake {
+    let accepted = match handshake {
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {
             tracing::debug!(%error, "a TLS handshake failed");
@@ -278,13 +273,27 @@ pub(super) async fn handshake(
         }
     };
     let took = edge.clock.elapsed().saturating_sub(began);
-    metrics::handshake_done(stream.get_ref().1.protocol_version(), took);
-    Some((stream, unique))
+    metrics::handshake_done(Some(accepted.stream.version()), took);
+    Some(accepted)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn connections_inherit_the_options_of_their_listener() {
+        let reserved = Reserved::take("127.0.0.1:0".parse().unwrap()).unwrap();
+        let limits = crate::config::Config::default().limits.connection_limits(1);
+        prepare(&reserved.0, &limits).unwrap();
+        let listener = reserved.open().unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        let socket = SockRef::from(&stream);
+        assert!(stream.nodelay().unwrap());
+        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(limits.lost_after));
+        assert_eq!(socket.tcp_notsent_lowat().unwrap() as usize, limits.unsent_bytes_max);
+    }
 
     #[tokio::test]
     async fn an_address_that_is_reserved_is_nobody_elses_and_refuses_connections_until_it_is_opened() {

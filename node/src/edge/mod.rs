@@ -22,8 +22,10 @@ mod proxied;
 mod rates;
 mod registry;
 mod socket;
+mod tcp;
 mod tick;
 mod traffic;
+mod workers;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -57,6 +59,7 @@ use self::{
     passwords::Passwords,
     tick::{TICK, Tick},
     traffic::Traffic,
+    workers::Workers,
 };
 use crate::{clock::Clock, tls::Tls};
 
@@ -119,6 +122,8 @@ pub(crate) struct Edge {
     passwords: Passwords,
     stanzas: Stanzas,
     phases: Phases,
+    /// Started with the first listener.
+    workers: OnceLock<Workers<connection::Task>>,
     /// Where devices go when this edge is to hold none any more.
     others: watch::Sender<Option<Arc<[Endpoints]>>>,
     /// Who says whose connections it passes on; set once, before there are listeners.
@@ -172,6 +177,7 @@ impl Edge {
             passwords: Passwords::start(password_threads, limits.passwords_waiting_max)?,
             stanzas: Stanzas::new(),
             phases: Phases::default(),
+            workers: OnceLock::new(),
             others: watch::Sender::new(None),
             proxies: OnceLock::new(),
         }))
@@ -245,7 +251,11 @@ impl Edge {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             // What is late is late for connections, too.
-            let behind = ticks.tick().await.elapsed();
+            let tick = ticks.tick().await;
+            if let Some(workers) = self.workers.get() {
+                workers.caught_up().await;
+            }
+            let behind = tick.elapsed();
             self.admission.is_behind(behind);
             metrics::behind(behind);
             self.registry
@@ -283,11 +293,10 @@ impl Listeners {
     /// # Errors
     /// What the operating system says.
     pub(crate) fn open(&mut self, edge: &Arc<Edge>, address: Reserved, begins: Begins) -> std::io::Result<()> {
-        let listener = address.open()?;
-        if edge.mqtt_at(begins).is_some() {
-            // Accepted sockets inherit it. MQTT has no packet with which a server could probe a client whose keep-alive is 0.
-            rustix::net::sockopt::set_socket_keepalive(&listener, true)?;
+        if edge.workers.get().is_none() {
+            let _ = edge.workers.set(Workers::start()?);
         }
+        let listener = address.open_for(edge, begins)?;
         let address = listener.local_addr()?;
         self.addresses.push((begins, address));
         self.accepting

@@ -9,26 +9,25 @@ use std::task::{Context, Poll, ready};
 
 use heronry_xmpp::sasl::ChannelBindings;
 use rustls::ProtocolVersion;
-use tokio::{
-    io::{AsyncRead as _, AsyncWrite as _, ReadBuf},
-    net::TcpStream,
-};
-use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
-use super::http::{BoshSocket, WebSocket};
-use crate::tls::{self, Noting, Shown, TlsMaterial};
+use super::{
+    http::{BoshSocket, WebSocket},
+    tcp::Tcp,
+};
+use crate::tls::{self, Accept, Accepted, Shown, TlsMaterial};
 
 /// The socket of a connection.
 pub(super) enum Socket {
     /// In the clear.
-    Plain(TcpStream),
+    Plain(Tcp),
     /// In the clear, on a network that is simulated.
     #[cfg(test)]
     Simulated(Box<dyn Simulated>),
     /// A TLS handshake is under way.
     Handshake(Box<Handshake>),
     /// Under TLS.
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<tls::Stream<Tcp>>),
     /// A WebSocket, over one of the above.
     #[expect(clippy::enum_variant_names, reason = "the name of the protocol")]
     WebSocket(Box<WebSocket>),
@@ -47,7 +46,7 @@ impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send> Simulated f
 
 /// A handshake, and the certificate that it shows.
 pub(super) struct Handshake {
-    accept: Noting<Accept<TcpStream>>,
+    accept: Accept<Tcp>,
     shown: Arc<Shown>,
 }
 
@@ -55,7 +54,7 @@ impl Socket {
     /// Begins a TLS handshake as the server, with this certificate. Only a socket in the clear can.
     pub(super) fn begin_tls(&mut self, shown: Arc<Shown>) {
         if let Self::Plain(stream) = std::mem::replace(self, Self::Gone) {
-            let accept = Noting::new(TlsAcceptor::from(Arc::clone(&shown.starttls)).accept(stream));
+            let accept = Accept::new(Arc::clone(&shown.starttls), stream);
             *self = Self::Handshake(Box::new(Handshake { accept, shown }));
         }
     }
@@ -65,9 +64,9 @@ impl Socket {
         let Self::Handshake(handshake) = self else {
             return Poll::Pending;
         };
-        let (stream, unique) = ready!(Pin::new(&mut handshake.accept).poll(context))?;
-        let bindings = bindings(&stream, unique, handshake.shown.server_end_point());
-        *self = Self::Tls(Box::new(stream));
+        let Accepted { stream, bindings, .. } = ready!(Pin::new(&mut handshake.accept).poll(context))?;
+        let bindings = bindings.with_server_end_point(handshake.shown.server_end_point());
+        *self = Self::Tls(stream);
         Poll::Ready(Ok(bindings))
     }
 
@@ -128,8 +127,8 @@ impl Socket {
             Self::Plain(stream) => stream,
             #[cfg(test)]
             Self::Simulated(_) => return None,
-            Self::Handshake(handshake) => handshake.accept.handshake().get_ref()?,
-            Self::Tls(stream) => stream.get_ref().0,
+            Self::Handshake(handshake) => handshake.accept.transport()?,
+            Self::Tls(stream) => stream.transport(),
             Self::WebSocket(socket) => return Some(socket.client),
             Self::Bosh(socket) => return Some(socket.client),
             Self::Gone => return None,
@@ -140,18 +139,27 @@ impl Socket {
     /// The version of TLS, where there is TLS.
     pub(super) fn tls_version(&self) -> Option<ProtocolVersion> {
         match self {
-            Self::Tls(stream) => stream.get_ref().1.protocol_version(),
+            Self::Tls(stream) => Some(stream.version()),
             _ => None,
         }
     }
 
     /// Whether the certificate that the client has shown would still be accepted.
     pub(super) fn is_certified(&self, tls: &TlsMaterial) -> bool {
-        let chain = match self {
-            Self::Tls(stream) => stream.get_ref().1.peer_certificates(),
-            _ => None,
-        };
-        chain.is_some_and(|chain| tls.accepts(chain))
+        matches!(self, Self::Tls(stream) if tls.accepts(stream.client_chain()))
+    }
+
+    /// The TCP socket underneath, if it has one of its own.
+    pub(super) fn tcp(&mut self) -> Option<&mut Tcp> {
+        match self {
+            Self::Plain(tcp) => Some(tcp),
+            #[cfg(test)]
+            Self::Simulated(_) => None,
+            Self::Handshake(handshake) => handshake.accept.transport_mut(),
+            Self::Tls(stream) => Some(stream.transport_mut()),
+            Self::WebSocket(socket) => socket.transport.tcp(),
+            Self::Bosh(_) | Self::Gone => None,
+        }
     }
 
     pub(super) fn is_gone(&self) -> bool {
@@ -160,23 +168,5 @@ impl Socket {
 
     pub(super) fn is_handshake(&self) -> bool {
         matches!(self, Self::Handshake(_))
-    }
-}
-
-/// The bindings of a TLS channel. `tls-exporter` is there for TLS 1.2 too, and `tls-unique` is as good as it should be: we speak that
-/// with extended master secret only (RFC 9266 §4.2, RFC 7627), and never renegotiate.
-pub(super) fn bindings(stream: &TlsStream<TcpStream>, unique: Option<[u8; 12]>, end_point: &[u8]) -> ChannelBindings {
-    let connection = stream.get_ref().1;
-    // There is none that has not been verified.
-    let client = connection.peer_certificates().and_then(|chain| chain.first());
-    let client = client.map(tls::names).unwrap_or_default();
-    let bindings = ChannelBindings::none()
-        .with_server_end_point(end_point)
-        .with_unique(unique)
-        .with_client(client);
-    // RFC 9266 §2: an empty context.
-    match connection.export_keying_material([0; 32], b"EXPORTER-Channel-Binding", Some(b"")) {
-        Ok(material) => bindings.with_exporter(material),
-        Err(_) => bindings,
     }
 }

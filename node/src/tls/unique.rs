@@ -3,13 +3,10 @@
 //! without one, see [`TlsMaterial::load`](super::TlsMaterial::load).
 //!
 //! rustls does not show that message, but has it computed by the provider of its cryptography. Ours takes note of it for the thread, and
-//! [`Noting`] of what its own handshake has computed there.
+//! [`noted_during`] returns what one step of a handshake has computed there.
 
 use std::cell::Cell;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::LazyLock;
-use std::task::{Context, Poll};
 
 use rustls::{
     Error, SupportedCipherSuite, Tls12CipherSuite,
@@ -17,7 +14,7 @@ use rustls::{
 };
 
 /// What a `Finished` message says (RFC 5246 §7.4.9).
-type Finished = [u8; 12];
+pub(super) type Finished = [u8; 12];
 
 thread_local! {
     /// The first one that has been computed since somebody looked.
@@ -30,7 +27,7 @@ static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     suites.into_iter().map(noted).collect()
 });
 
-/// The provider, whose TLS 1.2 handshakes [`Noting`] sees.
+/// The provider, whose TLS 1.2 handshakes [`noted_during`] sees.
 pub(super) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: SUITES.clone(),
@@ -76,70 +73,9 @@ impl Prf for Noted {
     }
 }
 
-/// A handshake that also gives its channel's `tls-unique`: over TLS 1.3 there is none.
-pub(crate) struct Noting<H> {
-    handshake: H,
-    unique: Option<Finished>,
-}
-
-impl<H> Noting<H> {
-    pub(crate) fn new(handshake: H) -> Self {
-        Self {
-            handshake,
-            unique: None,
-        }
-    }
-
-    pub(crate) fn handshake(&self) -> &H {
-        &self.handshake
-    }
-}
-
-impl<S, E, H: Future<Output = Result<S, E>> + Unpin> Future for Noting<H> {
-    type Output = Result<(S, Option<Finished>), E>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // What others have left.
-        FINISHED.set(None);
-        let polled = Pin::new(&mut self.handshake).poll(context);
-        self.unique = self.unique.or_else(|| FINISHED.take());
-        polled.map_ok(|stream| (stream, self.unique))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rustls::{
-        SupportedProtocolVersion,
-        version::{TLS12, TLS13},
-    };
-    use tokio_rustls::TlsAcceptor;
-
-    use super::super::both_sides::both_sides_over;
-    use super::*;
-
-    /// Both ends of handshakes over a version, each after the other, with what they take for `tls-unique`.
-    async fn handshakes(version: &'static SupportedProtocolVersion) -> Vec<[Option<Finished>; 2]> {
-        let (server, connector) = both_sides_over(&[version]);
-        let acceptor = TlsAcceptor::from(server);
-        let mut seen = Vec::new();
-        for _ in 0..2 {
-            let (near, far) = tokio::io::duplex(1 << 14);
-            let connect = connector.connect("localhost".try_into().unwrap(), near);
-            let both = tokio::join!(Noting::new(acceptor.accept(far)), Noting::new(connect));
-            let ((server, at_server), (client, at_client)) = (both.0.unwrap(), both.1.unwrap());
-            drop((server, client));
-            seen.push([at_server, at_client]);
-        }
-        seen
-    }
-
-    #[tokio::test]
-    async fn both_ends_of_a_channel_know_the_same_and_no_other_channel_has_it() {
-        // The second one resumes the session of the first: there the server is the first to finish.
-        let seen = handshakes(&TLS12).await;
-        assert!(seen.iter().all(|[server, client]| server.is_some() && server == client));
-        assert_ne!(seen[0], seen[1]);
-        assert_eq!(handshakes(&TLS13).await, [[None, None], [None, None]]);
-    }
+/// Runs a step of a handshake, and returns the first `Finished` that it has computed. TLS 1.3 gives none.
+pub(super) fn noted_during<T>(step: impl FnOnce() -> T) -> (T, Option<Finished>) {
+    // What others have left.
+    FINISHED.set(None);
+    (step(), FINISHED.take())
 }

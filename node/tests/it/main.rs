@@ -34,6 +34,7 @@ mod kill;
 mod kubernetes;
 mod load;
 mod log_reader;
+mod openssl;
 mod operators;
 mod process;
 mod proxied;

@@ -79,7 +79,7 @@ impl Task {
             ToConnection::End(error) => {
                 self.step(scratch, |connection, io| connection.shut_down(error, io));
                 // The process ends soon, and the session has to be committed before.
-                let deadline = scratch.elapsed + LAST_WORDS;
+                let deadline = Tick::not_before(scratch.elapsed + LAST_WORDS);
                 self.closing = self.closing.map(|closing| closing.min(deadline));
             }
             ToConnection::Banned => {
@@ -205,9 +205,13 @@ impl Task {
         let negotiation = self.negotiation.as_ref().filter(|_| self.closing.is_none());
         let late = negotiation.map(|negotiation| negotiation.since + self.negotiation_timeout());
         let closing = self.closing.filter(|_| !self.socket.is_gone());
-        let deadlines = [self.connection.deadline(), closing, late];
+        let deadlines = [self.connection.deadline(), late];
         let first = deadlines.into_iter().flatten().min();
-        first.map_or(Tick::NEVER, Tick::not_before).min(certificate)
+        first
+            .map(Tick::not_before)
+            .into_iter()
+            .chain(closing)
+            .fold(certificate, Tick::min)
     }
 
     fn negotiation_timeout(&self) -> Duration {
@@ -231,7 +235,10 @@ impl Task {
                 connection.fail(StreamError::connection_timeout(), io);
             });
         }
-        if self.closing.is_some_and(|deadline| scratch.elapsed >= deadline) {
+        if self
+            .closing
+            .is_some_and(|deadline| Tick::at(scratch.elapsed) >= deadline)
+        {
             self.gone(scratch);
         }
     }

@@ -33,8 +33,10 @@ use super::{
     metrics::{self, Phase},
     registry::{ConnectionRegistry, ShardLeadership},
     socket::Socket,
+    tcp::Tcp,
     tick::Tick,
     traffic::Allowance,
+    workers::Job,
 };
 use crate::{clock::SystemRandom, links::flush_now, shard::tell_now, telemetry::Trace};
 
@@ -59,7 +61,7 @@ pub(super) struct Task {
     /// The shard it has to do with, as it knows it.
     leadership: Cell<Option<(ShardId, ShardLeadership)>>,
     /// Read from the socket, and not yet wanted.
-    unread: Vec<u8>,
+    unread: Box<[u8]>,
     /// Not yet taken by the socket.
     unsent: Vec<u8>,
     /// Bytes the socket has taken.
@@ -69,7 +71,7 @@ pub(super) struct Task {
     /// Since it has a session.
     established: Option<Box<Established>>,
     /// When the socket is closed whatever the device does.
-    closing: Option<Duration>,
+    closing: Option<Tick>,
     shut_down: bool,
     /// What the socket has taken is not yet in the hands of the operating system.
     unflushed: bool,
@@ -200,7 +202,7 @@ impl Task {
             socket,
             framer: Framer::new(),
             leadership: Cell::new(None),
-            unread: Vec::new(),
+            unread: Box::default(),
             unsent: Vec::new(),
             taken: 0,
             negotiation: Some(Box::new(Negotiation {
@@ -225,8 +227,16 @@ impl Task {
 
     /// With bytes that have been read from its socket already.
     pub(super) fn with_unread(mut self, unread: &[u8]) -> Self {
-        self.unread = unread.to_vec();
+        self.unread = unread.into();
         self
+    }
+
+    /// Runs it on a worker, or as a tokio task if it has no TCP socket.
+    pub(super) fn start(mut self) {
+        match Arc::clone(&self.edge).workers.get() {
+            Some(workers) if self.tcp().is_some() => workers.spawn(self),
+            _ => drop(tokio::spawn(self)),
+        }
     }
 
     /// Takes a turn: messages, input, output.
@@ -252,7 +262,7 @@ impl Task {
             }
             self.upgrades = false;
             // RFC 6120 §5.4.3.3: what came in the clear is forgotten.
-            self.unread = Vec::new();
+            self.unread = Box::default();
             self.framer.restart();
             let tls = self.edge.tls.current();
             self.socket
@@ -387,7 +397,9 @@ impl Task {
                             .is_at_fault(&established.allowance, scratch.elapsed);
                     }
                 }
-                Output::Close => self.closing = Some(scratch.elapsed + self.edge.limits.close_timeout),
+                Output::Close => {
+                    self.closing = Some(Tick::not_before(scratch.elapsed + self.edge.limits.close_timeout));
+                }
                 // Seen from its state.
                 Output::Forget => {}
             }
@@ -512,6 +524,12 @@ impl Future for Task {
     }
 }
 
+impl Job for Task {
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        self.socket.tcp()
+    }
+}
+
 impl Drop for Task {
     fn drop(&mut self) {
         self.edge.phases.leave(self.phase);
@@ -525,7 +543,7 @@ mod tests {
 
     #[test]
     fn what_each_of_a_million_idle_connections_has_is_small() {
-        assert!(size_of::<Task>() <= 256, "{}", size_of::<Task>());
+        assert!(size_of::<Task>() <= 216, "{}", size_of::<Task>());
         assert!(
             size_of::<ConnectionMailbox>() <= 80,
             "{}",

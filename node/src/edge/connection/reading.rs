@@ -98,7 +98,7 @@ impl Task {
     fn feed(&mut self, mut input: &[u8], scratch: &mut Scratch) {
         while !input.is_empty() && !self.upgrades {
             if self.waits || !self.connection.wants_frames() {
-                self.unread = input.to_vec();
+                self.unread = input.into();
                 return;
             }
             if self.connection.is_mqtt() {

@@ -108,7 +108,7 @@ impl Task {
     pub(super) fn gone(&mut self, scratch: &mut Scratch) {
         self.socket = Socket::Gone;
         self.negotiation = None;
-        self.unread = Vec::new();
+        self.unread = Box::default();
         scratch.bytes.clear();
         self.step(scratch, Connection::closed);
         scratch.bytes.clear();

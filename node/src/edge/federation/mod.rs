@@ -28,7 +28,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::traffic::{Flow, Traffic, TrafficLimits};
-use super::{ConnectionRegistry, Edge, listener};
+use super::{ConnectionRegistry, Edge};
 use crate::StartError;
 use crate::config::{Config, FederationLimits, TlsVersion};
 use dns::Resolver;
@@ -64,7 +64,7 @@ pub(super) fn accept(edge: &Edge, tcp: TcpStream, address: SocketAddr, direct_tl
         Ok(admitted) => admitted,
         Err(refusal) => return super::metrics::refused(refusal.name()),
     };
-    let (Some(federation), Ok(())) = (edge.registry.federation(), listener::prepare(&tcp, &edge.limits)) else {
+    let Some(federation) = edge.registry.federation() else {
         return;
     };
     tokio::spawn(async move {

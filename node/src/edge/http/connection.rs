@@ -18,29 +18,27 @@ use crate::edge::{Edge, listener, metrics, socket::Socket};
 
 /// Serves a connection of `address`, if it is admitted.
 pub(in crate::edge) fn accept(edge: &Arc<Edge>, stream: TcpStream, address: IpAddr, site: Site, tls: bool) {
-    let source = listener::prepare(&stream, &edge.limits).and_then(|()| stream.peer_addr());
-    let (Some(http), Ok(source)) = (edge.http.get(), source) else {
+    let (Some(http), Ok(source)) = (edge.http.get(), stream.peer_addr()) else {
         return;
     };
     let peer = match Peer::admit(edge, http, address, source.ip(), tls) {
         Ok(peer) => peer,
         Err(refusal) => return metrics::refused(refusal.name()),
     };
-    // Boxed: a WebSocket inherits the socket, whose waker would keep all the memory of this task.
-    tokio::spawn(Box::pin(async move {
+    tokio::spawn(async move {
         let socket = if tls {
             let config = Arc::clone(&peer.edge.tls.current().https);
-            let Some((stream, _)) = Box::pin(listener::handshake(&peer.edge, config, stream)).await else {
+            let Some(accepted) = Box::pin(listener::handshake(&peer.edge, config, stream)).await else {
                 return;
             };
-            Socket::Tls(Box::new(stream))
+            Socket::Tls(accepted.stream)
         } else {
-            Socket::Plain(stream)
+            Socket::Plain(stream.into())
         };
         if let Err(error) = serve(&peer, site, socket).await {
             tracing::debug!(%error, "an HTTP connection failed");
         }
-    }));
+    });
 }
 
 async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {

@@ -164,7 +164,7 @@ impl Admitted {
             tls,
             begins,
         );
-        tokio::spawn(task.with_unread(unread));
+        task.with_unread(unread).start();
     }
 }
 

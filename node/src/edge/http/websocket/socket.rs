@@ -26,7 +26,7 @@ const OVERHEAD_BYTES: usize = 32;
 ///
 /// For MQTT it is a plain byte stream in both directions, because packets need not align with messages (MQTT 5 §6).
 pub(in crate::edge) struct WebSocket {
-    transport: Socket,
+    pub(in crate::edge) transport: Socket,
     pub(in crate::edge) client: IpAddr,
     site: Site,
     decoder: Decoder,

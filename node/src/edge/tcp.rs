@@ -1,0 +1,124 @@
+//! The TCP socket of a connection: watched by tokio at first, and by a [worker](super::workers) from when it carries a stream.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use rustix::event::epoll::{self, EventData, EventFlags};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// A non-blocking TCP socket.
+pub(super) enum Tcp {
+    /// Registered with the runtime.
+    Tokio(Box<tokio::net::TcpStream>),
+    /// In the epoll set of a worker. It keeps no waker: the worker polls the socket's owner at every event.
+    Worker(std::net::TcpStream, Input),
+    /// It could not be moved from the one to the other.
+    Closed,
+}
+
+/// What a read would find, as far as events have told.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Input {
+    /// Nothing.
+    Drained,
+    /// Bytes. A read that does not fill its buffer has taken them all (epoll(7)).
+    Bytes,
+    /// The end, an error or urgent data, perhaps after bytes: a short read says nothing, and no further event comes.
+    Exceptional,
+}
+
+impl From<tokio::net::TcpStream> for Tcp {
+    fn from(stream: tokio::net::TcpStream) -> Self {
+        Self::Tokio(Box::new(stream))
+    }
+}
+
+impl Tcp {
+    /// Moves the socket from the runtime into an epoll set, edge-triggered. It leaves the set when it is closed.
+    ///
+    /// # Errors
+    /// What the operating system says; the socket is closed then.
+    pub(super) fn move_to(&mut self, set: &OwnedFd, token: u32) -> io::Result<()> {
+        let Self::Tokio(stream) = std::mem::replace(self, Self::Closed) else {
+            return Err(io::ErrorKind::NotConnected.into());
+        };
+        let stream = stream.into_std()?;
+        let interest = EventFlags::IN | EventFlags::OUT | EventFlags::PRI | EventFlags::RDHUP | EventFlags::ET;
+        epoll::add(set, &stream, EventData::new_u64(token.into()), interest)?;
+        *self = Self::Worker(stream, Input::Drained);
+        Ok(())
+    }
+
+    /// Takes note of an event from the epoll set.
+    pub(super) fn note_event(&mut self, flags: EventFlags) {
+        let Self::Worker(_, input) = self else { return };
+        if flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR | EventFlags::PRI) {
+            *input = Input::Exceptional;
+        } else if flags.contains(EventFlags::IN) {
+            *input = Input::Bytes.max(*input);
+        }
+    }
+
+    pub(super) fn peer_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Tokio(stream) => stream.peer_addr(),
+            Self::Worker(stream, _) => stream.peer_addr(),
+            Self::Closed => Err(io::ErrorKind::NotConnected.into()),
+        }
+    }
+}
+
+fn pending_if_blocked(result: io::Result<usize>) -> Poll<io::Result<usize>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
+    }
+}
+
+impl AsyncRead for Tcp {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tokio(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Worker(_, Input::Drained) => Poll::Pending,
+            Self::Worker(stream, input) => {
+                let read = pending_if_blocked(stream.read(buffer.initialize_unfilled()))?;
+                let is_short = matches!(read, Poll::Ready(length @ 1..) if length < buffer.remaining());
+                if read.is_pending() || (is_short && *input == Input::Bytes) {
+                    *input = Input::Drained;
+                }
+                buffer.advance(ready!(read));
+                Poll::Ready(Ok(()))
+            }
+            Self::Closed => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+impl AsyncWrite for Tcp {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Tokio(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::Worker(stream, _) => pending_if_blocked(stream.write(bytes)),
+            Self::Closed => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tokio(stream) => Pin::new(stream).poll_shutdown(context),
+            Self::Worker(stream, _) => Poll::Ready(match stream.shutdown(Shutdown::Write) {
+                // The peer was faster; what it has sent can still be read.
+                Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
+                result => result,
+            }),
+            Self::Closed => Poll::Ready(Ok(())),
+        }
+    }
+}
