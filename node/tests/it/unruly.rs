@@ -25,7 +25,12 @@ fn start(more: &[&str]) -> (Place, Broker) {
 async fn whoever_is_thrown_out_again_and_again_is_not_heard_at_once() {
     const FAULTS: usize = 30;
     let (place, _broker) = start(&[&format!("--set=limits.rate.faults_per_account_per_minute={FAULTS}")]);
-    for _ in 0..FAULTS {
+    // The bucket refills meanwhile, so a slow machine needs more of them.
+    let mut faults = 0;
+    let not_delayed = "heronry_edge_reads_delayed_total{whose=\"account\"} 0\n";
+    while faults < FAULTS || load::page(&place, "/metrics").await.contains(not_delayed) {
+        assert!(faults < 4 * FAULTS, "it is never delayed");
+        faults += 1;
         let mut device = Stranger::enter((place.ip, 5222).into(), "juliet").await;
         device.say("<unheard xmlns='urn:of'/>").await;
         let heard = device.until("</stream:stream>").await;
@@ -36,7 +41,7 @@ async fn whoever_is_thrown_out_again_and_again_is_not_heard_at_once() {
     let heard = device.until("id='ping'").await;
     assert!(heard.contains("<iq "), "{heard}");
     let metrics = load::page(&place, "/metrics").await;
-    let faults = format!("heronry_edge_streams_at_fault_total{{condition=\"unsupported-stanza-type\"}} {FAULTS}\n");
+    let faults = format!("heronry_edge_streams_at_fault_total{{condition=\"unsupported-stanza-type\"}} {faults}\n");
     assert!(metrics.contains(&faults), "{metrics}");
     let delayed = "heronry_edge_reads_delayed_total{whose=\"account\"} ";
     let mut counted = metrics.lines().filter_map(|line| line.strip_prefix(delayed));
