@@ -38,7 +38,7 @@ pub struct Remote {
     pub url: String,
     /// The first level of imported topics. Gateway processes with different remote need different names.
     pub name: String,
-    /// What it speaks.
+    /// The standard that the remote speaks.
     pub standard: Standard,
     /// The name of the gateway's application there. The oneM2M originator is this name with a `C` in front.
     pub application: String,
