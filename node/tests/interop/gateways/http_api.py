@@ -193,6 +193,8 @@ def check_things_are_read_set_and_commanded(bench: Bench) -> None:
             await ask(client, "set", SERVICE, f"<{verb} xmlns='urn:xmpp:iot:discovery'><str name='KEY' value='k'/></{verb}>")
         await ask(thing, "set", SERVICE, "<bridge xmlns='urn:heronry:things:0' generation='xep'/>")
         await owner.leave()
+        # A thread would queue the read-out without waking the event loop.
+        thing.plugin["xep_0323"].threaded = False
         sensor, actuator = Sensor("hall"), Actuator("hall")
         sensor._add_field("Power", "numeric", "W")
         sensor._add_field_momentary_data("Power", "239.40")
