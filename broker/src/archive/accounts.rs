@@ -125,7 +125,7 @@ impl Shard {
     }
 
     /// Whether an account may archive a stanza, as far as that is known without reading anything. What is said in a room is in the room's archive.
-    fn archives(&self, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
+    pub(crate) fn archives(&self, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
         let has_archive = match self.config.archive_policy(domain).accounts {
             Accounts::OnUse => uses.archive,
             Accounts::Always => self.feature_level >= FEATURE_LEVEL && self.config.serves(domain),

@@ -194,6 +194,11 @@ impl Outbound {
         self.queue.iter().any(waited)
     }
 
+    /// Whether anything under way is also in a row.
+    pub(crate) fn has_rows(&self) -> bool {
+        self.queue.iter().any(|queued| queued.row.is_some())
+    }
+
     /// What the device is to get and has not said that it has.
     pub(crate) fn unreleased(&self) -> impl Iterator<Item = &Queued> {
         self.queue.iter().filter(|queued| !queued.voided)

@@ -42,6 +42,7 @@ mod performing;
 mod pipeline;
 mod restore;
 mod results;
+mod routine;
 pub(crate) mod scans;
 mod sessions;
 #[cfg(test)]

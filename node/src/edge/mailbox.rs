@@ -130,7 +130,7 @@ impl ConnectionMailbox {
     }
 
     /// Wakes the connection.
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         let waker = self.mail().waker.clone();
         if let Some(waker) = waker {
             waker.wake();

@@ -14,7 +14,7 @@ use heronry_broker::shard::SUCCESSION_LEVEL;
 use super::{Links, Outboxes, flush_now, metrics};
 use crate::{
     edge::{ConnectionMailbox, ConnectionRegistry},
-    shard::{Control, Inboxes, Traffic, tell_now},
+    shard::{Control, Inbox, Inboxes, Traffic, tell_now},
     wire::{self, Item},
 };
 
@@ -219,18 +219,36 @@ impl Router {
 
     /// A shard of this node says something to another shard, if it is known who leads that.
     pub(crate) fn to_peer(&self, from: ShardId, term: Term, to: ShardId, known: Term, message: ToPeer) {
+        self.to_peer_with(from, term, to, known, message, |inbox, traffic| {
+            inbox.traffic(traffic);
+        });
+    }
+
+    /// As [`Self::to_peer`]; `put` leaves the message in the inbox of a shard that this node leads.
+    pub(crate) fn to_peer_with(
+        &self,
+        from: ShardId,
+        term: Term,
+        to: ShardId,
+        known: Term,
+        message: ToPeer,
+        put: impl FnOnce(&Inbox, Traffic),
+    ) {
         let Some(leader) = self.leaders.get(usize::from(to.0)) else {
             return;
         };
         match leader.place.load(Ordering::Acquire) {
             HERE => {
                 if let Some(inbox) = self.inboxes.of(to) {
-                    inbox.traffic(Traffic::Peer {
-                        from,
-                        term,
-                        known,
-                        message,
-                    });
+                    put(
+                        inbox,
+                        Traffic::Peer {
+                            from,
+                            term,
+                            known,
+                            message,
+                        },
+                    );
                 }
             }
             ELSEWHERE => {

@@ -79,6 +79,10 @@ impl EdgePart {
         edge.trust_proxies(config.edge.proxies());
         threads.handle()?.spawn(Arc::clone(&edge).ticks());
         threads.handle()?.spawn(Arc::clone(&edge).carry());
+        for _ in 0..threads.handle()?.metrics().num_workers() {
+            let inline = crate::shard::evaluate_inline(Arc::clone(routing.router.inboxes()), routing.clock);
+            threads.handle()?.spawn(inline);
+        }
         threads.handle()?.spawn(Arc::clone(&edge).hand_over());
         threads.handle()?.spawn(Arc::clone(&tls).watch());
         let federation = match config.federation.enabled && config.roles.contains(&Role::Edge) {

@@ -2,7 +2,7 @@
 //! its actor is only told that there is some, once for a whole run of messages.
 
 use std::cell::RefCell;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use heronry_broker::{
     link::{Conn, EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard},
@@ -13,16 +13,27 @@ use heronry_rows::{Key, RowsError, Value};
 use ractor::ActorRef;
 use tokio::sync::oneshot;
 
-use super::ShardLimits;
+use super::{
+    ShardLimits,
+    inline::{Offers, SharedEvaluator},
+};
+
+/// Messages of one shard that are evaluated inline at once. More are worth a change of threads.
+const INLINE_MAX: usize = 256;
 
 /// The inboxes of all shards there are, by number; those of shards that are not on this node take nothing.
 #[derive(Debug)]
-pub(crate) struct Inboxes(Box<[Inbox]>);
+pub(crate) struct Inboxes {
+    by_shard: Box<[Inbox]>,
+    offers: Arc<Offers>,
+}
 
 /// The inbox of one shard.
 #[derive(Debug)]
 pub(crate) struct Inbox {
+    shard: ShardId,
     queue: Mutex<Queue>,
+    offers: Arc<Offers>,
     messages_max: usize,
     bytes_max: usize,
 }
@@ -33,8 +44,11 @@ struct Queue {
     here: bool,
     /// Whoever is to be told; `None` before the actor has started.
     actor: Option<ActorRef<Wake>>,
+    evaluator: Weak<SharedEvaluator>,
     /// It has been told, and has not looked yet.
     told: bool,
+    /// It has been offered for inline evaluation, and nobody has looked yet.
+    offered: bool,
     tick: bool,
     leadership: Vec<Leadership>,
     control: Vec<Control>,
@@ -193,22 +207,32 @@ pub(crate) struct Run {
 impl Inboxes {
     /// Empty inboxes for `shards` shards.
     pub(crate) fn new(shards: u16, limits: &ShardLimits) -> Self {
-        let inbox = |_| Inbox {
+        let offers = Arc::default();
+        let inbox = |shard| Inbox {
+            shard: ShardId(shard),
+            offers: Arc::clone(&offers),
             queue: Mutex::default(),
             messages_max: limits.inbox_messages_max,
             bytes_max: limits.inbox_bytes_max,
         };
-        Self((0..shards).map(inbox).collect())
+        Self {
+            by_shard: (0..shards).map(inbox).collect(),
+            offers,
+        }
+    }
+
+    pub(super) fn offers(&self) -> &Offers {
+        &self.offers
     }
 
     /// The inbox of a shard; `None` when there is no such shard.
     pub(crate) fn of(&self, shard: ShardId) -> Option<&Inbox> {
-        self.0.get(usize::from(shard.0))
+        self.by_shard.get(usize::from(shard.0))
     }
 
     /// How many messages and bytes wait for one shard, about.
     pub(crate) fn bounds(&self) -> (usize, usize) {
-        self.0
+        self.by_shard
             .first()
             .map_or((usize::MAX, usize::MAX), |inbox| (inbox.messages_max, inbox.bytes_max))
     }
@@ -227,7 +251,7 @@ impl Inboxes {
 
     /// All of them, with their shards.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ShardId, &Inbox)> {
-        (0..).map(ShardId).zip(self.0.iter())
+        (0..).map(ShardId).zip(self.by_shard.iter())
     }
 }
 
@@ -249,20 +273,28 @@ impl Inbox {
     }
 
     /// From now on this actor is told.
-    pub(crate) fn belongs_to(&self, actor: ActorRef<Wake>) {
+    pub(super) fn belongs_to(&self, actor: ActorRef<Wake>, evaluator: Weak<SharedEvaluator>) {
         let mut queue = self.queue();
         queue.actor = Some(actor);
+        queue.evaluator = evaluator;
         queue.told = false;
         tell(queue);
     }
 
+    /// The evaluator of that actor.
+    pub(super) fn evaluator(&self) -> Option<Arc<SharedEvaluator>> {
+        self.queue().evaluator.upgrade()
+    }
+
     /// Takes what a connection sends, and empties `messages`. Says whether there is room for more; if not, the connection reads
-    /// no further until its edge is told that there is. The shard is told when this thread calls [`tell_now`].
+    /// no further until its edge is told that there is. Routine messages are offered for inline evaluation; of others the shard is told
+    /// when this thread calls [`tell_now`].
     pub(crate) fn take_from(&self, edge: EdgeId, conn: Conn, messages: &mut Vec<(Term, ToShard)>) -> bool {
         let mut queue = self.queue();
         if !queue.here {
             return true;
         }
+        let is_routine = messages.iter().all(|(_, message)| message.may_be_routine());
         for (term, message) in messages.drain(..) {
             queue.traffic_bytes += bytes_of(&message);
             queue.traffic.push(Traffic::Edge { edge, term, message });
@@ -271,8 +303,55 @@ impl Inbox {
         if !room {
             queue.held.push(conn);
         }
-        defer(&mut queue);
+        if !is_routine {
+            defer(&mut queue);
+        } else if queue.offer() {
+            drop(queue);
+            self.offers.add(self.shard);
+        }
         room
+    }
+
+    /// Takes a message of a shard that is evaluated inline. Says whether the caller must evaluate this one, too.
+    pub(super) fn traffic_inline(&self, message: Traffic) -> bool {
+        let mut queue = self.queue();
+        if !queue.here {
+            return false;
+        }
+        queue.traffic.push(message);
+        queue.offer()
+    }
+
+    /// Moves the traffic into `traffic`, which is empty, unless the actor has other work or there is too much. Says whether it did.
+    pub(super) fn take_inline(&self, traffic: &mut Vec<Traffic>) -> bool {
+        let mut queue = self.queue();
+        let is_idle =
+            queue.leadership.is_empty() && queue.control.is_empty() && queue.held.is_empty() && queue.far.is_empty();
+        if !is_idle || queue.traffic.len() > INLINE_MAX {
+            return false;
+        }
+        queue.offered = false;
+        queue.traffic_bytes = 0;
+        std::mem::swap(&mut queue.traffic, traffic);
+        true
+    }
+
+    /// Puts traffic that was taken and not evaluated before what has come since.
+    pub(super) fn put_back(&self, traffic: impl Iterator<Item = Traffic>) {
+        let queue = &mut *self.queue();
+        let counted = traffic.inspect(|message| {
+            if let Traffic::Edge { message, .. } = message {
+                queue.traffic_bytes += bytes_of(message);
+            }
+        });
+        queue.traffic.splice(..0, counted);
+    }
+
+    /// Declines an offer: the actor is told when this thread calls [`tell_now`].
+    pub(super) fn leave_to_actor(&self) {
+        let mut queue = self.queue();
+        queue.offered = false;
+        defer(&mut queue);
     }
 
     /// Takes one message that belongs to no connection, or to several. What may come this way is bounded by who sends it. Says
@@ -370,6 +449,13 @@ impl Inbox {
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Queue {
+    /// Notes an offer, unless somebody is about to look anyway. Says whether it did.
+    fn offer(&mut self) -> bool {
+        !self.told && !std::mem::replace(&mut self.offered, true)
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) const METRICS: &[Metric] = &[
     )]),
     Metric::counter("heronry_shard_runs_total", "Runs of messages that shards have evaluated"),
     Metric::counter("heronry_shard_messages_total", "Messages in them, of edges, other shards, the store and operators"),
-    Metric::histogram("heronry_shard_run_seconds", "Time to evaluate a run"),
+    Metric::histogram("heronry_shard_run_seconds", "Time to evaluate a run, except routine ones on the threads of the edge"),
     Metric::counter("heronry_shard_proposals_total", "Entries that shards have proposed"),
     Metric::counter("heronry_shard_batches_proposed_total", "Batches in them"),
     Metric::counter("heronry_shard_proposals_held_total", "Entries that had to wait because the group had no room"),
@@ -241,6 +241,12 @@ impl Runs {
             messages: metrics::counter!("heronry_shard_messages_total"),
             seconds: metrics::histogram!("heronry_shard_run_seconds"),
         }
+    }
+
+    /// A run has been evaluated inline. To time it would cost as much as the run.
+    pub(super) fn evaluated_inline(&self, messages: usize) {
+        self.runs.increment(1);
+        self.messages.increment(messages as u64);
     }
 
     /// A run of messages has been evaluated.

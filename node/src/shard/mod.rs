@@ -2,10 +2,12 @@
 //!
 //! What a shard does is decided in [`heronry_broker::shard`]. Here its messages are collected ([`inbox`]), fed to it in runs
 //! and its outputs performed ([`evaluator`]), its batches proposed ([`proposer`]) and its rows read ([`entity`]).
+//! Routine messages for an idle shard skip its actor ([`inline`]).
 
 mod entity;
 mod evaluator;
 mod inbox;
+mod inline;
 mod metrics;
 mod proposer;
 mod status;
@@ -14,7 +16,8 @@ pub(crate) mod things_metrics;
 
 use std::time::Duration;
 
-pub(crate) use inbox::{Control, Inboxes, Traffic, Wake, bytes_of, tell_now};
+pub(crate) use inbox::{Control, Inbox, Inboxes, Traffic, Wake, bytes_of, tell_now};
+pub(crate) use inline::evaluate_inline;
 pub(crate) use metrics::{METRICS, replicas};
 pub(crate) use status::Statuses;
 pub(crate) use supervisor::Shards;

@@ -15,6 +15,7 @@ use tokio::{
 use super::{
     Inboxes, ShardLimits, Statuses, Wake,
     evaluator::{Evaluator, Surroundings},
+    inline::SharedEvaluator,
     metrics,
 };
 use crate::{clock::Clock, links::Router};
@@ -243,10 +244,11 @@ impl Supervisor {
         children: &mut Children,
     ) -> Result<(), SpawnErr> {
         let term = Arc::new(Mutex::new(former));
-        let evaluator = Box::new(Evaluator::new(group.clone(), former, self.0.clone()));
+        let evaluator = Arc::new(Mutex::new(Some(Evaluator::new(group.clone(), former, self.0.clone()))));
+        let inline = Arc::downgrade(&evaluator);
         let (actor, _) = Actor::spawn_linked(None, ShardActor(Arc::clone(&term)), evaluator, myself).await?;
         if let Some(inbox) = self.0.router.inboxes().of(ShardId(group.shard().0)) {
-            inbox.belongs_to(actor.clone());
+            inbox.belongs_to(actor.clone(), inline);
         }
         let child = Child {
             actor: actor.clone(),
@@ -304,25 +306,23 @@ struct ShardActor(Arc<Mutex<Term>>);
 
 impl Actor for ShardActor {
     type Msg = Wake;
-    type State = Box<Evaluator>;
-    type Arguments = Box<Evaluator>;
+    type State = Arc<SharedEvaluator>;
+    type Arguments = Self::State;
 
-    async fn pre_start(
-        &self,
-        _: ActorRef<Wake>,
-        evaluator: Box<Evaluator>,
-    ) -> Result<Box<Evaluator>, ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Wake>, evaluator: Self::State) -> Result<Self::State, ActorProcessingErr> {
         Ok(evaluator)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Wake>,
-        Wake: Wake,
-        evaluator: &mut Box<Evaluator>,
-    ) -> Result<(), ActorProcessingErr> {
-        evaluator.run();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = evaluator.term();
+    async fn handle(&self, _: ActorRef<Wake>, Wake: Wake, shared: &mut Self::State) -> Result<(), ActorProcessingErr> {
+        if let Some(evaluator) = &mut *shared.lock().map_err(|_| "an inline run has panicked")? {
+            evaluator.run();
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = evaluator.term();
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<Wake>, shared: &mut Self::State) -> Result<(), ActorProcessingErr> {
+        *shared.lock().unwrap_or_else(PoisonError::into_inner) = None;
         Ok(())
     }
 }

@@ -28,6 +28,7 @@ mod forward;
 mod full_disk;
 mod gateways;
 mod guide;
+mod inline;
 mod inspection;
 mod interop;
 mod kill;

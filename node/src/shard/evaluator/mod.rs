@@ -1,11 +1,14 @@
 //! Shard evaluator. One shard at work: a run of messages in, what comes of it performed.
 
+mod inline;
+mod traces;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use heronry_broker::{
-    link::{EdgeId, ShardId, Term, ToEdge, ToPeer, ToShard},
+    link::{EdgeId, ShardId, Term, ToEdge, ToPeer},
     shard::{Administered, BatchNo, Config, Io, Output, Shard},
 };
 use heronry_cluster::{Group, Leadership, ShardRows};
@@ -191,27 +194,7 @@ impl Evaluator {
             self.control(message);
         }
         for message in run.traffic.drain(..) {
-            let traced = match self.around.router.registry().traces().now() {
-                None => None,
-                Some(began) => self.trace_of(&message).map(|trace| (trace, began, self.out.len())),
-            };
-            if self.shard.is_traced() {
-                self.trace_live(&message);
-            }
-            self.step(|shard, io| match message {
-                Traffic::Edge { edge, term, message } => shard.from_edge(edge, term, message, io),
-                Traffic::Peer {
-                    from,
-                    term,
-                    known,
-                    message,
-                } => shard.from_peer(from, term, known, message, io),
-                Traffic::Replica { from, term, message } => shard.from_replica(from, term, message, io),
-                Traffic::PeerLeads { peer, term } => shard.peer_leads(peer, term, io),
-            });
-            if let Some((trace, began, outputs)) = traced {
-                self.traced(trace, began, outputs);
-            }
+            self.traffic(message);
         }
         if std::mem::take(&mut run.tick) {
             self.tick();
@@ -269,52 +252,27 @@ impl Evaluator {
         }
     }
 
-    /// The trace of the stanza in a message, when there is one and it is traced. A repeat has been traced before.
-    fn trace_of(&self, message: &Traffic) -> Option<Trace> {
-        let (session, frame) = match message {
-            Traffic::Edge {
-                message:
-                    ToShard::Submit {
-                        session,
-                        frame,
-                        repeat: false,
-                        ..
-                    },
-                ..
-            } => (*session, *frame),
-            Traffic::Peer {
-                message: ToPeer::Forward(forward),
-                ..
-            } if !forward.repeat => (forward.session, forward.frame),
-            _ => return None,
+    fn traffic(&mut self, message: Traffic) {
+        let traced = match self.around.router.registry().traces().now() {
+            None => None,
+            Some(began) => self.trace_of(&message).map(|trace| (trace, began, self.out.len())),
         };
-        self.around.router.registry().traces().of(session, frame)
-    }
-
-    /// Shows operators' live traces a message that is about to be evaluated.
-    fn trace_live(&mut self, message: &Traffic) {
-        match message {
-            Traffic::Edge { edge, message, .. } => self.shard.trace_from_edge(*edge, message, self.now),
-            Traffic::Peer { from, message, .. } => self.shard.trace_from_peer(*from, message, self.now),
-            Traffic::Replica { .. } | Traffic::PeerLeads { .. } => {}
+        if self.shard.is_traced() {
+            self.trace_live(&message);
         }
-    }
-
-    /// A traced stanza has been evaluated since `began`; what came of it begins at `outputs`.
-    fn traced(&mut self, trace: Trace, began: SystemTime, outputs: usize) {
-        let written = self
-            .out
-            .get(outputs..)
-            .unwrap_or_default()
-            .iter()
-            .rev()
-            .find_map(|output| match output {
-                Output::Propose { no, .. } => Some(*no),
-                _ => None,
-            });
-        trace.evaluated(self.id, began, written.is_some());
-        if let Some(no) = written {
-            self.committing.push((no, trace, SystemTime::now()));
+        self.step(|shard, io| match message {
+            Traffic::Edge { edge, term, message } => shard.from_edge(edge, term, message, io),
+            Traffic::Peer {
+                from,
+                term,
+                known,
+                message,
+            } => shard.from_peer(from, term, known, message, io),
+            Traffic::Replica { from, term, message } => shard.from_replica(from, term, message, io),
+            Traffic::PeerLeads { peer, term } => shard.peer_leads(peer, term, io),
+        });
+        if let Some((trace, began, outputs)) = traced {
+            self.traced(trace, began, outputs);
         }
     }
 

@@ -1,0 +1,85 @@
+//! An inline run: the routine messages at the front of a shard's inbox, evaluated on a thread of the edge.
+
+use heronry_broker::{
+    link::ToPeer,
+    shard::{Output, Shard},
+};
+
+use super::Evaluator;
+use crate::shard::{Inbox, Traffic, inline::Pass};
+
+impl Evaluator {
+    /// Evaluates traffic up to the first message that is not routine. Says whether nothing is left for the actor.
+    pub(in crate::shard) fn run_inline(&mut self, inbox: &Inbox, pass: &mut Pass) -> bool {
+        let is_steady =
+            self.shard.is_leading() && self.unleased.is_none() && self.out.is_empty() && self.proposer.has_room();
+        if !is_steady || self.shard.flush_may_read() || !inbox.take_inline(&mut self.run.traffic) {
+            return false;
+        }
+        self.now = self.now.max(pass.now);
+        self.elapsed = self.elapsed.max(pass.elapsed);
+        let is_all = self.evaluate_routine(inbox);
+        self.step(Shard::flush);
+        self.may_act() && self.perform_inline(pass) && is_all
+    }
+
+    /// Says whether all traffic was routine.
+    fn evaluate_routine(&mut self, inbox: &Inbox) -> bool {
+        let mut traffic = std::mem::take(&mut self.run.traffic);
+        let taken = traffic.len();
+        let mut rest = traffic.drain(..);
+        while rest.as_slice().first().is_some_and(|next| self.is_routine(next))
+            && let Some(message) = rest.next()
+        {
+            self.traffic(message);
+        }
+        let left = rest.len();
+        if left > 0 {
+            inbox.put_back(&mut rest);
+        }
+        drop(rest);
+        self.run.traffic = traffic;
+        self.runs.evaluated_inline(taken - left);
+        left == 0
+    }
+
+    fn is_routine(&self, message: &Traffic) -> bool {
+        match message {
+            Traffic::Edge { message, .. } => self.shard.is_routine_from_edge(message),
+            Traffic::Peer { message, .. } => self.shard.is_routine_from_peer(message),
+            Traffic::Replica { .. } | Traffic::PeerLeads { .. } => false,
+        }
+    }
+
+    /// Sends the outputs if all of them are messages. Says whether it did.
+    fn perform_inline(&mut self, pass: &mut Pass) -> bool {
+        if !self
+            .out
+            .iter()
+            .all(|output| matches!(output, Output::Edge { .. } | Output::Peer { .. }))
+        {
+            return false;
+        }
+        let mut out = std::mem::take(&mut self.out);
+        for output in out.drain(..) {
+            let Output::Peer {
+                to,
+                term,
+                known,
+                message,
+            } = output
+            else {
+                self.perform_one(output);
+                continue;
+            };
+            if let ToPeer::Forward(forward) = &message {
+                self.outcomes.forwarded(&forward.stanza);
+            }
+            let put = |inbox: &Inbox, traffic| pass.next.extend(inbox.traffic_inline(traffic).then_some(to));
+            self.around.router.to_peer_with(self.id, term, to, known, message, put);
+        }
+        self.out = out;
+        pass.woken.append(&mut self.woken);
+        true
+    }
+}
