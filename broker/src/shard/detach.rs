@@ -241,7 +241,7 @@ impl Shard {
         let Some(mut session) = self.sessions.remove(place) else {
             return;
         };
-        self.accepted.remove(&place);
+        self.accepted.retain(|other| *other != place);
         let account = session.full.bare();
         transaction.delete(session_key(&account, session.id));
         transaction.delete(executed_key(&account, session.id));
@@ -291,7 +291,7 @@ impl Shard {
         let Some(mut session) = self.sessions.remove(place) else {
             return;
         };
-        self.accepted.remove(&place);
+        self.accepted.retain(|other| *other != place);
         let domain = session.full.bare();
         transaction.delete(session_key(&domain, session.id));
         transaction.effects.extend(until_in_rows(&session));

@@ -42,7 +42,7 @@ impl Shard {
         match session.inbound.number(frame) {
             Numbered::Next => true,
             Numbered::Known => {
-                self.accepted.insert(place);
+                self.accepted.push(place);
                 false
             }
             Numbered::Wrong => {
@@ -432,6 +432,10 @@ impl Shard {
             return;
         };
         let id = session.id;
+        let after = self.pipeline.waits_for(Some(session.full.bare_str()));
+        if reply.is_none() && self.ready.is_empty() && self.pipeline.is_committed(after) {
+            return self.frame_done(id, frame);
+        }
         let mut transaction = Transaction::of(&session.full.bare());
         if let Some(reply) = reply {
             self.answer_to(&mut transaction, place, frame, Arc::new(reply), io);
@@ -480,7 +484,7 @@ impl Shard {
             .get_mut(place)
             .is_some_and(|session| session.inbound.done(frame))
         {
-            self.accepted.insert(place);
+            self.accepted.push(place);
         }
     }
 

@@ -223,10 +223,13 @@ impl Shard {
         account: &BareJid,
         io: &Io<'_>,
     ) -> Disposition<SessionIndex> {
-        let resources = self.resources(account);
         let addressed = to
             .resource()
             .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
+        if addressed.is_some() {
+            return delivery::message(kind, true, addressed, &[], true);
+        }
+        let resources = self.resources(account);
         let exists = !resources.is_empty() || self.account_exists(account, io);
         delivery::message(kind, to.resource().is_some(), addressed, &resources, exists)
     }

@@ -77,7 +77,7 @@ use crate::archive;
 use crate::component::Components;
 use crate::extensions;
 use crate::federation::queue::Queues;
-use crate::link::{Conn, EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use crate::link::{EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 use crate::mqtt::{self, Mqtt};
 use crate::muc::shard::Rooms;
 use crate::pubsub::shard::Pubsub;
@@ -96,6 +96,7 @@ use peers::Peers;
 use pipeline::Pipeline;
 use scans::Scans;
 pub(crate) use sessions::{SessionIndex, Sessions};
+use smallvec::SmallVec;
 pub(crate) use transaction::{Effect, PendingBroadcast, Transaction};
 
 #[derive(Debug)]
@@ -145,7 +146,7 @@ pub struct Shard {
     /// A backup is being restored: nobody logs in.
     pub(crate) restoring: bool,
     /// Sessions whose accepted prefix grew since the last [`Shard::flush`].
-    accepted: BTreeSet<SessionIndex>,
+    accepted: Vec<SessionIndex>,
     /// What devices are interested in.
     pub(crate) capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
@@ -198,7 +199,7 @@ impl Shard {
             sessions: Sessions::default(),
             sessions_bound: 0,
             peers: Peers::default(),
-            accepted: BTreeSet::new(),
+            accepted: Vec::new(),
             capabilities: Capabilities::default(),
             components: Components::default(),
             rooms: Rooms::default(),
@@ -564,17 +565,17 @@ impl Shard {
         if self.accepted.is_empty() {
             return;
         }
-        let mut by_edge: HashMap<EdgeId, Vec<(Conn, u64)>> = HashMap::new();
-        for place in std::mem::take(&mut self.accepted) {
-            if let Some(session) = self.sessions.get(place).filter(|session| session.is_attached()) {
-                by_edge
-                    .entry(session.edge)
-                    .or_default()
-                    .push((session.conn, session.inbound.accepted()));
+        self.accepted.sort_unstable();
+        self.accepted.dedup();
+        let mut by_edge: SmallVec<[(EdgeId, Vec<_>); 1]> = SmallVec::new();
+        let sessions = self.accepted.drain(..).filter_map(|place| self.sessions.get(place));
+        for session in sessions.filter(|session| session.is_attached()) {
+            let accepted = (session.conn, session.inbound.accepted());
+            match by_edge.binary_search_by_key(&session.edge, |(edge, _)| *edge) {
+                Ok(index) => by_edge[index].1.push(accepted),
+                Err(index) => by_edge.insert(index, (session.edge, vec![accepted])),
             }
         }
-        let mut by_edge: Vec<_> = by_edge.into_iter().collect();
-        by_edge.sort_unstable_by_key(|(edge, _)| *edge);
         for (to, accepted) in by_edge {
             io.out.push(Output::Edge {
                 to,

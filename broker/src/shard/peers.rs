@@ -2,6 +2,7 @@
 //! leader, everything unanswered is sent again, in order. What must be done exactly once is in [outboxes](super::durable).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +15,25 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 /// Other shards, as this one knows them.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    pub(super) known: HashMap<ShardId, Peer>,
+    pub(super) known: HashMap<ShardId, Peer, BuildHasherDefault<ShardHasher>>,
     /// Whose effects are done up to which number, and have not been told.
     pub(super) unsaid: BTreeMap<ShardId, u64>,
+}
+
+/// Fibonacci hashing of shard numbers. No client chooses them, and a fixed order keeps simulations repeatable.
+#[derive(Default)]
+pub(super) struct ShardHasher(u64);
+
+impl Hasher for ShardHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        }
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 #[derive(Debug, Default)]

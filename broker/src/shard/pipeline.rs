@@ -4,7 +4,9 @@
 //! then is committed, also when the stanza that caused it wrote nothing (docs/design.md §4.3): otherwise a reply could tell of a
 //! state that a failure takes back.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+
+use hashbrown::HashMap;
 
 /// The number of a batch in the current term, from 1. Zero is "none".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
