@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::deliver::is_stored;
 use super::executed::executed_key;
-use super::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use super::{BatchNo, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use crate::account::delivery::Disposition;
 use crate::account::last_activity;
 use crate::account::stored::{Lateness, is_storable, lateness};
@@ -61,8 +61,18 @@ impl Shard {
         } else {
             self.end(&mut transaction, place, if clean { "closed" } else { "lost" }, io);
         }
+        let (urgent, concerns_nobody) = (self.pipeline.urgent, clean && transaction.effects.is_empty());
         transaction.to_edge(edge, ToEdge::Detached { conn });
         self.finish(transaction, io);
+        if concerns_nobody {
+            self.pipeline.urgent = urgent;
+        }
+    }
+
+    /// The newest batch that is to be proposed without delay. Later ones are logouts that no device waits for: they may wait a moment
+    /// to share the commit of another batch.
+    pub fn urgent_batch(&self) -> BatchNo {
+        self.pipeline.urgent
     }
 
     /// The edge is gone, and the socket with it.

@@ -17,6 +17,8 @@ pub struct BatchNo(pub u64);
 pub(crate) struct Pipeline<E> {
     evaluated: BatchNo,
     committed: BatchNo,
+    /// The newest batch that is to be proposed without delay.
+    pub(super) urgent: BatchNo,
     held: BTreeMap<BatchNo, Vec<E>>,
     /// The newest batch of each entity that has one in flight, by its name: an account's bare JID, or a pubsub node's address.
     busy: HashMap<Box<str>, BatchNo>,
@@ -27,6 +29,7 @@ impl<E> Pipeline<E> {
         Self {
             evaluated: BatchNo(0),
             committed: BatchNo(0),
+            urgent: BatchNo(0),
             held: BTreeMap::new(),
             busy: HashMap::new(),
         }
@@ -40,6 +43,7 @@ impl<E> Pipeline<E> {
     /// Takes the upcoming number for a batch of `entity`; `None` is the shard itself.
     pub(super) fn evaluated(&mut self, entity: Option<&str>) -> BatchNo {
         self.evaluated = self.upcoming();
+        self.urgent = self.evaluated;
         if let Some(entity) = entity {
             self.busy.insert(entity.into(), self.evaluated);
         }
@@ -68,6 +72,7 @@ impl<E> Pipeline<E> {
 
     /// Keeps `effect` until `batch` is committed.
     pub(super) fn hold(&mut self, batch: BatchNo, effect: E) {
+        self.urgent = self.urgent.max(batch);
         self.held.entry(batch).or_default().push(effect);
     }
 

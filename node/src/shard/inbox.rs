@@ -152,6 +152,8 @@ pub(crate) enum Control {
     Alone(bool),
     /// The cluster's feature level is this one.
     FeatureLevel(u32),
+    /// Batches that are not urgent have waited long enough.
+    Lingered,
     /// A proposal has ended.
     Proposed {
         /// The term it was evaluated in.

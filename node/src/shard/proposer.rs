@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use heronry_broker::{
     link::{ShardId, Term},
@@ -16,6 +17,9 @@ use super::{
     inbox::{Control, Inboxes},
     metrics,
 };
+
+/// How long batches that are not urgent wait for one that is.
+const LINGER: Duration = Duration::from_millis(20);
 
 /// The batches of one shard on their way to its group.
 pub(super) struct Proposer {
@@ -35,6 +39,10 @@ pub(super) struct Proposer {
     former: Vec<(Term, usize)>,
     /// One of them could not be committed: the others are waited for, and nothing more is proposed in this term.
     failed: bool,
+    /// A timer runs that ends with [`Control::Lingered`].
+    lingers: bool,
+    /// Batches up to this one have lingered long enough.
+    overdue: BatchNo,
 }
 
 impl Proposer {
@@ -51,6 +59,8 @@ impl Proposer {
             in_flight: 0,
             former: Vec::new(),
             failed: false,
+            lingers: false,
+            overdue: BatchNo(0),
         }
     }
 
@@ -65,6 +75,7 @@ impl Proposer {
         self.refused = None;
         self.in_flight = 0;
         self.failed = false;
+        self.overdue = BatchNo(0);
     }
 
     /// The term of what it proposes.
@@ -85,9 +96,17 @@ impl Proposer {
         !self.failed && self.refused.is_none() && self.waiting_bytes < self.limits.unproposed_bytes_max
     }
 
-    /// Proposes what is pending, as far as entries may be in flight.
-    pub(super) fn propose(&mut self) {
+    /// Proposes what is pending, as far as entries may be in flight. Batches after `urgent` get no entry of their own before [`LINGER`] is over.
+    pub(super) fn propose(&mut self, urgent: BatchNo) {
         while !self.failed && self.in_flight < self.limits.entries_in_flight_max {
+            if self.refused.is_none()
+                && self
+                    .waiting
+                    .front()
+                    .is_some_and(|(no, _)| *no > urgent.max(self.overdue))
+            {
+                return self.linger();
+            }
             let Some((no, batches)) = self.refused.take().or_else(|| self.next_entry()) else {
                 return;
             };
@@ -113,6 +132,25 @@ impl Proposer {
                 }
             }
         }
+    }
+
+    fn linger(&mut self) {
+        if std::mem::replace(&mut self.lingers, true) {
+            return;
+        }
+        let (inboxes, shard) = (Arc::clone(&self.inboxes), self.shard);
+        tokio::spawn(async move {
+            tokio::time::sleep(LINGER).await;
+            if let Some(inbox) = inboxes.of(shard) {
+                inbox.control(Control::Lingered);
+            }
+        });
+    }
+
+    /// What is pending waits no longer.
+    pub(super) fn lingered(&mut self) {
+        self.lingers = false;
+        self.overdue = self.waiting.back().map_or(self.overdue, |(no, _)| *no);
     }
 
     /// What is pending, up to the size of an entry; at least one batch.

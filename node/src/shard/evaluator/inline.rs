@@ -18,9 +18,10 @@ impl Evaluator {
         }
         self.now = self.now.max(pass.now);
         self.elapsed = self.elapsed.max(pass.elapsed);
+        let urgent = self.shard.urgent_batch();
         let is_all = self.evaluate_routine(inbox);
         self.step(Shard::flush);
-        self.may_act() && self.perform_inline(pass) && is_all
+        self.may_act() && self.perform_inline(pass) && is_all && urgent == self.shard.urgent_batch()
     }
 
     /// Says whether all traffic was routine.

@@ -224,7 +224,7 @@ impl Evaluator {
                 self.proposer.give_up();
             }
             self.perform();
-            self.proposer.propose();
+            self.proposer.propose(self.shard.urgent_batch());
         }
     }
 
@@ -284,6 +284,7 @@ impl Evaluator {
                 }
             }
             Control::EdgeDied(edge) => self.step(|shard, io| shard.edge_died(edge, io)),
+            Control::Lingered => self.proposer.lingered(),
             Control::Alone(alone) => self.shard.set_alone(alone),
             Control::FeatureLevel(level) => self.shard.set_feature_level(level),
             Control::Proposed {
