@@ -106,6 +106,7 @@ impl Shard {
     /// Starts over in `term`.
     pub(super) fn begin(&mut self, term: Term, io: &mut Io<'_>) -> Result<(), RowsError> {
         self.forget();
+        self.overload = super::Overload::after_failover(io.elapsed);
         if self.kept.is_succeeded(self.term) {
             self.kept.forget_sessions();
         }

@@ -24,6 +24,9 @@ impl Shard {
     /// A stanza for one of our accounts, from a session of `from`.
     pub(super) fn forwarded(&mut self, from: ShardId, forward: Forward, io: &mut Io<'_>) {
         let receipt = Self::receipt(from, &forward);
+        if self.shed(receipt, &forward, io) {
+            return;
+        }
         let Some(to) = forward.stanza.to.clone() else { return };
         if let Some(service) = services::at(&self.config, &to) {
             return service.forwarded(self, receipt, forward, io);

@@ -37,6 +37,7 @@ mod io;
 mod lost;
 mod negotiation;
 mod operator;
+mod overload;
 mod peers;
 mod performing;
 mod pipeline;
@@ -92,6 +93,7 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::sm::Enable;
 use lost::Resumption;
 use negotiation::Wanted;
+use overload::Overload;
 use peers::Peers;
 use pipeline::Pipeline;
 use scans::Scans;
@@ -118,6 +120,7 @@ pub struct Shard {
     /// What is in flight and what is remembered, over the applied rows that each step is given.
     pub(crate) overlay: WorkingRows,
     pub(crate) pipeline: Pipeline<Effect>,
+    overload: Overload,
     /// Effects that may leave.
     pub(crate) ready: VecDeque<Effect>,
     /// Whether they are leaving right now.
@@ -193,6 +196,7 @@ impl Shard {
             clock: 0,
             overlay: WorkingRows::default(),
             pipeline: Pipeline::new(),
+            overload: Overload::default(),
             ready: VecDeque::new(),
             performing: false,
             traces: Vec::new(),
@@ -431,6 +435,7 @@ impl Shard {
             return io.out.push(Output::Count(Event::Fenced));
         }
         self.peers.leads(peer);
+        self.overload = Overload::after_failover(io.elapsed);
         if self.is_leading() {
             self.send_again(peer, io);
             self.repeat_mqtt_calls(peer, io);
@@ -494,6 +499,8 @@ impl Shard {
         self.overlay.settle(no.0);
         let released = self.pipeline.committed(no);
         self.kept.committed(no);
+        self.overload
+            .committed(no, self.config.limits.commit_delay_target, io.elapsed);
         self.ready.extend(released);
         self.perform_ready(io);
     }

@@ -22,6 +22,7 @@ impl Shard {
                 self.overlay.write(upcoming.0, write);
             }
             let no = self.pipeline.evaluated(entity.as_ref().map(Entity::name));
+            self.overload.evaluated(no, self.pipeline.uncommitted(), io.elapsed);
             io.out.push(Output::Propose {
                 no,
                 batch: Batch { at, writes },

@@ -65,6 +65,11 @@ impl<E> Pipeline<E> {
         }
     }
 
+    /// How many batches are in flight.
+    pub(super) fn uncommitted(&self) -> u64 {
+        self.evaluated.0.saturating_sub(self.committed.0)
+    }
+
     /// Whether effects that wait for `batch` may leave.
     pub(crate) fn is_committed(&self, batch: BatchNo) -> bool {
         batch <= self.committed

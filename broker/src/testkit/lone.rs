@@ -53,6 +53,8 @@ pub struct Lone {
     pub to_servers: Vec<ToEdge>,
     /// The most rows that the shard has read in one step.
     pub rows_read_max: usize,
+    /// Messages of the edge that the shard took for routine. None of them has read a row.
+    pub routine_steps: usize,
     /// Of authentications: how, and after how many failures for the same account; or why not.
     pub authentications: Vec<Result<(Mechanism, u8), Condition>>,
     /// Of negotiations that took too long.
@@ -139,6 +141,7 @@ impl Lone {
             dials: Vec::new(),
             to_servers: Vec::new(),
             rows_read_max: 0,
+            routine_steps: 0,
             authentications: Vec::new(),
             timed_out: Vec::new(),
         };
@@ -369,7 +372,12 @@ impl Lone {
                 self.with_shard(|shard, io| shard.edge_died(edge, io));
             } else if let Some((term, message)) = self.to_shard.pop_front() {
                 let edge = self.edge();
+                let is_routine = self.shard.is_routine_from_edge(&message);
+                let read_before = std::mem::take(&mut self.rows_read_max);
                 self.with_shard(|shard, io| shard.from_edge(edge, term, message, io));
+                assert!(!is_routine || self.rows_read_max == 0, "a routine step has read rows");
+                self.rows_read_max = self.rows_read_max.max(read_before);
+                self.routine_steps += usize::from(is_routine);
             } else if let Some((term, message)) = self.to_edge.pop_front() {
                 self.from_shard(term, message);
             } else if let Some((conn, job)) = self.jobs.pop_front() {

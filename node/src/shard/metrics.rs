@@ -28,6 +28,7 @@ const REFUSALS: &[&str] = &[
     "mqtt-groups",
     "mqtt-behind",
     "forward-timeout",
+    "overload",
     "outbox-full",
     "delivery-deadline",
     "gatherings-full",

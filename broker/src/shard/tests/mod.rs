@@ -8,6 +8,7 @@ mod clock;
 mod closing;
 mod fanout;
 mod federation;
+mod load;
 mod location;
 mod lost;
 mod management;

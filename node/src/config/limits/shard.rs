@@ -89,6 +89,11 @@ pub struct Shard {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub forward_timeout: Duration,
+    /// How long a commit may take under lasting load. When a shard's queue of writes has been slower for two seconds, the publishes and
+    /// messages that it cannot commit in this time get `resource-constraint` of type `wait`. `0s`: they all wait.
+    #[serde(with = "units::duration")]
+    #[schemars(with = "units::Time")]
+    pub commit_delay_target: Duration,
     /// How long a new leader waits for the edges that its sessions are at; then they count as dead.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
@@ -158,6 +163,7 @@ impl Limits {
             forwards_max: count(shard.forwards_max),
             durables_under_way_max: shard.durables_under_way_max.into(),
             forward_timeout: shard.forward_timeout,
+            commit_delay_target: shard.commit_delay_target,
             attach_timeout: shard.attach_timeout,
             asking_timeout: shard.asking_timeout,
             executed_keep: shard.executed_keep,
@@ -212,6 +218,7 @@ impl Default for Shard {
             forwards_max: number(limits.forwards_max),
             durables_under_way_max: u32::try_from(limits.durables_under_way_max).unwrap_or(u32::MAX),
             forward_timeout: limits.forward_timeout,
+            commit_delay_target: limits.commit_delay_target,
             attach_timeout: limits.attach_timeout,
             asking_timeout: limits.asking_timeout,
             executed_keep: limits.executed_keep,
