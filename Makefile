@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build package run cluster cluster-demo bikes bench million scale-out simulate fuzz test check test-rust test-operations test-measuring test-install deny docs clean
+.PHONY: help setup build package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions test check test-rust test-operations test-measuring test-install deny docs clean
 
 # Where rustup puts cargo, also in the run that installs it.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -127,6 +127,10 @@ docs:
 	@export UPDATE_EXPECT=1; $(CARGO) test --quiet -p heronry-node --lib the_page_is_up_to_date
 	@export UPDATE_EXPECT=1; $(CARGO) test --quiet -p heronry-node --test it what_the_program_speaks
 	@tools/test-chart.sh update
+
+# The same selection of packages as in test-rust, so that features and counts are the same.
+instructions:
+	@export HERON_INSTRUCTIONS=record; $(CARGO) test --quiet --workspace --test instructions -- --nocapture
 
 clean:
 	@cargo clean

@@ -1,0 +1,146 @@
+//! Instructions per operation, from the sender's bytes to the recipient's, counted by callgrind: no clock, no sockets, no disk.
+//!
+//! The counts depend on compiler, processor and profile. `instructions.txt` has those of `make test`; `make instructions` records them.
+
+#![expect(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "runs valgrind around the broker"
+)]
+
+use std::fmt::Write as _;
+use std::process::Command;
+use std::{env, fs};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use heronry_broker::{link::Conn, shard::Account, testkit::Lone};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::sasl::{Mechanism, Password, ScramHash, ScramKeys};
+
+const TEST: &str = "instructions_per_operation_do_not_grow";
+const BASELINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions.txt");
+
+/// In the order of [`workload`].
+const OPERATIONS: [&str; 2] = ["message", "publish"];
+const REPETITIONS: u32 = 200;
+
+/// A count may be 5 % above its baseline. Far below it, the baseline would guard nothing.
+const TOLERATED: std::ops::Range<f64> = 0.75..1.05;
+
+#[test]
+fn instructions_per_operation_do_not_grow() {
+    let mode = env::var("HERON_INSTRUCTIONS").unwrap_or_default();
+    if mode == "workload" {
+        return workload();
+    }
+    let (build, counts) = (build(), count());
+    let mut measured = format!("{build}\n");
+    for (operation, count) in OPERATIONS.iter().zip(&counts) {
+        writeln!(measured, "{operation} {count:.0}").unwrap();
+    }
+    print!("{measured}");
+    if mode == "record" {
+        return fs::write(BASELINE, measured).unwrap();
+    }
+    let baseline = fs::read_to_string(BASELINE).unwrap();
+    if baseline.lines().next() != Some(&build) {
+        return eprintln!("not compared, the baseline is of another build:\n{baseline}");
+    }
+    for (operation, count) in OPERATIONS.iter().zip(counts) {
+        let recorded = number_after(operation, &baseline);
+        assert!(
+            TOLERATED.contains(&(count / recorded)),
+            "a {operation} takes {count:.0} instructions instead of {recorded}; if that is intended, run `make instructions`"
+        );
+    }
+}
+
+/// Names what the counts depend on, besides the code.
+fn build() -> String {
+    let compiler = Command::new("rustc").arg("--version").output().expect("rustc runs");
+    let compiler = String::from_utf8_lossy(&compiler.stdout);
+    let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
+    format!("{}, {}, {profile}", compiler.trim(), env::consts::ARCH)
+}
+
+/// Runs [`workload`] under callgrind, which writes a file for each call of [`counted`].
+fn count() -> Vec<f64> {
+    let file = format!("{}/callgrind.{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let run = Command::new("valgrind")
+        .args([
+            "--tool=callgrind",
+            "--toggle-collect=instructions::counted",
+            "--dump-after=instructions::counted",
+        ])
+        .arg(format!("--callgrind-out-file={file}"))
+        .arg(env::current_exe().expect("the test has a program"))
+        .args(["--exact", TEST])
+        .env("HERON_INSTRUCTIONS", "workload")
+        .output()
+        .expect("valgrind is installed (tools/setup.sh tests)");
+    assert!(run.status.success(), "{run:?}");
+    let take = |path: &str| {
+        let text = fs::read_to_string(path).expect("callgrind has written it");
+        fs::remove_file(path).expect("it is ours");
+        text
+    };
+    take(&file);
+    let of_dump = |dump| number_after("totals:", &take(&format!("{file}.{dump}"))) / f64::from(REPETITIONS);
+    (1..=OPERATIONS.len()).map(of_dump).collect()
+}
+
+fn number_after(label: &str, text: &str) -> f64 {
+    let number = text
+        .lines()
+        .find_map(|line| line.strip_prefix(label)?.trim().parse().ok());
+    number.unwrap_or_else(|| panic!("no line has `{label}` and a number"))
+}
+
+fn workload() {
+    // With SCRAM on offer a login would derive keys for each hash, which is slow under valgrind.
+    let mut broker = Lone::new(|responder, _, _| responder.mechanisms = vec![Mechanism::Plain]);
+    let [juliet, romeo] = ["juliet", "romeo"].map(|name| log_in(&mut broker, name));
+    broker.say(juliet, &pubsub("<create node='n'/>"));
+    broker.say(romeo, &pubsub("<subscribe node='n' jid='romeo@example.org'/>"));
+    let text = "21.5 ".repeat(20);
+    let message = format!("<message to='romeo@example.org/r' type='chat' id='1'><body>{text}</body></message>");
+    let publish = pubsub(&format!(
+        "<publish node='n'><item><e xmlns='urn:example'>{text}</e></item></publish>"
+    ));
+    for stanza in [message, publish] {
+        counted(&mut broker, juliet, &stanza);
+        assert_eq!(broker.heard(romeo).matches(&text).count(), REPETITIONS as usize);
+    }
+}
+
+#[inline(never)]
+fn counted(broker: &mut Lone, sender: Conn, stanza: &str) {
+    for _ in 0..REPETITIONS {
+        broker.say(sender, stanza);
+    }
+}
+
+fn pubsub(request: &str) -> String {
+    let pubsub = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");
+    format!("<iq id='q' type='set' to='pubsub.example.org'>{pubsub}</iq>")
+}
+
+fn log_in(broker: &mut Lone, name: &str) -> Conn {
+    const OPEN: &str = "<stream:stream to='example.org' version='1.0' xmlns='jabber:client' \
+                        xmlns:stream='http://etherx.jabber.org/streams'>";
+    const BIND: &str = "<bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'><resource>r</resource></bind>";
+    let password = Password::new("secret").expect("a password");
+    broker.add(Account {
+        jid: BareJid::new(Some(name), "example.org").expect("an address"),
+        keys: vec![ScramKeys::derive(ScramHash::Sha1, &password, b"salt", 4096).expect("keys")],
+    });
+    let initial = BASE64.encode(format!("\0{name}\0secret"));
+    let auth = format!("<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='PLAIN'>{initial}</auth>");
+    broker
+        .connect(&format!(
+            "{OPEN}{auth}{OPEN}<iq id='b' type='set'>{BIND}</iq><presence/>"
+        ))
+        .0
+}
