@@ -478,7 +478,7 @@ impl Shared {
     ) -> Result<(), StoreError> {
         let rows = self.family(ROWS);
         let mut writes = 0;
-        for write in batches.iter().flat_map(|batch| &batch.writes) {
+        for write in net_writes(batches) {
             let Some(disk) = key::row(write.key(), generation) else {
                 return Err(StoreError::Corrupt("a row's key has no slot".to_owned()));
             };
@@ -527,6 +527,18 @@ impl Shared {
                     || self.family_number(family, "rocksdb.num-immutable-mem-table") >= open::MEMTABLES_PRESSED
             })
     }
+}
+
+/// The last write of each row, in the order of keys: a memtable finds the place of a key from that of the one before. With a range
+/// deletion among them, all writes as they were made.
+fn net_writes(batches: &[Batch]) -> Vec<&Write> {
+    let mut writes: Vec<&Write> = batches.iter().flat_map(|batch| &batch.writes).collect();
+    if !writes.iter().any(|write| matches!(write, Write::DeleteRange(..))) {
+        writes.reverse();
+        writes.sort_by_key(|write| write.key());
+        writes.dedup_by_key(|write| write.key());
+    }
+    writes
 }
 
 /// A failure of RocksDB in our words.

@@ -237,6 +237,8 @@ fn database_options(options: &Options) -> rocksdb::Options {
     rocks.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     // Applied rows reach the file with the next commit of the log writer, which syncs it: until then they are in the log twice.
     rocks.set_manual_wal_flush(true);
+    // A writer that finds another at work sleeps, instead of spinning on a processor that the other may need.
+    rocks.set_enable_write_thread_adaptive_yield(false);
     rocks.set_recycle_log_file_num(RECYCLED_LOGS);
     rocks.set_max_total_wal_size(options.wal_bytes_max);
     rocks.set_db_write_buffer_size(options.write_buffer_bytes);
