@@ -194,10 +194,12 @@ impl Shard {
     /// Removes notes whose time has come and that have not been added to since.
     pub(super) fn forget_executed(&mut self, io: &mut Io<'_>) {
         let prefix = shard_key(Table::Deadline, self.id.0, &[]);
-        let Ok(deadlines) = self.overlay.over(io.rows).scan(&prefix, &prefix, DEADLINES) else {
+        let (rows, now) = (self.overlay.over(io.rows), io.now.0);
+        let first = rows.scan(&prefix, &prefix, 1).unwrap_or_default().pop();
+        let due = first.filter(|(first, _)| *first < self.deadline_key(now + 1, &[]));
+        let Some(Ok(deadlines)) = due.map(|(first, _)| rows.scan(&prefix, &first, DEADLINES)) else {
             return;
         };
-        let now = io.now.0;
         let mut transaction = Transaction::of_shard();
         for (deadline, _) in deadlines {
             let Some((due, key)) = deadline.get(prefix.len()..).and_then(<[u8]>::split_first_chunk::<8>) else {

@@ -12,7 +12,7 @@ use crate::link::Durable;
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::subscribers_prefix;
 use crate::shard::durable::UNNOTED_LEVEL;
-use crate::shard::{Io, Shard};
+use crate::shard::{Io, SessionIndex, Shard};
 use heronry_xmpp::stanza::Kind;
 
 impl Shard {
@@ -48,12 +48,21 @@ impl Shard {
         true
     }
 
-    /// Whether a notification may leave now: nothing of its node is before it, neither others nor subscriptions that are being committed, and
-    /// edges keep up.
+    /// Whether a notification may leave now: nothing of its node is before it, neither others nor subscriptions that are being committed.
     fn is_next(&self, notify: &Notify) -> bool {
         let in_flight = self.pipeline.waits_for(Some(notify.address.evaluator()));
         let notifying = &self.pubsub.notifying;
-        self.pipeline.is_committed(in_flight) && !notifying.turns.has(&notify.address) && self.may_burst()
+        self.pipeline.is_committed(in_flight) && !notifying.turns.has(&notify.address)
+    }
+
+    /// Whether another notification at once does not make a session look slow before its edge has had a turn.
+    fn keeps_up(&self, place: SessionIndex) -> bool {
+        let bytes_max = self.config.limits.session_credit_bytes / 4 * 3;
+        self.may_burst()
+            || self
+                .sessions
+                .get(place)
+                .is_some_and(|session| session.outbound.bytes() < bytes_max)
     }
 
     /// Whether a subscriber either has nothing to get, or sessions that can take it now.
@@ -70,7 +79,9 @@ impl Shard {
             return false;
         }
         match self.dispose(kind, jid, &account, io) {
-            Disposition::Deliver(places) => places.iter().all(|place| self.can_share(*place, jid).is_some()),
+            Disposition::Deliver(places) => places
+                .iter()
+                .all(|place| self.can_share(*place, jid).is_some() && self.keeps_up(*place)),
             _ => false,
         }
     }

@@ -169,9 +169,13 @@ impl Shard {
     }
 
     /// Removes messages that no outbox refers to any more.
-    fn forget_events(&self, transaction: &mut Transaction, io: &Io<'_>) {
+    fn forget_events(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
         let prefix = events_prefix(self.id);
-        let Ok(events) = self.overlay.over(io.rows).scan(&prefix, &prefix, EVENTS) else {
+        let Ok(events) = self
+            .overlay
+            .over(io.rows)
+            .scan(&prefix, &self.pubsub.last_removed_event, EVENTS)
+        else {
             return;
         };
         if events.is_empty() {
@@ -191,6 +195,7 @@ impl Shard {
         }
         let needed = event_key(self.id, needed);
         for (key, _) in events.into_iter().take_while(|(key, _)| *key < needed) {
+            self.pubsub.last_removed_event = key.clone();
             transaction.delete(key);
         }
     }

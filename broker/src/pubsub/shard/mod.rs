@@ -66,6 +66,8 @@ const ACCOUNTS_LEVEL: u32 = pep::FEATURE_LEVEL;
 /// What pubsub has under way in a shard. All of it is said again to whoever leads next.
 #[derive(Debug, Default)]
 pub(crate) struct Pubsub {
+    /// Scans for events begin here, after the tombstones of those that this term has removed.
+    last_removed_event: heronry_rows::Key,
     notifying: Notifying,
     /// For how long the oldest notification had waited at the last tick.
     pub(crate) behind: Duration,

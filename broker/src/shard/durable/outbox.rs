@@ -278,7 +278,14 @@ impl Shard {
     pub(crate) fn outbox_pages(&self, io: &Io<'_>) -> Option<Vec<(Vec<Bytes>, bool)>> {
         let page = |shard: u16| {
             let prefix = outbox_prefix(self.id, ShardId(shard));
-            let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, OUTBOX_ROWS).ok()?;
+            // A scan from the prefix would step over the tombstones of all removed rows.
+            let removed = self
+                .peers
+                .known
+                .get(&ShardId(shard))
+                .map_or(0, |peer| peer.outbox.removed);
+            let from = outbox_key(self.id, ShardId(shard), removed + 1);
+            let rows = self.overlay.over(io.rows).scan(&prefix, &from, OUTBOX_ROWS).ok()?;
             let full = rows.len() == OUTBOX_ROWS;
             Some((rows.into_iter().map(|(_, row)| row).collect(), full))
         };

@@ -54,3 +54,31 @@ fn a_shard_that_starts_over_says_nothing_twice() {
     publish(&mut broker, juliet, "third");
     assert_eq!(times(&broker.heard(romeo), "third"), 1);
 }
+
+/// No device gets enough for its edge to report progress, and all together get more than half a credit.
+#[test]
+fn notifications_for_many_quiet_devices_need_no_row() {
+    let (mut broker, juliet, _) = broker();
+    let item = format!(
+        "<item id='big'><e xmlns='urn:example'>{}</e></item>",
+        "x".repeat(12_000)
+    );
+    for node in 0..5 {
+        let (device, jid) = session(&mut broker, &plain("romeo", "romeo"));
+        done(&mut broker, juliet, "", &format!("<create node='{node}'/>"));
+        done(
+            &mut broker,
+            device,
+            "",
+            &format!("<subscribe node='{node}' jid='{jid}'/>"),
+        );
+        done(
+            &mut broker,
+            juliet,
+            "",
+            &format!("<publish node='{node}'>{item}</publish>"),
+        );
+        assert_eq!(times(&broker.heard(device), "big"), 1);
+    }
+    assert!(!has_row_in(&broker, Table::PubsubNotifying));
+}
