@@ -39,6 +39,14 @@ pub(super) struct Call {
 }
 
 impl Calls {
+    /// The client whose message with QoS 0 this call publishes.
+    pub(super) fn volatile_publisher(&self, number: u64) -> Option<&str> {
+        match &self.open.get(&number)?.call.query {
+            Some(PeerBody::Publish(publish)) if publish.message.is_volatile() => Some(&publish.publisher),
+            _ => None,
+        }
+    }
+
     fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
         let last = self.last.get_or_insert_with(|| {
             let mut start = [0; 8];

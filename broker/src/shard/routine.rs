@@ -20,6 +20,7 @@ impl ToShard {
                 ..
             } => is_one_to_one(stanza),
             Self::Progress { .. } => true,
+            Self::Mqtt { request, .. } => request.volatile_message().is_some(),
             _ => false,
         }
     }
@@ -37,6 +38,7 @@ impl Shard {
             } if message.may_be_routine() => self
                 .session_by_id(*session)
                 .is_some_and(|sender| !sender.inbound.is_repeat(*frame) && self.is_routine_to_send(sender, stanza)),
+            ToShard::Mqtt { request, .. } => self.is_routine_mqtt_request(request),
             ToShard::Progress { session, .. } => self
                 .session_by_id(*session)
                 .is_some_and(|session| session.drain.is_none() && !session.uses.push && !session.outbound.has_rows()),
@@ -51,6 +53,7 @@ impl Shard {
         }
         match message {
             ToPeer::Forward(forward) => !forward.repeat && self.is_routine_to_receive(&forward.stanza),
+            ToPeer::Mqtt(message) => self.is_routine_mqtt_message(message),
             ToPeer::Answer { session, replies, .. } => replies.is_empty() && self.sessions.find(*session).is_some(),
             _ => false,
         }
@@ -85,7 +88,7 @@ impl Shard {
                 None => session.takes_bare() && !self.is_for_nodes(stanza),
             };
         }
-        is_taken && !amp::may_have_rules(stanza)
+        is_taken && !amp::may_have_rules(stanza) && !self.has_mqtt_sessions(to.bare_str())
     }
 
     /// Whether a session's device keeps up, and its account has no block list, push registration or archive.

@@ -81,6 +81,11 @@ impl Frames {
         }
     }
 
+    /// Whether all are publishes on their way to their topics.
+    pub(super) fn are_direct(&self) -> bool {
+        self.waiting.is_empty() && self.running.back().is_none_or(|(_, lane, _)| *lane == Lane::Direct)
+    }
+
     fn next_to_begin(&mut self) -> Option<Waiting> {
         let lane = Lane::of(&self.waiting.front()?.action);
         // Only frames of its own lane follow one that is not direct, so the last one decides.

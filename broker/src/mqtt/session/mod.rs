@@ -12,6 +12,7 @@ mod publishing;
 mod queue;
 mod resources;
 mod retained;
+mod routine;
 mod subscribing;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -47,7 +47,7 @@ fn digest(account: &str) -> [u8; DIGEST_BYTES] {
 
 /// Which accounts of its domain may do what at a topic.
 #[derive(Debug)]
-pub(super) struct Access {
+pub(in crate::mqtt) struct Access {
     /// Others may be allowed by `pubsub#publish_model` *subscribers*, which the node itself decides.
     pub(super) publishers: Accounts,
     /// Readers in the shards that have listed ones, and in the others.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::access::Access;
 use crate::link::ShardId;
 use crate::mqtt::convert::reason_of;
-use crate::mqtt::link::FRAMES_MAX;
+use crate::mqtt::link::{FRAMES_MAX, Message};
 use crate::mqtt::peer::{PeerBody, Publication, Publish, Reply, transaction_of_topic};
 use crate::mqtt::rows::account_of;
 use crate::mqtt::session::session_id;
@@ -72,25 +72,44 @@ impl Shard {
 
     /// The rights at the topic, if the message needs no evaluation by its node.
     fn volatile_access(&mut self, publish: &Publish, io: &Io<'_>) -> Option<Arc<Access>> {
-        let Publish { topic, message, .. } = publish;
-        let account = account_of(&publish.publisher);
-        if !message.is_volatile() || self.mqtt.topics.parked.contains_key(topic) || self.pubsub.forgets(account) {
+        let Publish {
+            topic,
+            publisher,
+            message,
+            ..
+        } = publish;
+        if let Some(access) = self.cached_access(topic, publisher, message) {
+            return Some(access);
+        }
+        let account = account_of(publisher);
+        if !self.may_pass_on(topic, account, message) || self.mqtt.topics.cache.access(topic).is_some() {
             return None;
         }
-        let access = self.mqtt.topics.cache.access(topic).or_else(|| {
-            let access = self.look_at_topic(topic, account, io, |evaluation| {
-                let node = evaluation
-                    .node()
-                    .ok()
-                    .filter(|_| !attachments::is_reserved(&evaluation.address.node))?;
-                evaluation.topic_access(&node).ok().map(Arc::new)
-            })?;
-            self.mqtt
-                .topics
-                .cache
-                .add(topic, &access, self.config.limits.mqtt.topic_cache_bytes);
-            Some(access)
+        let access = self.look_at_topic(topic, account, io, |evaluation| {
+            let node = evaluation
+                .node()
+                .ok()
+                .filter(|_| !attachments::is_reserved(&evaluation.address.node))?;
+            evaluation.topic_access(&node).ok().map(Arc::new)
         })?;
+        self.mqtt
+            .topics
+            .cache
+            .add(topic, &access, self.config.limits.mqtt.topic_cache_bytes);
+        self.cached_access(topic, publisher, message)
+    }
+
+    fn may_pass_on(&self, topic: &str, account: &str, message: &Message) -> bool {
+        message.is_volatile() && !self.mqtt.topics.parked.contains_key(topic) && !self.pubsub.forgets(account)
+    }
+
+    /// As [`Self::volatile_access`], without reading a row.
+    pub(in crate::mqtt) fn cached_access(&self, topic: &str, client: &str, message: &Message) -> Option<Arc<Access>> {
+        let account = account_of(client);
+        if !self.may_pass_on(topic, account, message) {
+            return None;
+        }
+        let access = self.mqtt.topics.cache.access(topic)?;
         let fits = message.payload.len() + message.properties.len() + ELEMENT_BYTES <= access.volatile_bytes_max?;
         (fits && access.publishers.contains(account, &self.config)).then_some(access)
     }
