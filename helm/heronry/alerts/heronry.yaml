@@ -340,7 +340,7 @@ groups:
       - alert: HeronryQueuesOverflow
         expr: |
           sum by (namespace, job, reason) (
-            rate(heronry_shard_stanzas_refused_total{reason=~"session-queue-full|store-full|forwards-full|forward-timeout|outbox-full|mqtt-queue-full"}[10m])
+            rate(heronry_shard_stanzas_refused_total{reason=~"session-queue-full|store-full|forwards-full|forward-timeout|overload|outbox-full|mqtt-queue-full"}[10m])
           ) > 1
         for: 15m
         labels:
