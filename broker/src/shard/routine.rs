@@ -67,7 +67,9 @@ impl Shard {
     fn is_routine_to_send(&self, sender: &Session, stanza: &Stanza) -> bool {
         let Some(to) = &stanza.to else { return false };
         self.config.serves(to.domain())
-            && self.is_plain(sender, stanza)
+            && self
+                .sessions_of_account(sender.full.bare_str())
+                .all(|session| self.is_plain(session, stanza))
             && (self.config.shard_of(to.bare_str()) != self.id || self.is_routine_to_receive(stanza))
     }
 
@@ -76,9 +78,8 @@ impl Shard {
         let Some(to) = stanza.to.as_ref().filter(|_| is_one_to_one(stanza)) else {
             return false;
         };
-        let places = self.sessions.of_account(to.bare_str()).iter();
         let mut is_taken = false;
-        for session in places.filter_map(|place| self.sessions.get(*place)) {
+        for session in self.sessions_of_account(to.bare_str()) {
             let needs_commit = !self.alone && session.edge.node == self.config.node;
             if needs_commit || !self.is_plain(session, stanza) {
                 return false;
@@ -99,6 +100,14 @@ impl Shard {
             && !session.blocks
             && !session.uses.push
             && !self.archives(session.full.domain(), session.uses, stanza)
+    }
+
+    /// Each of them may get a carbon copy.
+    fn sessions_of_account(&self, bare: &str) -> impl Iterator<Item = &Session> {
+        self.sessions
+            .of_account(bare)
+            .iter()
+            .filter_map(|place| self.sessions.get(*place))
     }
 
     fn session_by_id(&self, id: SessionId) -> Option<&Session> {
