@@ -81,7 +81,7 @@ class Bench:
         if not result:
             return {}
         first, last = result["steps"]
-        growth = last["server"]["rss_bytes"] - first["server"]["rss_bytes"]
+        growth = last["server"]["anonymous_bytes"] - first["server"]["anonymous_bytes"]
         return {**last, "session_bytes": growth / (last["sessions"] - first["sessions"])}
 
     def logins(self, tls: str) -> dict[str, Any]:

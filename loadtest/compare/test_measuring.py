@@ -66,6 +66,9 @@ class Scenarios(unittest.TestCase):
         self.assertGreater(self.bench.publishes("mosquitto-persistent")["messages"], 4)
         self.assertEqual(self.bench.idle("mosquitto", "direct")["sessions"], 10)
 
+    def test_mqtt_clients_work_with_heronry(self) -> None:
+        self.assertGreater(self.bench.idle("mqtt", "direct")["server"]["anonymous_bytes"], 0)
+
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload()
         self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 4)

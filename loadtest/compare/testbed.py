@@ -18,10 +18,11 @@ from command import PASSWORD, number
 # Many nodes share few processors here: an edge gets one thread, and a node that waits for its turn is not taken for dead.
 SETTINGS = {
     "edge.threads": 1, "limits.link.keep_alive_interval": "60s", "limits.link.keep_alive_timeout": "120s",
-    "limits.link.handshake_timeout": "30s", "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m",
+    "limits.link.handshake_timeout": "30s", "limits.link.clock_skew_max": "30s",
+    "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m",
 }
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
-EDGES_STARTED_AT_ONCE = 8
+EDGES_STARTED_AT_ONCE = 4
 # Nodes are the hosts of one /24 network.
 NODES_MAX = 250
 

@@ -16,6 +16,8 @@ pub struct Process {
 pub struct Sample {
     /// Resident memory in bytes. In a tree, pages shared between its processes are counted in each.
     pub rss_bytes: u64,
+    /// Of that, what no file backs. The rest, such as the program's text, comes and goes with the page cache.
+    pub anonymous_bytes: u64,
     /// Resident memory in bytes with shared pages divided by their users; `None` when the kernel does not let us read it.
     pub pss_bytes: Option<u64>,
     /// User and system time since the process started, without that of children that have ended. The kernel reports it in
@@ -127,6 +129,7 @@ impl Sample {
     fn plus(self, other: Self) -> Self {
         Self {
             rss_bytes: self.rss_bytes + other.rss_bytes,
+            anonymous_bytes: self.anonymous_bytes + other.anonymous_bytes,
             pss_bytes: self.pss_bytes.zip(other.pss_bytes).map(|(a, b)| a + b),
             cpu: self.cpu + other.cpu,
             threads: self.threads + other.threads,
@@ -139,6 +142,7 @@ fn sample_one(pid: u32) -> io::Result<Sample> {
     let stat = Stat::read(pid)?;
     Ok(Sample {
         rss_bytes: stat.rss_pages * rustix::param::page_size() as u64,
+        anonymous_bytes: kib(&fs::read_to_string(format!("/proc/{pid}/status"))?, "RssAnon:").unwrap_or_default(),
         pss_bytes: fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))
             .ok()
             .and_then(|text| pss_bytes(&text)),
