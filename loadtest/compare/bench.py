@@ -35,18 +35,19 @@ class Size:
 
     warm_up: float
     duration: float
-    overload: float
     settle: float
     watch: float
     idle_sessions: int
+    # Never shorter: Heronry sheds no load in the first ten seconds of a leader, nor in the first two of an overload.
+    overload: float = 10
     pairs: int = 10
     publishers: int = 300
     subscribers: tuple[int, ...] = (1000, 5000)
     storm_sessions: int = 15_000
 
 
-FULL = Size(warm_up=2, duration=10, overload=10, settle=35, watch=30, idle_sessions=19_000)
-QUICK = Size(warm_up=0.5, duration=2, overload=3, settle=2, watch=3, idle_sessions=10_000)
+FULL = Size(warm_up=2, duration=10, settle=35, watch=30, idle_sessions=19_000)
+QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000)
 
 
 class Bench:

@@ -71,8 +71,8 @@ class Scenarios(unittest.TestCase):
 
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload()
-        self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 4)
-        due = 1.5 * result["capacity_per_second"]
+        self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 5)
+        due = 1.5 * result["capacity_per_second"] / 2
         self.assertAlmostEqual(result["phases"][1]["offered"], due, delta=4 + due / 10)
 
 

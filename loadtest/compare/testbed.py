@@ -20,6 +20,10 @@ SETTINGS = {
     "edge.threads": 1, "limits.link.keep_alive_interval": "60s", "limits.link.keep_alive_timeout": "120s",
     "limits.link.handshake_timeout": "30s", "limits.link.clock_skew_max": "30s",
     "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m",
+    # A slow machine reports a long time instead of sessions that have expired.
+    "limits.shard.resume_timeout_max": "45m",
+    # The generators saturate the machine on purpose, and wait for each answer: nothing is to be shed.
+    "limits.shard.commit_delay_target": "0s",
 }
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
 EDGES_STARTED_AT_ONCE = 4

@@ -74,7 +74,7 @@ pub struct Overload {
 /// What became of the stanzas that were due in one phase.
 #[derive(Debug, Serialize)]
 pub struct Phase {
-    /// `before`, `overload`, `recovery` (the first second after it), `after`.
+    /// `before`, `onset` and `overload` (its two halves), `recovery` (the first second after it), `after`.
     pub name: &'static str,
     /// The load, in percent of the capacity.
     pub percent: u32,
@@ -227,11 +227,12 @@ struct Step {
     due: Range<u64>,
 }
 
-fn steps(options: &OverloadOptions) -> [Step; 4] {
+fn steps(options: &OverloadOptions) -> [Step; 5] {
     let (time, mut end) = (options.pubsub.duration, monotonic_us());
     let steps = [
         ("before", NORMAL_PERCENT, time / 2),
-        ("overload", options.percent, time),
+        ("onset", options.percent, time / 2),
+        ("overload", options.percent, time / 2),
         ("recovery", NORMAL_PERCENT, Duration::from_secs(1)),
         ("after", NORMAL_PERCENT, time / 2),
     ];
@@ -245,7 +246,7 @@ fn steps(options: &OverloadOptions) -> [Step; 4] {
 /// Has each flow send a stanza every `gap_us` microseconds, their turns evenly spread.
 fn start(
     flows: Vec<Flow>,
-    steps: &[Step; 4],
+    steps: &[Step; 5],
     gap_us: impl Fn(&Step) -> f64,
     senders: &mut JoinSet<std::io::Result<()>>,
 ) {
