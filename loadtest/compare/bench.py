@@ -82,7 +82,9 @@ class Bench:
         if not result:
             return {}
         first, last = result["steps"]
-        growth = last["server"]["anonymous_bytes"] - first["server"]["anonymous_bytes"]
+        # An older generator reports only all resident memory.
+        memory = "anonymous_bytes" if "anonymous_bytes" in last["server"] else "rss_bytes"
+        growth = last["server"][memory] - first["server"][memory]
         return {**last, "session_bytes": growth / (last["sessions"] - first["sessions"])}
 
     def logins(self, tls: str) -> dict[str, Any]:

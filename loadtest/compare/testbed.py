@@ -18,13 +18,16 @@ from command import PASSWORD, number
 # Many nodes share few processors here: an edge gets one thread, and a node that waits for its turn is not taken for dead.
 SETTINGS = {
     "edge.threads": 1, "limits.link.keep_alive_interval": "60s", "limits.link.keep_alive_timeout": "120s",
-    "limits.link.handshake_timeout": "30s", "limits.link.clock_skew_max": "30s",
+    "limits.link.handshake_timeout": "30s", "limits.link.clock_skew_max": "30s", "limits.group.stall_after": "30s",
     "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m",
     # A slow machine reports a long time instead of sessions that have expired.
     "limits.shard.resume_timeout_max": "45m",
     # The generators saturate the machine on purpose, and wait for each answer: nothing is to be shed.
     "limits.shard.commit_delay_target": "0s",
 }
+# With SCHED_BATCH a thread that wakes does not preempt the one that woke it, so the processes hand each other larger batches.
+# Each process ends with this one, even at SIGKILL.
+LAUNCHER = ["chrt", "--batch", "0", "setpriv", "--pdeathsig", "KILL"]
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
 EDGES_STARTED_AT_ONCE = 4
 # Nodes are the hosts of one /24 network.
@@ -144,15 +147,10 @@ class Testbed:
     def processes(owners: Sequence[Any]) -> list[Any]:
         return [owner.process for owner in owners if owner.process]
 
-    def launcher(self, niceness: int) -> list[str]:
-        """Makes a process end with this one, even at SIGKILL. Many edges and generators yield to the cores, which they all wait for."""
-        crowded = len(self.edges) > EDGES_STARTED_AT_ONCE
-        return ["nice", "-n", str(niceness if crowded else 0), "setpriv", "--pdeathsig", "KILL"]
-
     def start(self, accounts: int, per_edge: int, tls: bool) -> None:
         self.say(f"starting {len(self.cores)} core and {len(self.edges)} edge nodes, with {number(accounts)} accounts")
         for core in self.cores:
-            core.start(self.launcher(0))
+            core.start(LAUNCHER)
         self.start_edges(self.edges[:1])
         host.check_limits(accounts)
         self.wait("the placement of shards", self.is_placed)
@@ -162,13 +160,13 @@ class Testbed:
         for index, edge in enumerate(self.edges):
             server, *also = edge.listeners(tls)
             self.generators.append(Generator(edge, [
-                *self.launcher(10), str(self.programs / "heronry-loadtest"), "crowd", "--server", server, "--also", ",".join(also),
+                *LAUNCHER, str(self.programs / "heronry-loadtest"), "crowd", "--server", server, "--also", ",".join(also),
                 "--tls", "direct" if tls else "none", "--mechanism", "SCRAM-SHA-1", "--password-template", PASSWORD,
                 "--first-user", str(index * per_edge)]))
 
     def start_edges(self, edges: list[Node]) -> None:
         for edge in edges:
-            edge.start(self.launcher(5))
+            edge.start(LAUNCHER)
         self.wait(f"node {edges[-1].number}", lambda: all(edge.serves() for edge in edges))
 
     def is_placed(self) -> bool:
