@@ -290,6 +290,19 @@ mod tests {
                 }
             });
         }
+        // The gateways name theirs by constants, which this crate describes.
+        let mut frame = String::new();
+        sources(&root.join("gateways/frame/src"), &mut |text| frame.push_str(text));
+        let constants = frame
+            .lines()
+            .filter_map(|line| line.strip_prefix("pub const ")?.split_once(": &str = "));
+        for (constant, value) in constants {
+            let name = value.trim_matches(|c: char| !c.is_ascii_alphanumeric());
+            let is_argument = [",", ")"].iter().any(|end| frame.contains(&format!("{constant}{end}")));
+            if is_argument && name.starts_with("heronry_") {
+                used.insert(name.to_owned());
+            }
+        }
         used
     }
 
