@@ -57,6 +57,11 @@ const ASKS_MAX: usize = 64;
 
 /// What a node is told and asked by others, beside what groups say: by edges and shards, and for operators.
 pub trait Neighbours: Send + Sync + 'static {
+    /// The member that the other calls come from. This one precedes them all: links can come up before [`Member::start`] returns.
+    fn starting(&self, member: WeakMember) {
+        let _ = member;
+    }
+
     /// A message; in order from each process. Must not block.
     fn message(&self, from: PeerId, message: Bytes);
 
@@ -271,7 +276,13 @@ impl Member {
         let handler = Arc::new(answer::Answers(Arc::downgrade(&inner)));
         let transport = Transport::start(net_of_transport, listen, identity, security, known, limits, handler).await?;
         let _ = inner.transport.set(transport);
-        let tasks = vec![
+        let member = Self(Arc::new(Process {
+            inner: Arc::clone(&inner),
+            tasks: Mutex::default(),
+        }));
+        // The transport links no node before these tasks have told it the members.
+        inner.neighbours.starting(member.downgrade());
+        *member.0.tasks.lock().unwrap_or_else(PoisonError::into_inner) = vec![
             tokio::spawn(joining::run(Arc::clone(&inner), machine, asked)),
             tokio::spawn(map::follow(Arc::clone(&inner))),
             tokio::spawn(map::run(Arc::clone(&inner))),
@@ -279,8 +290,7 @@ impl Member {
             tokio::spawn(introduction::run(Arc::clone(&inner))),
             tokio::spawn(seeds::run(Arc::clone(&inner))),
         ];
-        let tasks = Mutex::new(tasks);
-        Ok(Self(Arc::new(Process { inner, tasks })))
+        Ok(member)
     }
 
     /// This process.

@@ -16,7 +16,7 @@ use heronry_cluster::{
     MemoryStore, NodeId, Options, PeerId, ShardId,
     bans::{self, Change, Network, Until, Wanted},
     map::{BANNED, ClusterMap, Command, METADATA, MemberState, Newcomer, Roles, Services},
-    member::{Drawn, Member, MemberOptions, Neighbours, OperatorError},
+    member::{Drawn, Member, MemberOptions, Neighbours, OperatorError, WeakMember},
     transport::{Security, Tcp, TransportLimits},
 };
 use tokio::time::{Instant, sleep};
@@ -29,11 +29,20 @@ static STARTS: AtomicU64 = AtomicU64::new(1);
 
 /// Keeps what neighbours say.
 #[derive(Default)]
-struct Heard(Mutex<Vec<(PeerId, Bytes)>>);
+struct Heard {
+    messages: Mutex<Vec<(PeerId, Bytes)>>,
+    /// How long `starting` takes, as on a busy machine.
+    start_delay: Duration,
+    calls: Mutex<Vec<&'static str>>,
+}
 
 impl Neighbours for Heard {
+    fn starting(&self, _: WeakMember) {
+        std::thread::sleep(self.start_delay);
+        self.calls.lock().unwrap().push("starting");
+    }
     fn message(&self, from: PeerId, message: Bytes) {
-        self.0.lock().unwrap().push((from, message));
+        self.messages.lock().unwrap().push((from, message));
     }
     fn call(&self, from: PeerId, request: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(async move {
@@ -45,7 +54,9 @@ impl Neighbours for Heard {
             }
         })
     }
-    fn up(&self, _: PeerId, _: bool) {}
+    fn up(&self, _: PeerId, _: bool) {
+        self.calls.lock().unwrap().push("up");
+    }
     fn down(&self, _: PeerId) {}
 }
 
@@ -183,6 +194,26 @@ async fn without_seeds_a_cluster_of_one_is_founded_and_found_again() {
     machine.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_restarts_has_no_link_before_its_neighbours_are_ready() {
+    let mut one = Machine::new(1);
+    let mut two = Machine::new(2).seeds(&[one.address]);
+    one.start().await;
+    two.start().await;
+    until("they are linked", || two.heard.calls.lock().unwrap().contains(&"up")).await;
+    two.stop().await;
+    two.heard = Arc::new(Heard {
+        start_delay: Duration::from_secs(2),
+        ..Heard::default()
+    });
+    two.start().await;
+    until("they are linked again", || {
+        two.heard.calls.lock().unwrap().contains(&"up")
+    })
+    .await;
+    assert_eq!(two.heard.calls.lock().unwrap()[..2], ["starting", "up"]);
+}
+
 #[tokio::test]
 async fn who_has_seeds_waits_until_a_cluster_begins_and_is_let_in() {
     let (mut one, two, three) = (Machine::new(1), Machine::new(2), Machine::new(3));
@@ -284,8 +315,11 @@ async fn messages_arrive_in_order_and_shards_survive_their_leader() {
     for number in 0..100u8 {
         members[1].send(NodeId(3), Bytes::copy_from_slice(&[number]));
     }
-    until("messages arrive", || machines[2].heard.0.lock().unwrap().len() == 100).await;
-    let heard = machines[2].heard.0.lock().unwrap().clone();
+    until("messages arrive", || {
+        machines[2].heard.messages.lock().unwrap().len() == 100
+    })
+    .await;
+    let heard = machines[2].heard.messages.lock().unwrap().clone();
     assert!(
         heard
             .iter()

@@ -58,7 +58,7 @@ pub(super) async fn start<N: Net>(
         start: own.start,
         cluster: u128::from_be_bytes(cluster),
     };
-    let told = Arc::new(PeerHandler {
+    let handler = Arc::new(PeerHandler {
         peering: peering.clone(),
         accounts: Arc::clone(accounts),
         member: OnceLock::new(),
@@ -68,13 +68,7 @@ pub(super) async fn start<N: Net>(
         true => Handle::current(),
         false => edge_part.threads.handle()?,
     };
-    let started = links.spawn(Member::start(
-        machine.net,
-        machine.store,
-        drawn,
-        options,
-        Arc::clone(&told) as _,
-    ));
+    let started = links.spawn(Member::start(machine.net, machine.store, drawn, options, handler));
     let started = started
         .await
         .map_err(|error| StartError::Failed(format!("the links did not start: {error}")))?;
@@ -90,10 +84,6 @@ pub(super) async fn start<N: Net>(
         MemberError::Transport(TransportError::Security(sentence)) => StartError::Tls(sentence),
         error => StartError::Failed(format!("the node cannot be a member of a cluster: {error}")),
     })?;
-    // Nothing was told before there was a link, and there is none before this node is a member.
-    let _ = told.member.set(member.downgrade());
-    accounts.belong_to(member.downgrade());
-    peering.go_over(Arc::new(MemberLinks(member.downgrade())));
     tokio::spawn(follow(member.downgrade(), peering.clone()));
     tokio::spawn(name_traces(member.map(), Arc::clone(registry)));
     tokio::spawn(count(member.downgrade(), Arc::clone(registry)));
@@ -195,6 +185,12 @@ struct PeerHandler {
 }
 
 impl Neighbours for PeerHandler {
+    fn starting(&self, member: WeakMember) {
+        self.accounts.belong_to(member.clone());
+        self.peering.go_over(Arc::new(MemberLinks(member.clone())));
+        let _ = self.member.set(member);
+    }
+
     fn message(&self, from: PeerId, message: Bytes) {
         self.peering.message(edge(from), message);
     }
