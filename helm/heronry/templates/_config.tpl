@@ -43,6 +43,8 @@
 {{- end }}
 {{- $_ := set $ours "peer" $peer }}
 {{- end }}
+{{- /* The pods' seccomp profile allows it, which the broker cannot know. */}}
+{{- if not (hasKey $values.config "batch_scheduling") }}{{ $_ := set $ours "batch_scheduling" true }}{{ end }}
 {{- include "heronry.toml" (dict "prefix" "" "values" (mergeOverwrite (deepCopy $values.config) $ours)) | trim }}
 {{- end }}
 

@@ -14,6 +14,7 @@ mod federation;
 mod gateway;
 mod hook;
 mod import;
+mod kernel;
 mod key;
 mod networks;
 mod operate;

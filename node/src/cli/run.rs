@@ -8,7 +8,7 @@ use clap::Args;
 use heronry_broker::shard::Stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Failure, failure, say};
+use super::{Failure, failure, kernel, say};
 use crate::{
     StartError,
     admin::{Admin, AdminAddress, AdminOptions, Token, token},
@@ -69,7 +69,8 @@ pub(super) fn prepare(args: &RunArgs, loaded: &Loaded) -> Result<Recorded, Failu
     telemetry::logs(filter, format, config.limits.log_bytes_waiting_max)?;
     loaded.notices().for_each(|notice| tracing::info!("{notice}"));
     data::make(config.data()).map_err(|error| StartError::data(config.data(), error))?;
-    small_pages();
+    kernel::small_pages();
+    kernel::batch_scheduling(config.batch_scheduling);
     Ok(metrics)
 }
 
@@ -84,14 +85,6 @@ fn start_again() -> Failure {
 /// have as much to do with each message, and a thread too many is woken for nothing.
 fn link_threads() -> usize {
     thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).max(1))
-}
-
-/// Memory is taken from the kernel in pages of 4 KiB. The allocator asks for large ones, and so for all of what the groups reserve for the worst case
-/// (some 2 MB each, of which an idle one uses a tenth). Where the kernel refuses, the process needs more memory.
-fn small_pages() {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "large pages of memory cannot be switched off");
-    }
 }
 
 async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<Stop, StartError> {

@@ -76,6 +76,10 @@ pub struct Config {
     pub domains: Vec<String>,
     /// What this cluster node does: `edge` holds sockets, `core` holds shards.
     pub roles: Vec<Role>,
+    /// Whether the process runs with Linux's `SCHED_BATCH`, in which a thread that wakes does not interrupt a running one. Under load, logins
+    /// and publishes then cost less CPU; on processors that other programs keep busy, a stanza can take some milliseconds longer. When not
+    /// set: `true`, except under a seccomp filter, as in most containers. A policy or nice value that the process was started with is kept.
+    pub batch_scheduling: Option<bool>,
     /// `[edge]`
     pub edge: Edge,
     /// `[core]`
@@ -477,6 +481,7 @@ impl Default for Config {
         Self {
             domains: vec!["localhost".to_owned()],
             roles: vec![Role::Edge, Role::Core],
+            batch_scheduling: None,
             edge: Edge::default(),
             core: Core::default(),
             component: Component::default(),

@@ -46,6 +46,7 @@ mod registration;
 mod released;
 mod rooms;
 mod said;
+mod scheduling;
 mod sdk;
 mod sdk_pubsub;
 mod sdk_things;

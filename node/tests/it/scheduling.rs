@@ -1,0 +1,34 @@
+//! The scheduling policy of a node's threads.
+
+use std::{collections::BTreeSet, fs, process::Command};
+
+use crate::process::{Broker, Place, through};
+
+/// Policies as proc_pid_stat(5) numbers them.
+const OTHER: i32 = 0;
+const BATCH: i32 = 3;
+
+/// Policy and nice value of the threads on a stanza's path, in a broker that was started that much nicer than the test.
+fn scheduling(nicer: i32, configured: bool) -> BTreeSet<(i32, i32)> {
+    let place = Place::new().with(&[&format!("--set=batch_scheduling={configured}")]);
+    let mut starter = Command::new("chrt");
+    starter.args(["--other", "0", "nice", "-n", &nicer.to_string()]);
+    let broker = Broker::start(through(&mut starter, &place.command(&["run"])));
+    let threads = fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
+    let stats = threads.filter_map(|thread| fs::read_to_string(thread.unwrap().path().join("stat")).ok());
+    let found = stats.filter_map(|stat| {
+        let fields: Vec<&str> = stat.split(' ').collect();
+        let is_on_path = ["(edge)", "(shard)", "(raft)", "(log-writer)"].contains(&fields[1]);
+        is_on_path.then(|| (fields[40].parse().unwrap(), fields[18].parse().unwrap()))
+    });
+    found.collect()
+}
+
+#[test]
+fn threads_are_scheduled_in_batches_unless_the_operator_chose_otherwise() {
+    let nice = rustix::process::getpriority_process(None).unwrap();
+    let policy = if nice == 0 { BATCH } else { OTHER };
+    assert_eq!(scheduling(0, true), [(policy, nice)].into());
+    assert_eq!(scheduling(0, false), [(OTHER, nice)].into());
+    assert_eq!(scheduling(1, true), [(OTHER, (nice + 1).min(19))].into());
+}
