@@ -152,7 +152,7 @@ pub(crate) enum Control {
     Alone(bool),
     /// The cluster's feature level is this one.
     FeatureLevel(u32),
-    /// Batches that are not urgent have waited long enough.
+    /// Batches have waited long enough for others to share their entry.
     Lingered,
     /// A proposal has ended.
     Proposed {

@@ -18,8 +18,11 @@ use super::{
     metrics,
 };
 
-/// How long batches that are not urgent wait for one that is.
+/// How long batches wait for others to share their entry, at most.
 const LINGER: Duration = Duration::from_millis(20);
+
+/// Bytes of batches that are worth an entry while another is in flight. An entry costs about as much CPU as a publish.
+const PIPELINE_BYTES: usize = 32 << 10;
 
 /// The batches of one shard on their way to its group.
 pub(super) struct Proposer {
@@ -96,15 +99,10 @@ impl Proposer {
         !self.failed && self.refused.is_none() && self.waiting_bytes < self.limits.unproposed_bytes_max
     }
 
-    /// Proposes what is pending, as far as entries may be in flight. Batches after `urgent` get no entry of their own before [`LINGER`] is over.
+    /// Proposes what is pending, as far as entries may be in flight. Somebody waits for the batches up to `urgent`.
     pub(super) fn propose(&mut self, urgent: BatchNo) {
         while !self.failed && self.in_flight < self.limits.entries_in_flight_max {
-            if self.refused.is_none()
-                && self
-                    .waiting
-                    .front()
-                    .is_some_and(|(no, _)| *no > urgent.max(self.overdue))
-            {
+            if self.should_linger(urgent) {
                 return self.linger();
             }
             let Some((no, batches)) = self.refused.take().or_else(|| self.next_entry()) else {
@@ -132,6 +130,15 @@ impl Proposer {
                 }
             }
         }
+    }
+
+    /// Group commit: a few batches wait for the entry in flight, and those that nobody waits for wait for one that is urgent.
+    fn should_linger(&self, urgent: BatchNo) -> bool {
+        let Some(&(first, _)) = self.waiting.front() else {
+            return false;
+        };
+        let is_pressing = self.refused.is_some() || first <= self.overdue || self.waiting_bytes >= PIPELINE_BYTES;
+        !is_pressing && (first > urgent || self.in_flight > 0)
     }
 
     fn linger(&mut self) {
