@@ -17,7 +17,10 @@ use heronry_xmpp::xep::pubsub;
 const QUEUE_MIN: u64 = 128;
 
 /// Uncommitted batches that are always admitted.
-const LIMIT_MIN: u64 = 32;
+const LIMIT_MIN: u64 = 4;
+
+/// A slower commit moves the baseline by this part of the difference.
+const BASELINE_RISE: u32 = 32;
 
 /// How long a queue stands before anything is refused, and how long nothing is refused before the limit is lifted.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -34,6 +37,8 @@ pub(super) struct Overload {
     depth: u64,
     /// When the last probe was committed.
     probed_at: Duration,
+    /// How long a commit takes without a queue: what disks and links need, and no refusal shortens.
+    baseline: Duration,
     grace_until: Duration,
     state: State,
 }
@@ -63,21 +68,26 @@ impl Overload {
         self.depth = self.depth.max(depth);
     }
 
-    /// Batches up to this one are committed. Each should take no longer than `target`; zero: as long as it likes.
+    /// Batches up to this one are committed. Each should take no longer than `target`, or than twice the baseline if that is more.
+    /// With a target of zero none is late.
     pub(super) fn committed(&mut self, batch: BatchNo, target: Duration, now: Duration) {
         let Some((_, began)) = self.probe.take_if(|(probe, _)| *probe <= batch) else {
             return;
         };
         let (took, depth) = (now.saturating_sub(began), std::mem::take(&mut self.depth));
-        let is_late = !target.is_zero() && took > target && now >= self.grace_until;
+        self.follow_baseline(took, depth);
+        let allowed = target.max(self.baseline * 2);
+        let is_late = !target.is_zero() && took > allowed && now >= self.grace_until;
         let is_continuous = began < self.probed_at + INTERVAL;
-        let in_time = || ((depth as f64 * target.div_duration_f64(took)) as u64).max(LIMIT_MIN);
+        let in_time = || ((depth as f64 * allowed.div_duration_f64(took)) as u64).max(LIMIT_MIN);
         self.state = match self.state {
             State::Shedding { limit, refused_at } if now < refused_at + INTERVAL => State::Shedding {
                 limit: if is_late {
-                    in_time().min(limit)
+                    in_time().clamp(limit / 2, limit)
+                } else if took < allowed / 2 {
+                    (limit * 2).min(QUEUE_MIN.max(depth * 2))
                 } else {
-                    limit.max(depth + depth / 8)
+                    limit.max(depth + depth.div_ceil(8))
                 },
                 refused_at,
             },
@@ -93,6 +103,19 @@ impl Overload {
             _ => State::Normal,
         };
         self.probed_at = now;
+    }
+
+    /// The baseline falls at once. It rises slowly, and only by commits that had no queue before them.
+    fn follow_baseline(&mut self, took: Duration, depth: u64) {
+        let had_queue = match self.state {
+            State::Shedding { limit, .. } => limit > LIMIT_MIN,
+            State::Normal | State::Late { .. } => depth >= QUEUE_MIN,
+        };
+        if took < self.baseline {
+            self.baseline = took;
+        } else if !had_queue {
+            self.baseline += (took - self.baseline) / BASELINE_RISE;
+        }
     }
 
     /// Whether no batch is to be added to `depth` uncommitted ones.
@@ -132,5 +155,62 @@ impl Shard {
                 Kind::Iq(IqType::Set) => stanza.payload().is_some_and(|payload| payload.ns == pubsub::NS),
                 Kind::Iq(_) | Kind::Presence(_) => false,
             }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+    const TARGET: Duration = Duration::from_millis(25);
+
+    /// A shard that commits all it has admitted, round after round.
+    #[derive(Default)]
+    struct Model {
+        overload: Overload,
+        now: Duration,
+    }
+
+    impl Model {
+        /// Offers so many batches in each round, whose commit takes `base` and `each` for every batch. Returns how many the last admitted.
+        fn run(&mut self, rounds: u32, offered: u64, base: Duration, each: Duration) -> u64 {
+            let mut depth = 0;
+            for _ in 0..rounds {
+                depth = 0;
+                while depth < offered && !self.overload.is_full(depth, self.now) {
+                    depth += 1;
+                    self.overload.evaluated(BatchNo(depth), depth, self.now);
+                }
+                self.now += base + each * depth as u32;
+                self.overload.committed(BatchNo(depth), TARGET, self.now);
+            }
+            depth
+        }
+    }
+
+    #[test]
+    fn a_busy_processor_is_given_what_it_commits_within_the_target_and_all_once_it_has_room() {
+        let mut model = Model::default();
+        let admitted = model.run(100, 200, MS, 2 * MS);
+        assert!((11..=14).contains(&admitted), "{admitted}");
+        assert_eq!(model.run(5, 100, MS, Duration::ZERO), 100);
+    }
+
+    #[test]
+    fn links_that_are_always_slower_than_the_target_are_no_overload() {
+        let mut model = Model::default();
+        model.run(100, 1, 80 * MS, Duration::ZERO);
+        for _ in 0..100 {
+            assert_eq!(model.run(1, 1000, 80 * MS, Duration::ZERO), 1000);
+        }
+    }
+
+    #[test]
+    fn a_disk_that_turns_slow_under_load_is_not_shed_for_good() {
+        let mut model = Model::default();
+        model.run(100, 200, MS, Duration::ZERO);
+        assert!(model.run(30, 200, 80 * MS, Duration::ZERO) < 200);
+        assert_eq!(model.run(100, 200, 80 * MS, Duration::ZERO), 200);
     }
 }

@@ -90,7 +90,8 @@ pub struct Shard {
     #[schemars(with = "units::Time")]
     pub forward_timeout: Duration,
     /// How long a commit may take under lasting load. When a shard's queue of writes has been slower for two seconds, the publishes and
-    /// messages that it cannot commit in this time get `resource-constraint` of type `wait`. `0s`: they all wait.
+    /// messages that it cannot commit in this time get `resource-constraint` of type `wait`. Where disks or links are slow, twice the time
+    /// of a commit without a queue is allowed. `0s`: they all wait.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub commit_delay_target: Duration,
@@ -118,7 +119,8 @@ pub struct Shard {
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub unproposed_bytes_max: usize,
-    /// Most entries of one shard that are proposed and not committed; what comes meanwhile becomes one entry.
+    /// Most entries of one shard that are proposed and not committed; what comes meanwhile becomes one entry. While one is in flight,
+    /// the next is proposed when it has 32 KiB or has waited 20 ms.
     pub entries_in_flight_max: u8,
     /// Most sessions of one shard that are drained at a time; the others wait.
     pub entities_active_max: u32,
