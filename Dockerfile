@@ -21,7 +21,7 @@ COPY --from=rocksdb /cache /cache
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/heronry/target \
-    export HERONRY_CACHE=/cache ROCKSDB_STATIC=1 \
+    export HERONRY_CACHE=/cache ROCKSDB_STATIC=1 RUSTFLAGS= \
  && ROCKSDB_LIB_DIR=$(tools/rocksdb.sh) cargo build --release --locked -p heronry-node \
  && strip --strip-debug -o /heronry.stripped target/release/heronry
 

@@ -2,13 +2,18 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions test check test-rust test-operations test-measuring test-install deny docs clean
+.PHONY: help setup build package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions deny docs clean
+.PHONY: check lint clippy test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
+.NOTPARALLEL:
+MAKEFLAGS += --no-print-directory
 
 # Where rustup puts cargo, also in the run that installs it.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # RocksDB's C++ is compiled once per machine; every build links that archive.
 CARGO = rocksdb=$$(tools/rocksdb.sh) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1 cargo
+# RUSTFLAGS, even if empty, replaces the flag in .cargo/config.toml that only tests need.
+BUILD = export RUSTFLAGS="$${RUSTFLAGS:-}"; $(CARGO) build
 
 help:
 	@echo 'make run      install what is missing, build, start the broker (ARGS="--set tls.required=false" adds flags)'
@@ -32,7 +37,7 @@ setup:
 	@tools/setup.sh $(setup_for)
 
 build: setup
-	@$(CARGO) build --release -p heronry-node -p heronry-loadtest
+	@$(BUILD) --release -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh release heronry heronry-loadtest
 
 package: build
@@ -40,22 +45,22 @@ package: build
 
 # The profile `quick` (Cargo.toml) compiles with few optimizations.
 run: setup
-	@$(CARGO) build --profile quick -p heronry-node
+	@$(BUILD) --profile quick -p heronry-node
 	@tools/link-binaries.sh quick heronry
 	@exec target/quick/heronry run $(ARGS)
 
 cluster: setup
-	@$(CARGO) build --profile quick -p heronry-node
+	@$(BUILD) --profile quick -p heronry-node
 	@tools/link-binaries.sh quick heronry
 	@exec tools/cluster.sh target/quick/heronry
 
 cluster-demo: setup
-	@$(CARGO) build --profile quick -p heronry-node -p heronry-loadtest
+	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh quick heronry heronry-loadtest
 	@exec tools/cluster-demo.sh target/quick
 
 bikes: setup
-	@$(CARGO) build --profile quick -p heronry-node -p heronry-loadtest
+	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh quick heronry heronry-loadtest
 	@exec tools/bikes.sh target/quick $(ARGS)
 
@@ -82,25 +87,50 @@ simulate: setup
 fuzz: setup
 	@tools/fuzz.sh "$(or $(TIME),60)" "$(TARGET)"
 
+# Downloads and most tests leave the processors idle, so compilers run beside them.
 test: setup_for := tests
-test: setup check test-rust test-measuring test-operations
+test: setup
+	@tools/prometheus.sh
+	@tools/beside.sh '$(MAKE) test-clients test-operations-tools' '$(MAKE) lint test-build'
+	@tools/beside.sh 'chrt --idle 0 $(MAKE) clippy test-doc' '$(MAKE) test-built test-measuring test-operations'
 	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
 	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
 
 check: setup_for := lints
-check: setup
+check: setup lint clippy
+
+lint:
 	@cargo fmt --all --check
 	@tools/lint.sh
+
+clippy:
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 
-test-rust:
+test-rust: test-clients test-build test-built test-doc
+
+test-clients:
 	@tools/venv.sh >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/acme-requirements.txt >/dev/null
 	@tools/npm.sh >/dev/null
 	@tools/prometheus.sh
+
+test-build:
 	@tools/nextest.sh
-	@$(CARGO) nextest run --workspace
+	@mkdir -p target
+	@$(CARGO) nextest list --workspace --list-type binaries-only --message-format json >target/tests.json
+
+# From the list, so that it does not wait for clippy's lock on the build directory.
+test-built:
+	@$(CARGO) nextest run --binaries-metadata target/tests.json
+
+test-doc:
 	@$(CARGO) test --workspace --doc --quiet
+
+# What cannot be fetched is reported by the test that needs it.
+test-operations-tools:
+	@tools/chart/setup.sh >/dev/null
+	@tools/minio.sh >/dev/null || true
+	@[ "$$(id -u)" != 0 ] || tools/debian-base.sh bookworm >/dev/null || true
 
 # Small runs of bench, million and scale-out.
 test-measuring:

@@ -1,12 +1,22 @@
 #!/usr/bin/env bash
-# test-install.sh: installs the broker with `cargo install`, as somebody does who has a checkout, into a folder outside of it, and tries what came of it.
+# test-install.sh: installs the broker with `cargo install`, from this checkout and from its last commit as a Git repository, each into a folder
+# outside of it, and tries the program.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-place=$(mktemp -d)
-trap 'rm -rf "$place"' EXIT
-# The profile of `make run`, so that what one has compiled the other need not.
-cargo install --quiet --locked --path node --profile quick --root "$place"
-cd "$place"
-bin/heronry --version
-bin/heronry config show >heronry.toml
-bin/heronry config check heronry.toml
+checkout=$PWD
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+# Profile, flags and directory of `make run`, so that what one has compiled the other need not.
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+export CARGO_TARGET_DIR RUSTFLAGS=${RUSTFLAGS:-}
+
+try() {
+  cd "$(mktemp -d -p "$work")"
+  cargo install --quiet --locked --profile quick --root . "$@"
+  bin/heronry config show >heronry.toml
+  bin/heronry config check heronry.toml
+  echo "ok      cargo install $1: $(bin/heronry --version)"
+}
+
+try --path "$checkout/node"
+try --git "file://$checkout" heronry-node
