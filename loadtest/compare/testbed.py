@@ -19,7 +19,7 @@ from command import PASSWORD, number
 SETTINGS = {
     "edge.threads": 1, "limits.link.keep_alive_interval": "60s", "limits.link.keep_alive_timeout": "120s",
     "limits.link.handshake_timeout": "30s", "limits.link.clock_skew_max": "30s", "limits.group.stall_after": "30s",
-    "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m",
+    "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m", "limits.shard.forward_timeout": "2m",
     # A slow machine reports a long time instead of sessions that have expired.
     "limits.shard.resume_timeout_max": "45m",
     # The generators saturate the machine on purpose, and wait for each answer: nothing is to be shed.

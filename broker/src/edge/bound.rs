@@ -282,13 +282,15 @@ impl Bound {
         self.answer_request(false, io);
     }
 
+    /// An answer that cannot wait (`now`) is followed by an unrequested one (XEP-0198 §4): a quiet device may not ask again for hours.
     fn answer_request(&mut self, now: bool, io: &mut Io<'_>) {
-        if self
-            .pending
-            .asked
-            .is_some_and(|(frame, _)| now || frame <= self.accepted)
-        {
-            self.pending.make_mut().asked = None;
+        let Some(pending) = self.pending.get_mut() else { return };
+        let owed = pending.owes_ack.take_if(|frame| *frame <= self.accepted);
+        let asked = pending.asked.take_if(|(frame, _)| now || *frame <= self.accepted);
+        if let Some((frame, _)) = asked.filter(|(frame, _)| *frame > self.accepted) {
+            pending.owes_ack = Some(frame);
+        }
+        if owed.is_some() || asked.is_some() {
             self.write_ack(io);
         }
     }
@@ -341,7 +343,7 @@ impl Bound {
 
     /// Whether the device waits for frames to be accepted.
     pub(super) fn awaits_acceptance(&self, limits: &EdgeLimits) -> bool {
-        !self.wants_frames(limits) || self.pending.asked.is_some()
+        !self.wants_frames(limits) || self.pending.asked.is_some() || self.pending.owes_ack.is_some()
     }
 
     /// The shard has accepted frames.

@@ -21,7 +21,9 @@ pub(super) struct Pending {
     pub(super) enabling: Option<sm::Enable>,
     /// An unanswered `<r/>` (XEP-0198): how many frames had come before it, and when it came.
     pub(super) asked: Option<(u64, Duration)>,
-    /// When something was sent to the shard that it has not answered.
+    /// The last frame before an `<r/>` that had to be answered without it.
+    pub(super) owes_ack: Option<u64>,
+    /// Since when the shard has answered nothing of what it was sent.
     pub(super) waits_since: Option<Duration>,
 }
 
@@ -53,6 +55,7 @@ impl Idle for Pending {
         changing: None,
         enabling: None,
         asked: None,
+        owes_ack: None,
         waits_since: None,
     };
 
@@ -61,6 +64,7 @@ impl Idle for Pending {
             && self.changing.is_none()
             && self.enabling.is_none()
             && self.asked.is_none()
+            && self.owes_ack.is_none()
             && self.waits_since.is_none()
     }
 }

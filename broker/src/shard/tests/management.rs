@@ -96,6 +96,22 @@ fn what_is_wrong_with_a_request_does_not_end_the_stream() {
     assert!(again.contains("<unexpected-request ") && again.ends_with("<a xmlns='urn:xmpp:sm:3' h='0'/>"));
 }
 
+/// §4: an unrequested ack.
+#[test]
+fn who_asks_once_hears_of_a_slow_commit_in_the_end() {
+    let mut broker = broker(|_| ());
+    let (juliet, _) = managed(&mut broker, "juliet");
+    broker.hold_commits();
+    let stored = "<message to='romeo@example.org' type='chat'><body>later</body></message>";
+    assert_eq!(broker.say(juliet, &format!("{stored}<r xmlns='urn:xmpp:sm:3'/>")), "");
+    broker.pass(Duration::from_secs(3));
+    assert_eq!(broker.heard(juliet), "<a xmlns='urn:xmpp:sm:3' h='0'/>");
+    broker.commit(usize::MAX);
+    assert_eq!(broker.heard(juliet), "<a xmlns='urn:xmpp:sm:3' h='1'/>");
+    broker.pass(Duration::from_secs(3));
+    assert_eq!(broker.heard(juliet), "");
+}
+
 /// §5, example 14: a device that comes too late knows at least what need not be sent again.
 #[test]
 fn who_comes_too_late_hears_how_far_it_had_come() {

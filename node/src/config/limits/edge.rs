@@ -63,7 +63,8 @@ pub struct Edge {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub orphan_timeout: Duration,
-    /// How long an acknowledgement that a device asked for may wait for its stanzas to be accepted (XEP-0198 §4).
+    /// How long an acknowledgement that a device asked for may wait for its stanzas to be accepted (XEP-0198 §4). Then it counts those
+    /// that are, and another follows unasked when all are.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub acknowledge_timeout: Duration,
