@@ -310,10 +310,7 @@ impl Bound {
         io: &mut Io<'_>,
     ) -> Result<(), End> {
         match message {
-            ToEdge::Accepted(_) => {
-                self.note(&message);
-                self.answer_request(false, io);
-            }
+            ToEdge::Accepted(accepted) => accepted.iter().for_each(|(_, up_to)| self.accepted(*up_to, io)),
             ToEdge::Deliver { delivery, .. } => self.deliver(delivery, config, io),
             ToEdge::Managed { managed, .. } => self.managed(&managed, config, io),
             ToEdge::Remember { flags, .. } => self.flags = flags,
@@ -337,6 +334,10 @@ impl Bound {
 
     /// The shard has accepted frames.
     pub(super) fn accepted(&mut self, up_to: u64, io: &mut Io<'_>) {
+        // A device that keeps sending always has a frame pending: only a shard that accepts nothing is waited for.
+        if up_to > self.accepted && self.pending.waits_since.is_some() {
+            self.waits_from(io.elapsed);
+        }
         self.note_accepted(up_to);
         self.answer_request(false, io);
     }

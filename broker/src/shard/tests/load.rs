@@ -50,6 +50,23 @@ fn a_logout_is_not_urgent_until_somebody_waits_for_it() {
     assert_eq!((broker.commit(0), broker.shard().urgent_batch().0), (1, before.0 + 1));
 }
 
+#[test]
+fn a_device_that_always_has_a_stanza_pending_stays_while_its_shard_accepts_any() {
+    let (mut broker, juliet, _) = broker();
+    add(&mut broker, &["away"]);
+    broker.hold_commits();
+    broker.say(juliet, &chat("away@example.org"));
+    for _ in 0..10 {
+        let earlier = broker.commit(0);
+        broker.say(juliet, &chat("away@example.org"));
+        broker.pass(10 * SECOND);
+        broker.commit(earlier);
+        assert!(broker.is_open(juliet));
+    }
+    broker.pass(31 * SECOND);
+    assert!(broker.heard(juliet).contains("<reset "));
+}
+
 /// A broker that has led for a while and commits only when told; so many publishers of one node; and romeo.
 fn with_publishers(count: usize, target: Duration) -> (Lone, Vec<Conn>, Conn) {
     let (mut broker, juliet, romeo) = broker_with(|config| config.limits.commit_delay_target = target);
