@@ -18,7 +18,7 @@ flock 9
 if [ -f "$dir/librocksdb.a" ]; then echo "$dir"; exit 0; fi
 
 cat >&2 <<TXT
-heronry: compiling RocksDB ${version#*+} (C++). This happens once per machine and takes some 10 minutes on two cores.
+heronry: compiling RocksDB ${version#*+} (C++). This happens once per machine and takes 4 to 10 minutes on two cores.
          The archive is kept in $dir
 TXT
 cat >"$dir/build/Cargo.toml" <<TOML
