@@ -19,4 +19,5 @@ try() {
 }
 
 try --path "$checkout/node"
-try --git "file://$checkout" heronry-node
+# From nothing: Cargo would take what it has compiled of the checkout for the repository's.
+CARGO_TARGET_DIR=$work/target try --git "file://$checkout" heronry-node
