@@ -21,7 +21,7 @@ use bytes::Bytes;
 use prost::Message;
 
 pub(crate) use delivery::shared;
-pub use delivery::{Addressee, Delivery, Fanout, Recipient};
+pub use delivery::{Addressee, Delivery, Fanout, Recipient, Serial};
 
 use crate::account::registration::keys::{KeyRequest, RegistrationEffect};
 use crate::federation::{Pair, Report};
@@ -138,6 +138,8 @@ pub enum Origin {
         /// The row's stamp.
         stamp: u64,
     },
+    /// A pubsub notification, by its place in its node's order. Not below feature level 9.
+    Notification(Serial),
     /// The broker's own, never repeated.
     None,
 }

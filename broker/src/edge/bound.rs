@@ -14,7 +14,8 @@ use super::{Config, EdgeLimits, End, Io, Output};
 use crate::account::ping;
 use crate::lazy_box::LazyBox;
 use crate::link::{
-    Addressee, Attachment, Binding, Conn, Delivery, Finding, Managed, SessionFlags, SessionId, ShardId, ToEdge, ToShard,
+    Addressee, Attachment, Binding, Conn, Delivery, Finding, Managed, Origin, SessionFlags, SessionId, ShardId, ToEdge,
+    ToShard,
 };
 use crate::session::{GIVEN_MAX, Repeats};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
@@ -358,6 +359,9 @@ impl Bound {
         if !self.outgoing.receive(delivery.seq) {
             return;
         }
+        if let Origin::Notification(_) = delivery.origin {
+            self.outgoing.note_awaited();
+        }
         let repeats = self.repeats.get_or_insert_default();
         if repeats.is_repeat(delivery.origin, io.elapsed) {
             self.outgoing.void(delivery.seq);
@@ -450,7 +454,8 @@ impl Bound {
         if !self.mute && self.outgoing.asks() {
             self.write_nonza(&Nonza::Request, io);
         }
-        let tell = self.outgoing.has_received_news() && io.shards.is_elsewhere(self.shard);
+        let tell =
+            self.outgoing.has_received_news() && (self.outgoing.is_awaited() || io.shards.is_elsewhere(self.shard));
         if tell || self.outgoing.untold_bytes() >= config.limits.progress_bytes {
             self.tell(conn, io);
         }

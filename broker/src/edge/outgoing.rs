@@ -33,6 +33,8 @@ struct InFlight {
     /// Bytes released since the shard was told last.
     untold_bytes: usize,
     voided: Vec<u64>,
+    /// The shard waits to hear what has come, also if it is on this node.
+    is_awaited: bool,
 }
 
 impl Idle for InFlight {
@@ -40,10 +42,11 @@ impl Idle for InFlight {
         queue: VecDeque::new(),
         untold_bytes: 0,
         voided: Vec::new(),
+        is_awaited: false,
     };
 
     fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.untold_bytes == 0 && self.voided.is_empty()
+        self.queue.is_empty() && self.untold_bytes == 0 && self.voided.is_empty() && !self.is_awaited
     }
 }
 
@@ -96,6 +99,16 @@ impl Outgoing {
         let new = seq > self.received;
         self.received = self.received.max(seq);
         new
+    }
+
+    /// What has come may be in no row of the shard.
+    pub(super) fn note_awaited(&mut self) {
+        self.in_flight.make_mut().is_awaited = true;
+    }
+
+    /// Whether the shard waits to hear what has come, wherever it is.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.in_flight.is_awaited
     }
 
     /// The delivery is not for the device: it has had the stanza.
@@ -279,7 +292,7 @@ impl Outgoing {
     pub(super) fn tell(&mut self) -> Progress {
         (self.reported_received, self.reported_released) = (self.received, self.released);
         let voided = self.in_flight.get_mut().map(|in_flight| {
-            in_flight.untold_bytes = 0;
+            (in_flight.untold_bytes, in_flight.is_awaited) = (0, false);
             std::mem::take(&mut in_flight.voided)
         });
         Progress {

@@ -65,11 +65,50 @@ impl Delivery {
     }
 }
 
+/// The identity of a notification, chosen by its node's shard and so the same under every leader of the subscriber's shard.
+///
+/// A session gets the notifications of one series in order. One that is not later than the last is a repeat.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct Serial {
+    /// The node, and in the lowest bit whether the subscription is of a full JID.
+    #[prost(fixed64, tag = "1")]
+    pub series: u64,
+    /// A stamp of the node's shard, in microseconds.
+    #[prost(fixed64, tag = "2")]
+    pub stamp: u64,
+}
+
+impl Serial {
+    /// Of the node that was created in `slot` at `incarnation`. Two nodes share a series only if they were created in one slot a
+    /// multiple of 2^47 microseconds (4.5 years) apart.
+    pub(crate) fn new(slot: u16, incarnation: u64, stamp: u64) -> Self {
+        let series = incarnation << 17 | u64::from(slot) << 1;
+        Self { series, stamp }
+    }
+}
+
+impl Origin {
+    /// Of a stanza that many get. A session may get it as its account and as itself (`to_resource`): those are two messages.
+    pub(crate) fn of_shared(stamp: u64, serial: Option<Serial>, to_resource: bool) -> Self {
+        match serial {
+            Some(serial) => Self::Notification(Serial {
+                series: serial.series | u64::from(to_resource),
+                ..serial
+            }),
+            None => Self::Stored {
+                stamp: stamp.saturating_add(u64::from(to_resource)),
+            },
+        }
+    }
+}
+
 /// One stanza for many devices of an edge. Not to other nodes below feature level 3.
 #[derive(Clone, Debug)]
 pub struct Fanout {
     /// Who delivers it again after a failover delivers it under the same stamp. The one after it is its own, too.
     pub stamp: u64,
+    /// What edges recognize a repeat by, in place of the stamp.
+    pub serial: Option<Serial>,
     /// The stanza, without a `to`.
     pub stanza: Arc<Stanza>,
     /// Who gets it, each in the order of its deliveries.
@@ -92,18 +131,18 @@ impl Fanout {
     pub fn deliveries(&self) -> impl Iterator<Item = (Conn, Delivery)> {
         self.recipients.iter().map(|recipient| {
             let Recipient { conn, seq, to } = *recipient;
-            (conn, shared(&self.stanza, self.stamp, seq, to))
+            (conn, shared(&self.stanza, self.stamp, self.serial, seq, to))
         })
     }
 }
 
-/// One of many deliveries of a stanza. A session may have it as its account and as itself: those are two messages.
-pub(crate) fn shared(stanza: &Arc<Stanza>, stamp: u64, seq: u64, to: Addressee) -> Delivery {
-    let stamp = stamp.saturating_add(u64::from(to == Addressee::Resource));
+/// One of many deliveries of a stanza.
+pub(crate) fn shared(stanza: &Arc<Stanza>, stamp: u64, serial: Option<Serial>, seq: u64, to: Addressee) -> Delivery {
+    let to_resource = to == Addressee::Resource;
     Delivery {
         seq,
-        origin: Origin::Stored { stamp },
-        at: Timestamp(stamp),
+        origin: Origin::of_shared(stamp, serial, to_resource),
+        at: Timestamp(stamp.saturating_add(u64::from(to_resource))),
         stanza: Arc::clone(stanza),
         to,
     }
@@ -120,6 +159,7 @@ mod tests {
         let stanza = Stanza::message(MessageType::Headline, []).with_id("7");
         let fanout = Fanout {
             stamp: 40,
+            serial: None,
             stanza: Arc::new(stanza),
             recipients: [Addressee::Account, Addressee::Resource]
                 .map(|to| Recipient {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::row::is_waiting;
 use crate::lazy_box::LazyBox;
-use crate::link::{Addressee, Delivery, Origin, SessionId, ShardId, shared};
+use crate::link::{Addressee, Delivery, Origin, Serial, SessionId, ShardId, shared};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::stanza::Stanza;
@@ -133,10 +133,23 @@ impl Outbound {
     }
 
     /// Numbers a stanza that many get, and keeps it until it is released; says which number.
-    pub(crate) fn push_shared(&mut self, stanza: &Arc<Stanza>, stamp: u64, to: Addressee) -> u64 {
+    pub(crate) fn push_shared(
+        &mut self,
+        stanza: &Arc<Stanza>,
+        stamp: u64,
+        serial: Option<Serial>,
+        to: Addressee,
+    ) -> u64 {
         let seq = self.last + 1;
-        self.keep(shared(stanza, stamp, seq, to), None, None);
+        self.keep(shared(stanza, stamp, serial, seq, to), None, None);
         seq
+    }
+
+    /// Owes a receipt for the last delivery, if that was accepted at `since` or later and has none. Says whether it does.
+    pub(crate) fn owe_for_last(&mut self, since: Timestamp, receipt: Receipt) -> bool {
+        let last = self.queue.get_mut().and_then(VecDeque::back_mut);
+        let last = last.filter(|last| last.delivery.at >= since && last.receipt.is_none());
+        last.map(|last| last.receipt = Some(receipt)).is_some()
     }
 
     fn keep(&mut self, delivery: Delivery, row: Option<Key>, receipt: Option<Receipt>) {

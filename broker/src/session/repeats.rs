@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::FRAMES_MAX;
-use crate::link::{Origin, SessionId};
+use crate::link::{Origin, Serial, SessionId};
 
 /// How long a stanza is remembered at least.
 const REMEMBER: Duration = Duration::from_secs(60);
@@ -15,7 +15,7 @@ const REMEMBER: Duration = Duration::from_secs(60);
 /// How many stanzas are remembered that do not come in order; beyond it the older half of them is forgotten.
 const ODD_MAX: usize = 4096;
 
-/// How many senders are remembered; beyond it those of the older period are forgotten.
+/// How many senders and pubsub nodes are remembered; beyond it those of the older period are forgotten.
 const SENDERS_MAX: usize = 4096;
 
 /// The origins of stanzas one session was given, in two periods: the current one and the one before.
@@ -34,6 +34,8 @@ struct Period {
     answers: Vec<u64>,
     /// The stamps of stored stanzas.
     stored: Vec<u64>,
+    /// The last notification of each series.
+    serials: Vec<Serial>,
 }
 
 /// Which frames of one sender have come. Of a stream no more than [`FRAMES_MAX`] are open, and only those may be sent again.
@@ -106,7 +108,8 @@ impl Repeats {
     }
 
     fn next_period(&mut self, elapsed: Duration) {
-        let full = self.now.answers.len() + self.now.stored.len() >= ODD_MAX || self.now.senders.len() >= SENDERS_MAX;
+        let full = self.now.answers.len() + self.now.stored.len() >= ODD_MAX
+            || self.now.senders.len() + self.now.serials.len() >= SENDERS_MAX;
         if full || elapsed.saturating_sub(self.began) > REMEMBER {
             self.before = (!self.now.is_empty()).then(|| Box::new(std::mem::take(&mut self.now)));
             self.began = elapsed;
@@ -116,11 +119,15 @@ impl Repeats {
 
 impl Period {
     fn is_empty(&self) -> bool {
-        self.senders.is_empty() && self.answers.is_empty() && self.stored.is_empty()
+        self.senders.is_empty() && self.answers.is_empty() && self.stored.is_empty() && self.serials.is_empty()
     }
 
     fn sender(&self, session: SessionId) -> Result<usize, usize> {
         self.senders.binary_search_by_key(&session, |(sender, _)| *sender)
+    }
+
+    fn series(&self, serial: Serial) -> Result<usize, usize> {
+        self.serials.binary_search_by_key(&serial.series, |last| last.series)
     }
 
     fn note(&mut self, origin: Origin) {
@@ -138,6 +145,10 @@ impl Period {
             }
             Origin::Answer { frame } => insert_sorted(&mut self.answers, frame),
             Origin::Stored { stamp } => insert_sorted(&mut self.stored, stamp),
+            Origin::Notification(serial) => match self.series(serial) {
+                Ok(at) => self.serials[at].stamp = self.serials[at].stamp.max(serial.stamp),
+                Err(at) => self.serials.insert(at, serial),
+            },
         }
     }
 
@@ -147,6 +158,9 @@ impl Period {
             Origin::Frame { session, frame } => self.sender(session).is_ok_and(|at| self.senders[at].1.contains(frame)),
             Origin::Answer { frame } => search(&self.answers, frame).is_ok(),
             Origin::Stored { stamp } => search(&self.stored, stamp).is_ok(),
+            Origin::Notification(serial) => self
+                .series(serial)
+                .is_ok_and(|at| serial.stamp <= self.serials[at].stamp),
         }
     }
 
@@ -160,18 +174,26 @@ impl Period {
             }
             Origin::Answer { frame } => self.answers.retain(|other| *other != frame),
             Origin::Stored { stamp } => self.stored.retain(|other| *other != stamp),
+            Origin::Notification(serial) => {
+                if let Ok(at) = self.series(serial) {
+                    self.serials[at].stamp = self.serials[at].stamp.min(serial.stamp.saturating_sub(1));
+                }
+            }
         }
     }
 
-    /// Who has room for only some takes the last. So answers and stored stanzas alternate, and the newest of both come last.
+    /// Who has room for only some takes the last. So answers, stored stanzas and notifications alternate, and the newest come last.
     fn origins(&self) -> impl Iterator<Item = Origin> {
         let frames =
             |&(session, frames): &(SessionId, Frames)| frames.each().map(move |frame| Origin::Frame { session, frame });
-        let ages = (0..self.answers.len().max(self.stored.len())).rev();
-        let others = ages.flat_map(|age| {
+        let mut serials = self.serials.clone();
+        serials.sort_unstable_by_key(|serial| serial.stamp);
+        let ages = (0..self.answers.len().max(self.stored.len()).max(serials.len())).rev();
+        let others = ages.flat_map(move |age| {
             let answer = self.answers.iter().nth_back(age).map(|&frame| Origin::Answer { frame });
             let stored = self.stored.iter().nth_back(age).map(|&stamp| Origin::Stored { stamp });
-            answer.into_iter().chain(stored)
+            let notification = serials.iter().nth_back(age).copied().map(Origin::Notification);
+            answer.into_iter().chain(stored).chain(notification)
         });
         self.senders.iter().flat_map(frames).chain(others)
     }
@@ -257,6 +279,17 @@ mod tests {
         assert!(repeats.is_repeat(frame(ROMEO, 500), at));
         assert!(!repeats.is_repeat(frame(ROMEO, 499), at));
         assert!(repeats.is_repeat(frame(ROMEO, 5), at), "nobody sends it any more");
+    }
+
+    #[test]
+    fn a_notification_is_a_repeat_unless_it_is_the_latest_of_its_series() {
+        let of = |series, stamp| Origin::Notification(Serial { series, stamp });
+        let (mut repeats, at) = (Repeats::default(), Duration::ZERO);
+        let came = [of(1, 20), of(2, 10), of(1, 20), of(1, 10), of(1, 30)].map(|next| repeats.is_repeat(next, at));
+        assert_eq!(came, [false, false, true, true, false]);
+        assert_eq!(repeats.seen(), [of(2, 10), of(1, 30)]);
+        repeats.retract(of(1, 30));
+        assert!(repeats.contains(of(1, 20)) && !repeats.contains(of(1, 30)));
     }
 
     #[test]

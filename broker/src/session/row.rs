@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::link::{Interests, Origin, SessionFlags, SessionId};
+use crate::link::{Interests, Origin, Serial, SessionFlags, SessionId};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
@@ -64,6 +64,9 @@ pub(crate) struct OriginRow {
     /// The stamp of a stored stanza.
     #[prost(uint64, tag = "3")]
     stamp: u64,
+    /// In place of all that. Not below feature level 9.
+    #[prost(message, optional, tag = "4")]
+    serial: Option<Serial>,
 }
 
 impl OriginRow {
@@ -73,7 +76,7 @@ impl OriginRow {
             Origin::Frame { session, frame } => Self {
                 session: session.to_bytes().to_vec(),
                 frame,
-                stamp: 0,
+                ..Self::default()
             },
             Origin::Answer { frame } => Self {
                 frame,
@@ -83,12 +86,19 @@ impl OriginRow {
                 stamp,
                 ..Self::default()
             },
+            Origin::Notification(serial) => Self {
+                serial: Some(serial),
+                ..Self::default()
+            },
             Origin::None => return None,
         };
         Some(row)
     }
 
     pub(crate) fn origin(&self) -> Origin {
+        if let Some(serial) = self.serial {
+            return Origin::Notification(serial);
+        }
         match (SessionId::from_bytes(&self.session), self.frame) {
             (Some(session), frame) => Origin::Frame { session, frame },
             (None, 0) => Origin::Stored { stamp: self.stamp },
@@ -207,6 +217,9 @@ pub(crate) struct QueueRow {
     /// The stamp of a notification, which is brought again after a failover; zero when it is no other than `at`.
     #[prost(uint64, tag = "6")]
     origin_stamp: u64,
+    /// In place of any other origin. Not below feature level 9.
+    #[prost(message, optional, tag = "7")]
+    serial: Option<Serial>,
 }
 
 impl QueueRow {
@@ -214,7 +227,7 @@ impl QueueRow {
         let (origin_session, origin_frame) = match item.origin {
             Origin::Frame { session, frame } => (session.to_bytes().to_vec(), frame),
             Origin::Answer { frame } => (Vec::new(), frame),
-            Origin::Stored { .. } | Origin::None => (Vec::new(), 0),
+            Origin::Stored { .. } | Origin::Notification(_) | Origin::None => (Vec::new(), 0),
         };
         let origin_stamp = match item.origin {
             Origin::Stored { stamp } if stamp != item.at.0 => stamp,
@@ -227,6 +240,10 @@ impl QueueRow {
             origin_session,
             origin_frame,
             origin_stamp,
+            serial: match item.origin {
+                Origin::Notification(serial) => Some(serial),
+                _ => None,
+            },
         }
     }
 
@@ -237,6 +254,9 @@ impl QueueRow {
 
     /// What the edge knows the stanza by.
     pub(crate) fn origin(&self) -> Origin {
+        if let Some(serial) = self.serial {
+            return Origin::Notification(serial);
+        }
         match (SessionId::from_bytes(&self.origin_session), self.origin_frame) {
             (Some(session), frame) => Origin::Frame { session, frame },
             (None, 0) if self.origin_stamp > 0 => Origin::Stored {

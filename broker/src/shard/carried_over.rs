@@ -232,8 +232,8 @@ impl Shard {
             .into_iter()
             .filter(|delivery| match delivery.origin {
                 Origin::Frame { session, frame } => self.executed(&account, session, frame, io).is_none(),
-                // Answers are for who asked and is gone; what has a row comes from it.
-                Origin::Answer { .. } | Origin::Stored { .. } | Origin::None => false,
+                // Answers are for who asked and is gone; what has a row comes from it; what has a serial is never stored.
+                Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
             })
             .collect();
         if unattended.is_empty() {

@@ -189,7 +189,7 @@ impl Shard {
     }
 
     /// The session is detached, or rows are before this stanza: it becomes one too.
-    fn wait_in_row(
+    pub(crate) fn wait_in_row(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,
@@ -391,6 +391,9 @@ impl Shard {
 
     /// Asks for the next page, if there is room for it.
     pub(super) fn read(&mut self, id: SessionId, io: &mut Io<'_>) {
+        if self.is_queue_paused(id) {
+            return;
+        }
         let limits = &self.config.limits;
         let Some(session) = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place)) else {
             return;

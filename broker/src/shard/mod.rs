@@ -549,6 +549,7 @@ impl Shard {
                 self.end_overdue(io);
                 self.expire_forwards(io);
                 self.tick_federation(io);
+                self.commit_overdue_notifications(io);
                 self.forget_done_effects(io);
                 self.forget_executed(io);
                 self.expire_archives(io);

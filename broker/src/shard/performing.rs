@@ -1,5 +1,6 @@
 //! Effect execution. How a turn ends: what it wrote is proposed, and what it caused is done when that may be.
 
+use super::durable::unconfirmed;
 use super::transaction::{Effect, Entity, Transaction};
 use super::{Administered, Io, Output, Shard, operator};
 use crate::link::{ToPeer, ToReplica};
@@ -83,6 +84,9 @@ impl Shard {
                 );
                 io.out.push(Output::Administered { ticket, result });
             }
+            Effect::Answer(receipt, _) if receipt.session == unconfirmed::SESSION => {
+                self.confirmed(receipt.shard, receipt.frame, io);
+            }
             Effect::Answer(receipt, replies) if receipt.shard == self.id => {
                 self.answered(receipt.session, receipt.frame, replies, io);
             }
@@ -103,6 +107,7 @@ impl Shard {
             Effect::Mqtt(task) => self.perform_mqtt(task, io),
             Effect::Room(task) => self.perform_room_task(task, io),
             Effect::GoOnClosing(address) => self.go_on_closing(&address, io),
+            Effect::ResumeQueues => self.resume_queues(),
             Effect::Forget => self.forget_departed(io),
             Effect::RelationQuery(to, ask) if to == self.id => self.ask_arrives(to, &ask, io),
             Effect::RelationQuery(to, ask) => self.ask(to, ask, io),

@@ -100,6 +100,8 @@ pub(crate) enum Effect {
     GoOnClosing(NodeAddress),
     /// Pubsub nodes forget accounts that are gone: that they are to is committed.
     Forget,
+    /// Replayed notifications are committed.
+    ResumeQueues,
     /// An account is asked what it thinks of who asks a pubsub node.
     RelationQuery(ShardId, RelationQuery),
     /// A shard answers such a question.

@@ -33,6 +33,8 @@ mod lost_sessions_tests;
 #[cfg(test)]
 mod mqtt;
 #[cfg(test)]
+mod notification_tests;
+#[cfg(test)]
 mod presence_tests;
 #[cfg(test)]
 mod restart_tests;

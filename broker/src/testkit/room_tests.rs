@@ -12,11 +12,11 @@ const ROOM: &str = "hall@conference.example.org";
 const OCCUPANTS: usize = 5;
 const MESSAGES: usize = 20;
 
-fn device(number: usize) -> FullJid {
+pub(super) fn device(number: usize) -> FullJid {
     FullJid::parse(&format!("device{number}@example.org/desk")).unwrap()
 }
 
-fn say(world: &mut World, number: usize, xml: &str) {
+pub(super) fn say(world: &mut World, number: usize, xml: &str) {
     let element = Element::parse_in(xml, &Limits::trusted(), &StreamPrefixes::client());
     world.say(&device(number), &element.unwrap());
 }

@@ -196,7 +196,7 @@ impl Outcomes {
         let counters = match origin {
             Origin::Answer { .. } if stanza.kind.is_error() => &self.bounced,
             Origin::Answer { .. } => &self.answered,
-            Origin::Stored { .. } => &self.from_store,
+            Origin::Stored { .. } | Origin::Notification(_) => &self.from_store,
             _ => &self.delivered,
         };
         counters[place(stanza.kind)].increment(1);

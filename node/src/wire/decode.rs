@@ -6,7 +6,7 @@ use bytes::Bytes;
 use heronry_broker::{
     link::{
         Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
-        LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused,
+        LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused, Serial,
         SessionFlags, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
     },
     pubsub::RosterRelation,
@@ -443,6 +443,10 @@ fn session(session: Option<proto::SessionId>) -> Read<SessionId> {
     })
 }
 
+fn serial(proto::Serial { series, stamp }: proto::Serial) -> Serial {
+    Serial { series, stamp }
+}
+
 fn origin(origin: Option<proto::Origin>) -> Read<Origin> {
     let Some(origin) = origin else { return Ok(Origin::None) };
     Ok(match origin.origin {
@@ -452,6 +456,7 @@ fn origin(origin: Option<proto::Origin>) -> Read<Origin> {
         },
         Some(origin::Origin::Answer(frame)) => Origin::Answer { frame },
         Some(origin::Origin::Stored(stamp)) => Origin::Stored { stamp },
+        Some(origin::Origin::Notification(is)) => Origin::Notification(serial(is)),
         None => return no("an unknown origin"),
     })
 }
@@ -520,6 +525,7 @@ fn fanout(fanout: to_edge::Fanout) -> Read<Fanout> {
     let recipients = conns.into_iter().zip(seqs).zip(to_resources);
     Ok(Fanout {
         stamp: fanout.stamp,
+        serial: fanout.serial.map(serial),
         stanza: stanza(&fanout.stanza)?,
         recipients: recipients
             .map(|((conn, seq), to_resource)| Recipient {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use heronry_broker::link::{
-    Addressee, Attachment, Binding, Delivery, Fanout, Finding, Managed, Origin, SessionFlags, SessionId, ShardId, Term,
-    ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
+    Addressee, Attachment, Binding, Delivery, Fanout, Finding, Managed, Origin, Serial, SessionFlags, SessionId,
+    ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
 };
 use heronry_proto::link::{self as proto, item, origin, to_edge, to_peer, to_replica, to_shard};
 use heronry_xmpp::{
@@ -435,6 +435,10 @@ fn session_of(session: SessionId) -> proto::SessionId {
     }
 }
 
+fn serial_of(Serial { series, stamp }: Serial) -> proto::Serial {
+    proto::Serial { series, stamp }
+}
+
 fn origin_of(of: Origin) -> Option<proto::Origin> {
     let origin = match of {
         Origin::Frame { session, frame } => origin::Origin::Frame(proto::OriginFrame {
@@ -443,6 +447,7 @@ fn origin_of(of: Origin) -> Option<proto::Origin> {
         }),
         Origin::Answer { frame } => origin::Origin::Answer(frame),
         Origin::Stored { stamp } => origin::Origin::Stored(stamp),
+        Origin::Notification(serial) => origin::Origin::Notification(serial_of(serial)),
         Origin::None => return None,
     };
     Some(proto::Origin { origin: Some(origin) })
@@ -479,6 +484,7 @@ fn fanout_of(fanout: &Fanout) -> to_edge::Fanout {
     let recipients = || fanout.recipients.iter();
     to_edge::Fanout {
         stamp: fanout.stamp,
+        serial: fanout.serial.map(serial_of),
         stanza: fanout.stanza.encode(),
         conns: recipients().map(|recipient| recipient.conn.0).collect(),
         seqs: recipients().map(|recipient| recipient.seq).collect(),

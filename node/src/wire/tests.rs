@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use heronry_broker::{
     link::{
         Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
-        LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused,
+        LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused, Serial,
         SessionFlags, SessionId, ToReplica, UnderWay,
     },
     pubsub::{
@@ -53,6 +53,7 @@ fn origin() -> impl Strategy<Value = Origin> {
     prop_oneof![
         (session(), any::<u64>()).prop_map(|(session, frame)| Origin::Frame { session, frame }),
         any::<u64>().prop_map(|frame| Origin::Answer { frame }),
+        serial().prop_map(Origin::Notification),
         any::<u64>().prop_map(|stamp| Origin::Stored { stamp }),
         Just(Origin::None),
     ]
@@ -150,13 +151,20 @@ fn delivery() -> impl Strategy<Value = Delivery> {
 fn fanout() -> impl Strategy<Value = Box<Fanout>> {
     let to = prop_oneof![Just(Addressee::Account), Just(Addressee::Resource)];
     let recipient = (conn(), any::<u64>(), to).prop_map(|(conn, seq, to)| Recipient { conn, seq, to });
-    (any::<u64>(), stanza(), vec(recipient, 0..4)).prop_map(|(stamp, stanza, recipients)| {
-        Box::new(Fanout {
-            stamp,
-            stanza,
-            recipients,
-        })
-    })
+    (any::<u64>(), option::of(serial()), stanza(), vec(recipient, 0..4)).prop_map(
+        |(stamp, serial, stanza, recipients)| {
+            Box::new(Fanout {
+                stamp,
+                serial,
+                stanza,
+                recipients,
+            })
+        },
+    )
+}
+
+fn serial() -> impl Strategy<Value = Serial> {
+    any::<[u64; 2]>().prop_map(|[series, stamp]| Serial { series, stamp })
 }
 
 fn flags() -> impl Strategy<Value = Arc<SessionFlags>> {

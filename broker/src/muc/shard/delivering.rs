@@ -113,7 +113,7 @@ impl Shard {
             let Some((to, session)) = self.can_share(place, jid).zip(self.sessions.get_mut(place)) else {
                 return true;
             };
-            let seq = session.outbound.push_shared(&stanza, shared_stamp, to);
+            let seq = session.outbound.push_shared(&stanza, shared_stamp, None, to);
             by_edge.entry(session.edge).or_default().push(Recipient {
                 conn: session.conn,
                 seq,
@@ -125,6 +125,7 @@ impl Shard {
         for (edge, recipients) in by_edge {
             let fanout = Fanout {
                 stamp: shared_stamp,
+                serial: None,
                 stanza: Arc::clone(&stanza),
                 recipients,
             };

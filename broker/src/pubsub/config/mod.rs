@@ -112,6 +112,7 @@ impl Config {
             at: now.0,
             within: self.delivery_deadline,
             slow: self.slow_subscribers,
+            serial: 0,
         }
     }
 

@@ -10,6 +10,7 @@ use super::config::{Config, SendLast};
 use super::evaluation::RosterRelation;
 use super::options::Options;
 use super::rows::SubscriptionRow;
+use crate::link::Serial;
 use crate::pubsub::attachments::Attached;
 use crate::pubsub::collection_nodes::notice::{CollectionNotice, News, Way};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -38,6 +39,13 @@ pub struct Notify {
     pub stanza: Arc<Stanza>,
 }
 
+impl Notify {
+    /// Its identity, if its node's shard has given it one.
+    pub(crate) fn serial(&self) -> Option<Serial> {
+        (self.terms.serial > 0).then(|| Serial::new(self.address.slot(), self.incarnation, self.terms.serial))
+    }
+}
+
 /// How a node wants a notification to be delivered.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Terms {
@@ -50,6 +58,9 @@ pub struct Terms {
     /// What becomes of it when a subscriber cannot take it: one of [`SlowSubscribers`].
     #[prost(int32, tag = "3")]
     pub(crate) slow: i32,
+    /// The stamp of its [`Serial`]; 0: it has none.
+    #[prost(uint64, tag = "4")]
+    pub(crate) serial: u64,
 }
 
 impl Eq for Terms {}

@@ -344,6 +344,7 @@ mod tests {
                     at: 4,
                     within: 500,
                     slow: SlowSubscribers::Newest as i32,
+                    serial: 5,
                 },
                 way: Way::default(),
                 stanza: Arc::clone(&stanza),

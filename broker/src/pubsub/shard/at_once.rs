@@ -1,58 +1,75 @@
-//! A notification that all its few subscribers can take now needs no row, if there is no other cluster node: it is given to their sessions as
-//! it comes, as messages are.
+//! A notification that all its few subscribers can take now needs no row in their shard: it is given to their sessions as it comes, as
+//! messages are. The outbox of the node's shard keeps it until it hears that it is done.
 //!
-//! Who publishes and who is notified share the process' fate then. What the process leaves behind is in the outbox of the node's shard, which
-//! forgets a notification after it has heard that it is done. A shard that starts over meanwhile hears of it again, and knows by its number
-//! that everybody has it.
+//! On a lone node that is at once, for publisher and subscribers share the process' fate. In a cluster it is when the edges have confirmed
+//! it (`shard/durable/unconfirmed.rs`), and they recognize a repeat by its [`Serial`](crate::link::Serial).
 
 use super::fanout::Subscriber;
 use super::notifying::count_notified;
 use crate::account::delivery::Disposition;
-use crate::link::Durable;
+use crate::account::stored::is_storable;
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::subscribers_prefix;
 use crate::shard::durable::UNNOTED_LEVEL;
 use crate::shard::{Io, SessionIndex, Shard};
 use heronry_xmpp::stanza::Kind;
 
+/// From this feature level on notifications have serials.
+const SERIAL_LEVEL: u32 = 9;
+
+/// A notification has been delivered without a row.
+pub(crate) struct Notified {
+    pub(crate) stamp: u64,
+    /// Who may have been given it.
+    pub(crate) sessions: Vec<SessionIndex>,
+}
+
 impl Shard {
-    /// Notifies everybody in this shard at once, if nobody has to wait; says whether it did.
-    pub(crate) fn notifies_at_once(&mut self, effect: &Durable, io: &mut Io<'_>) -> bool {
-        let Durable::Pubsub(effect) = effect else { return false };
-        let PubsubEffect::Notify(notify) = &**effect else {
-            return false;
+    /// Gives a notification of a node in this shard its serial. One that may be stored gets none: a stored message has a stamp of its
+    /// account's shard as its key, which only a row there keeps the same under the next leader.
+    pub(super) fn assign_serial(&mut self, notify: &mut Notify, io: &Io<'_>) {
+        if !self.alone && self.feature_level >= SERIAL_LEVEL && !is_storable(&notify.stanza) {
+            notify.terms.serial = self.stamp(io).0;
+        }
+    }
+
+    /// Notifies everybody in this shard at once, if nobody has to wait.
+    pub(crate) fn notify_at_once(&mut self, effect: &PubsubEffect, io: &mut Io<'_>) -> Option<Notified> {
+        let PubsubEffect::Notify(notify) = effect else {
+            return None;
         };
+        let is_repeatable = self.alone || notify.terms.serial > 0;
         let is_plain = !notify.ends && !notify.silent && !notify.only_available && notify.way.told.is_empty();
-        if !self.alone || self.feature_level < UNNOTED_LEVEL || !is_plain || !self.is_next(notify) {
-            return false;
+        if !is_repeatable || self.feature_level < UNNOTED_LEVEL || !is_plain || !self.is_next(notify) {
+            return None;
         }
         let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);
-        let Some(few) = self.few_followers(&prefix, io) else {
-            return false;
-        };
+        let few = self.few_followers(&prefix, io)?;
         let followers = Subscriber::read_all(few, prefix.len());
         let one_each = followers
             .windows(2)
             .all(|pair| matches!(pair, [one, other] if one.jid != other.jid));
-        if !one_each
-            || !followers
-                .iter()
-                .all(|follower| self.takes_at_once(notify, follower, io))
-        {
-            return false;
+        if !one_each {
+            return None;
+        }
+        let mut sessions = Vec::new();
+        for follower in &followers {
+            sessions.extend(self.takers(notify, follower, io)?);
         }
         let stamp = self.stamp_of_notification(io);
         self.pubsub.notifying.burst += notify.stanza.size();
         self.notify_these(notify, stamp, &followers, io);
         count_notified(notify, stamp, io);
-        true
+        Some(Notified { stamp, sessions })
     }
 
     /// Whether a notification may leave now: nothing of its node is before it, neither others nor subscriptions that are being committed.
     fn is_next(&self, notify: &Notify) -> bool {
         let in_flight = self.pipeline.waits_for(Some(notify.address.evaluator()));
         let notifying = &self.pubsub.notifying;
-        self.pipeline.is_committed(in_flight) && !notifying.turns.has(&notify.address)
+        self.pipeline.is_committed(in_flight)
+            && !notifying.committing.contains_key(&notify.address)
+            && !notifying.turns.has(&notify.address)
     }
 
     /// Whether another notification at once does not make a session look slow before its edge has had a turn.
@@ -65,24 +82,23 @@ impl Shard {
                 .is_some_and(|session| session.outbound.bytes() < bytes_max)
     }
 
-    /// Whether a subscriber either has nothing to get, or sessions that can take it now.
-    fn takes_at_once(&self, notify: &Notify, follower: &Subscriber, io: &Io<'_>) -> bool {
+    /// The sessions of a subscriber that are to get a notification, if all of them can take it now.
+    fn takers(&self, notify: &Notify, follower: &Subscriber, io: &Io<'_>) -> Option<Vec<SessionIndex>> {
         let (jid, options) = (&follower.jid, follower.options());
         if follower.row.since >= notify.number || !options.deliver {
-            return true;
+            return Some(Vec::new());
         }
         let account = jid.to_bare();
         let (Kind::Message(kind), Some(service)) = (notify.stanza.kind, &notify.stanza.from) else {
-            return false;
+            return None;
         };
-        if !options.is_plain() || self.blocks(&account, service, io) {
-            return false;
+        if !options.is_plain() || self.config.is_foreign(jid) || self.blocks(&account, service, io) {
+            return None;
         }
+        let can_take = |place: &SessionIndex| self.can_share(*place, jid).is_some() && self.keeps_up(*place);
         match self.dispose(kind, jid, &account, io) {
-            Disposition::Deliver(places) => places
-                .iter()
-                .all(|place| self.can_share(*place, jid).is_some() && self.keeps_up(*place)),
-            _ => false,
+            Disposition::Deliver(places) if places.iter().all(can_take) => Some(places),
+            _ => None,
         }
     }
 }

@@ -234,7 +234,8 @@ impl Shard {
             // Older programs do not know it.
             NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.feature_level < ACCOUNTS_LEVEL => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
-            NodeEffect::Notify(notify, shards) => {
+            NodeEffect::Notify(mut notify, shards) => {
+                self.assign_serial(&mut notify, io);
                 let effect = PubsubEffect::Notify(notify);
                 if let [shard] = shards[..] {
                     return self.enqueue_pubsub_effect(transaction, shard, effect, io);

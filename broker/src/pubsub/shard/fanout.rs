@@ -8,12 +8,14 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::digests;
+use super::replay::Replay;
 use crate::account::delivery::Disposition;
 use crate::account::stored::is_storable;
 use crate::foreign::Outgoing;
-use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, ToEdge};
+use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
 use crate::pubsub::effect::{Finding, Notify, SubscriberRow};
 use crate::pubsub::{NodeAddress, Options, node_of_notification, subscriber_of, subscribers_prefix};
+use crate::session::Item;
 use crate::shard::{Effect, Io, SessionIndex, Shard, Transaction};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::{FullJid, Jid};
@@ -30,6 +32,7 @@ const FANOUT_LEVEL: u32 = 3;
 pub(super) struct Page<'a> {
     notify: &'a Notify,
     stamp: u64,
+    serial: Option<Serial>,
     /// Whoever has had one of these is not given this one any more: [`Shard::perhaps_delivered_after`].
     later: Vec<u64>,
     /// Who gets it at once, by edge: numbered, and not sent yet.
@@ -47,6 +50,7 @@ impl<'a> Page<'a> {
         Self {
             notify,
             stamp,
+            serial: notify.serial(),
             later,
             recipients: Vec::new(),
             foreign: Vec::new(),
@@ -211,6 +215,7 @@ impl Shard {
         for (to, recipients) in page.recipients.drain(..) {
             let message = ToEdge::Fanout(Box::new(Fanout {
                 stamp: page.stamp,
+                serial: page.serial,
                 stanza: Arc::clone(&page.notify.stanza),
                 recipients,
             }));
@@ -271,38 +276,17 @@ impl Shard {
         own: Option<&Stanza>,
         io: &mut Io<'_>,
     ) {
-        if self.has_had(transaction, place, &page.later, io) {
+        let origin = Origin::of_shared(page.stamp, page.serial, !jid.is_bare());
+        let replay = self.replay_to(transaction, place, page.notify, origin, &page.later, io);
+        if replay == Replay::Skip || own.is_none() && self.shares(page, place, jid) {
             return;
         }
-        if own.is_none() && self.shares(page, place, jid) {
-            return;
+        let stanza = Arc::new(own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone()));
+        if replay == Replay::BeforeQueue {
+            let at = Timestamp(page.stamp_for(jid));
+            return self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
         }
-        let stamp = page.stamp_for(jid);
-        let stanza = own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone());
-        self.give_patiently(
-            transaction,
-            place,
-            page.notify,
-            Origin::Stored { stamp },
-            Arc::new(stanza),
-            io,
-        );
-    }
-
-    /// Whether a session has had one of these notifications, or has it in its queue.
-    fn has_had(&self, transaction: &Transaction, place: SessionIndex, notifications: &[u64], io: &Io<'_>) -> bool {
-        let Some(session) = self.sessions.get(place).filter(|_| !notifications.is_empty()) else {
-            return false;
-        };
-        // Who is notified as a resource has the stamp after: see `stamp_for`.
-        let stamps = || notifications.iter().flat_map(|stamp| [*stamp, stamp + 1]);
-        let is_one = |origin| stamps().any(|stamp| origin == Origin::Stored { stamp });
-        stamps().any(|stamp| session.has_had(Origin::Stored { stamp }))
-            || session.drain.is_some()
-                && self
-                    .queue_of(transaction, session, io)
-                    .iter()
-                    .any(|(_, row)| is_one(row.origin()))
+        self.give_patiently(transaction, place, page.notify, origin, stanza, io);
     }
 
     /// As whom a session can share in a message to its edge, if nothing is in the way: nothing of its account waits to be committed,
@@ -326,7 +310,9 @@ impl Shard {
         let Some(session) = self.sessions.get_mut(place) else {
             return false;
         };
-        let seq = session.outbound.push_shared(&page.notify.stanza, page.stamp, to);
+        let seq = session
+            .outbound
+            .push_shared(&page.notify.stanza, page.stamp, page.serial, to);
         let conn = session.conn;
         page.add(session.edge, Recipient { conn, seq, to });
         true

@@ -1,15 +1,17 @@
 //! Subscribers in this shard are notified, a page of them at a time.
 //!
 //! A notification is a row from the batch that notes it until a while after its last page; whoever leads next delivers it again. Its
-//! stamp is the origin of its deliveries, so edges drop what comes twice, and the key of what is stored. [`super::turns`] says whose turn it is.
+//! stamp is the key of what is stored. Edges drop what comes twice by that stamp, or by its serial if it has one.
+//! [`super::turns`] says whose turn it is.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::turns::{Slice, Turns};
+use crate::link::SessionId;
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::{notifying_key, notifyings_prefix, subscribers_prefix};
+use crate::pubsub::{NodeAddress, notifying_key, notifyings_prefix, subscribers_prefix};
 use crate::shard::{Event, Io, Output, Read, Reader, Shard, Transaction};
 use heronry_rows::{Key, Rows as _, Timestamp, Value, Write};
 
@@ -34,6 +36,10 @@ const LATER_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Notifying {
     pub(super) turns: Turns,
+    /// Nodes with a notification that has a row and no turn yet, and the stamp of the newest.
+    pub(super) committing: HashMap<NodeAddress, u64>,
+    /// Sessions whose queues are not read until inherited notifications are [replayed](super::replay).
+    pub(super) paused: BTreeSet<SessionId>,
     /// Those up to this stamp were there when the term began: a former leader may have delivered them.
     inherited: u64,
     /// The one whose followers are being read, and the ticket of that.
@@ -64,16 +70,34 @@ impl Shard {
         io: &Io<'_>,
     ) -> u64 {
         let stamp = self.stamp_of_notification(io);
+        let committing = &mut self.pubsub.notifying.committing;
+        committing.insert(notification.address().clone(), stamp);
         transaction
             .writes
             .push(Write::Put(notifying_key(self.id, stamp), notification.encode()));
         stamp
     }
 
+    /// Keeps a notification that was delivered at once, so that the next leader delivers it again.
+    pub(crate) fn keep_delivered(
+        &mut self,
+        transaction: &mut Transaction,
+        stamp: u64,
+        notification: &PubsubEffect,
+        io: &Io<'_>,
+    ) {
+        let row = Write::Put(notifying_key(self.id, stamp), notification.encode());
+        transaction.writes.push(row);
+        self.pubsub.notifying.done.push_back((stamp, io.elapsed));
+    }
+
     /// A notification is committed: it is delivered when its turn has come.
     pub(crate) fn begin_notifying(&mut self, stamp: u64, notification: Arc<PubsubEffect>, io: &mut Io<'_>) {
         let notifying = &mut self.pubsub.notifying;
         let (address, deadline) = (notification.address().clone(), notification.terms().deadline());
+        if notifying.committing.get(&address) == Some(&stamp) {
+            notifying.committing.remove(&address);
+        }
         if notifying.turns.len() == 0 {
             notifying.current = Some((stamp, notification));
         }
@@ -126,6 +150,9 @@ impl Shard {
                 Some((key, _)) if page.len() == ROWS => from = [&key[..], &[0]].concat().into(),
                 _ => break,
             }
+        }
+        if self.is_replaying() {
+            self.pause_queues();
         }
         self.go_on_with_followers(io);
     }
@@ -249,7 +276,17 @@ impl Shard {
 
     /// The notification goes on with these followers when its turn comes again, or is over.
     fn turn_is_over(&mut self, slice: Slice, next: Option<Key>, io: &mut Io<'_>) {
+        let was_replaying = self.is_replaying();
         self.pubsub.notifying.turns.over(slice, next, io.now.0);
+        if was_replaying && !self.is_replaying() {
+            self.end_replay(io);
+        }
+    }
+
+    /// Whether notifications of a former leader are left.
+    fn is_replaying(&self) -> bool {
+        let Notifying { turns, inherited, .. } = &self.pubsub.notifying;
+        turns.oldest().is_some_and(|oldest| oldest <= *inherited)
     }
 
     /// Removes the rows of notifications that nobody can have missed any more.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::super::{Effect, Io, Shard, Transaction};
 use super::LastRow;
+use super::unconfirmed::Unconfirmed;
 use crate::account::delivery::Disposition;
 use crate::account::subscription::states::Verb;
 use crate::foreign::Outgoing;
@@ -19,9 +20,11 @@ use heronry_xmpp::stanza::{Kind, Stanza};
 #[derive(Debug, Default)]
 pub(in super::super) struct Inbox {
     /// The number of the last one that was done, or is being committed; once read.
-    last: Option<u64>,
-    /// Those that were done without a row and that their shard may say again. Kept when this shard starts over.
+    pub(super) last: Option<u64>,
+    /// On a lone node: those that were done without a row and that their shard may say again. Kept when this shard starts over.
     at_once: VecDeque<u64>,
+    /// In a cluster: those without a row that edges have yet to confirm, in order. At most the window of their shard.
+    pub(super) unconfirmed: VecDeque<Unconfirmed>,
 }
 
 impl Inbox {
@@ -60,15 +63,24 @@ impl Shard {
                 self.do_next(from, number, effect, io);
             }
         }
-        self.done_through(from, number, io);
+        if self.first_unconfirmed(from).is_none_or(|first| number < first) {
+            self.done_through(from, number, io);
+        }
     }
 
     /// Does the next effect of a shard, and notes that in the same batch, if it needs one.
     fn do_next(&mut self, from: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
-        if self.notifies_at_once(&effect, io) {
+        if let Durable::Pubsub(notification) = &effect
+            && let Some(notified) = self.notify_at_once(notification, io)
+        {
+            if !self.alone {
+                return self.await_edges(from, number, notification, notified, io);
+            }
             let inbox = &mut self.peers.known.entry(from).or_default().inbox;
             return inbox.at_once.push_back(number);
         }
+        // The note of this effect says that all before it are done.
+        self.commit_unconfirmed(from, io);
         let mut transaction = match &effect {
             Durable::Stanza(stanza) => stanza
                 .to
@@ -97,7 +109,7 @@ impl Shard {
     }
 
     /// Says that effects are done when everything in flight is committed, their notes included.
-    fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
+    pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         transaction.effects.push(Effect::SayDone(from, number));
         self.finish(transaction, io);
@@ -177,7 +189,7 @@ impl Shard {
         }
     }
 
-    fn inbox_last_key(&self, from: ShardId) -> Key {
+    pub(super) fn inbox_last_key(&self, from: ShardId) -> Key {
         shard_key(Table::InboxLast, self.id.0, &from.0.to_be_bytes())
     }
 }

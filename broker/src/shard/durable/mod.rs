@@ -6,6 +6,7 @@
 
 mod inbox;
 mod outbox;
+pub(super) mod unconfirmed;
 
 use prost::Message;
 

@@ -302,6 +302,14 @@ impl World {
         true
     }
 
+    /// Lets everything happen but that what this shard says reaches edges.
+    pub(super) fn run_with_stalled_links(&mut self, shard: usize) {
+        let is_stalled = |event: &Event| matches!(event, Event::Arrive((Party::Shard(from), Party::Edge(_))) if usize::from(from.0) == shard);
+        while let Some(event) = self.events().into_iter().find(|event| !is_stalled(event)) {
+            self.happen(event);
+        }
+    }
+
     fn events(&self) -> Vec<Event> {
         let mut events: Vec<Event> = self.network.busy().map(Event::Arrive).collect();
         for (shard, host) in self.hosts.iter().enumerate() {

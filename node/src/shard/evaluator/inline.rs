@@ -20,6 +20,9 @@ impl Evaluator {
         self.elapsed = self.elapsed.max(pass.elapsed);
         let urgent = self.shard.urgent_batch();
         let is_all = self.evaluate_routine(inbox);
+        if self.shard.flush_may_read() {
+            return false;
+        }
         self.step(Shard::flush);
         self.may_act() && self.perform_inline(pass) && is_all && urgent == self.shard.urgent_batch()
     }
