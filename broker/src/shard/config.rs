@@ -289,6 +289,8 @@ pub struct Limits {
     pub forward_timeout: Duration,
     /// How long a commit may take under lasting load. Stanzas that would make it longer get `resource-constraint` (type wait). Zero: none does.
     pub commit_delay_target: Duration,
+    /// How long commits may be later than that before anything is refused.
+    pub commit_delay_grace: Duration,
     /// How long a new leader waits for the edges its session rows name; then they count as dead.
     pub attach_timeout: Duration,
     /// How long a session whose connection has not heard of it yet waits for that connection to ask again.
@@ -340,6 +342,7 @@ impl Default for Limits {
             durables_under_way_max: 256,
             forward_timeout: Duration::from_secs(10),
             commit_delay_target: Duration::from_millis(25),
+            commit_delay_grace: Duration::from_secs(2),
             attach_timeout: Duration::from_secs(2),
             asking_timeout: Duration::from_secs(30),
             executed_keep: Duration::from_secs(600),

@@ -499,8 +499,7 @@ impl Shard {
         self.overlay.settle(no.0);
         let released = self.pipeline.committed(no);
         self.kept.committed(no);
-        self.overload
-            .committed(no, self.config.limits.commit_delay_target, io.elapsed);
+        self.overload.committed(no, &self.config.limits, io.elapsed);
         self.ready.extend(released);
         self.perform_ready(io);
     }

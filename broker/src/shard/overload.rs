@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{BatchNo, Event, Io, Output, Shard, Transaction};
+use super::{BatchNo, Event, Io, Limits, Output, Shard, Transaction};
 use crate::link::Forward;
 use crate::session::Receipt;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, StanzaError};
@@ -22,7 +22,7 @@ const LIMIT_MIN: u64 = 4;
 /// A slower commit moves the baseline by this part of the difference.
 const BASELINE_RISE: u32 = 32;
 
-/// How long a queue stands before anything is refused, and how long nothing is refused before the limit is lifted.
+/// How long nothing is refused before the limit is lifted, and how far apart late commits may be to count as one queue.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long nothing is refused after any shard has got a new leader.
@@ -68,9 +68,10 @@ impl Overload {
         self.depth = self.depth.max(depth);
     }
 
-    /// Batches up to this one are committed. Each should take no longer than `target`, or than twice the baseline if that is more.
+    /// Batches up to this one are committed. Each should take no longer than the target, or than twice the baseline if that is more.
     /// With a target of zero none is late.
-    pub(super) fn committed(&mut self, batch: BatchNo, target: Duration, now: Duration) {
+    pub(super) fn committed(&mut self, batch: BatchNo, limits: &Limits, now: Duration) {
+        let (target, grace) = (limits.commit_delay_target, limits.commit_delay_grace);
         let Some((_, began)) = self.probe.take_if(|(probe, _)| *probe <= batch) else {
             return;
         };
@@ -92,7 +93,7 @@ impl Overload {
                 refused_at,
             },
             _ if !is_late => State::Normal,
-            State::Late { since } if now >= since + INTERVAL && depth >= QUEUE_MIN && is_continuous => {
+            State::Late { since } if now.saturating_sub(since) >= grace && depth >= QUEUE_MIN && is_continuous => {
                 State::Shedding {
                     limit: in_time(),
                     refused_at: now,
@@ -163,12 +164,12 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
-    const TARGET: Duration = Duration::from_millis(25);
 
     /// A shard that commits all it has admitted, round after round.
     #[derive(Default)]
     struct Model {
         overload: Overload,
+        limits: Limits,
         now: Duration,
     }
 
@@ -183,7 +184,7 @@ mod tests {
                     self.overload.evaluated(BatchNo(depth), depth, self.now);
                 }
                 self.now += base + each * depth as u32;
-                self.overload.committed(BatchNo(depth), TARGET, self.now);
+                self.overload.committed(BatchNo(depth), &self.limits, self.now);
             }
             depth
         }
@@ -195,6 +196,15 @@ mod tests {
         let admitted = model.run(100, 200, MS, 2 * MS);
         assert!((11..=14).contains(&admitted), "{admitted}");
         assert_eq!(model.run(5, 100, MS, Duration::ZERO), 100);
+    }
+
+    #[test]
+    fn a_burst_waits_for_as_long_as_the_grace_says() {
+        for (grace, is_shed) in [(2000 * MS, false), (100 * MS, true)] {
+            let mut model = Model::default();
+            model.limits.commit_delay_grace = grace;
+            assert_eq!(model.run(3, 200, MS, MS) < 200, is_shed, "{grace:?}");
+        }
     }
 
     #[test]

@@ -89,12 +89,17 @@ pub struct Shard {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub forward_timeout: Duration,
-    /// How long a commit may take under lasting load. When a shard's queue of writes has been slower for two seconds, the publishes and
+    /// How long a commit may take under lasting load. When a shard's queue of writes has been slower for `commit_delay_grace`, the publishes and
     /// messages that it cannot commit in this time get `resource-constraint` of type `wait`. Where disks or links are slow, twice the time
     /// of a commit without a queue is allowed. `0s`: they all wait.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub commit_delay_target: Duration,
+    /// How long commits may be slower than `commit_delay_target` before anything is refused. A shorter burst only waits. Lower it if
+    /// devices retry after `wait` and latency matters more: the backlog of this time delays the first seconds of an overload.
+    #[serde(with = "units::duration")]
+    #[schemars(with = "units::Time")]
+    pub commit_delay_grace: Duration,
     /// How long a new leader waits for the edges that its sessions are at; then they count as dead.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
@@ -166,6 +171,7 @@ impl Limits {
             durables_under_way_max: shard.durables_under_way_max.into(),
             forward_timeout: shard.forward_timeout,
             commit_delay_target: shard.commit_delay_target,
+            commit_delay_grace: shard.commit_delay_grace,
             attach_timeout: shard.attach_timeout,
             asking_timeout: shard.asking_timeout,
             executed_keep: shard.executed_keep,
@@ -221,6 +227,7 @@ impl Default for Shard {
             durables_under_way_max: u32::try_from(limits.durables_under_way_max).unwrap_or(u32::MAX),
             forward_timeout: limits.forward_timeout,
             commit_delay_target: limits.commit_delay_target,
+            commit_delay_grace: limits.commit_delay_grace,
             attach_timeout: limits.attach_timeout,
             asking_timeout: limits.asking_timeout,
             executed_keep: limits.executed_keep,
