@@ -1,7 +1,7 @@
 //! Proposer. From batches to entries: whatever is pending is proposed as one entry, a few entries at a time
 //! (docs/design.md §7).
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use heronry_broker::{
     shard::BatchNo,
 };
 use heronry_cluster::{Group, ProposeError, Round, Term as RaftTerm};
-use heronry_rows::Batch;
+use heronry_rows::{Batch, Write};
 
 use super::{
     ShardLimits,
@@ -173,6 +173,7 @@ impl Proposer {
             entry.push(batch);
         }
         self.waiting_bytes -= bytes;
+        drop_overwritten(&mut entry);
         Some((last?, entry))
     }
 
@@ -226,5 +227,66 @@ impl Proposer {
     /// Whether a proposal has failed and what became of all others is known.
     pub(super) fn has_failed(&self) -> bool {
         self.failed && self.in_flight == 0
+    }
+}
+
+/// Leaves out writes of a row that the same entry writes again. An entry is applied as a whole, so nobody could read them. A publisher
+/// with many stanzas in flight rewrites its node's state and its note of executed frames with each.
+fn drop_overwritten(entry: &mut [Batch]) {
+    if entry.len() < 2 {
+        return;
+    }
+    let mut later = HashSet::with_capacity(entry.iter().map(|batch| batch.writes.len()).sum());
+    let newest_first = entry.iter().flat_map(|batch| &batch.writes).rev();
+    let mut keep: Vec<bool> = newest_first
+        .map(|write| matches!(write, Write::DeleteRange(..)) || later.insert(&write.key()[..]))
+        .collect();
+    for batch in entry {
+        batch.writes.retain(|_| keep.pop().unwrap_or(true));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use heronry_rows::{Key, Value};
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    fn batch() -> impl Strategy<Value = Batch> {
+        let byte = |byte: u8| Key::from(vec![byte]);
+        let write = (0..3, 0..6_u8, 1..4_u8).prop_map(move |(kind, key, other)| match kind {
+            0 => Write::Put(byte(key), byte(other)),
+            1 => Write::Delete(byte(key)),
+            _ => Write::DeleteRange(byte(key), byte(key + other)),
+        });
+        vec(write, 0..5).prop_map(|writes| Batch {
+            writes,
+            ..Batch::default()
+        })
+    }
+
+    fn applied(entry: &[Batch]) -> BTreeMap<Key, Value> {
+        let mut rows = (0..6).map(|key| (Key::from(vec![key]), Value::new())).collect();
+        entry
+            .iter()
+            .flat_map(|batch| batch.writes.clone())
+            .for_each(|write| write.apply_to(&mut rows));
+        rows
+    }
+
+    proptest! {
+        #[test]
+        fn an_entry_writes_each_row_once_with_the_same_result(mut entry in vec(batch(), 2..6)) {
+            let expected = applied(&entry);
+            drop_overwritten(&mut entry);
+            prop_assert_eq!(applied(&entry), expected);
+            let mut keys = HashSet::new();
+            for write in entry.iter().flat_map(|batch| &batch.writes) {
+                prop_assert!(matches!(write, Write::DeleteRange(..)) || keys.insert(write.key().to_vec()));
+            }
+        }
     }
 }
