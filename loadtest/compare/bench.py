@@ -1,17 +1,20 @@
 #!/usr/bin/env python3
 """Heronry beside mosquitto and a bare relay in one run, as Markdown tables: costs, MQTT, overload, and a reconnect storm.
 
-Each figure comes from a fresh server that is pinned to one processor, with the generator on another.
+Each figure comes from a fresh server that is pinned to one processor, with the generator on another. CPU figures are medians of
+several rounds over all scenarios, so that a machine whose speed drifts treats all servers alike.
 Exit code 1: a measurement failed. A missed target is only marked in its table.
 """
 
 import argparse
 import json
 import os
+import statistics
 import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 import bench_tables
@@ -27,6 +30,12 @@ MOSQUITTOS = {
     "mosquitto-persistent": ["persistence true"],
     "mosquitto-saving": ["persistence true", "autosave_on_changes true", "autosave_interval 1"],
 }
+# Keys of `limits.shard` that refuse early, for fleets that prefer latency to bursts.
+EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms"}
+# Scenarios that take long, or whose figures do not depend on the machine's speed.
+MEASURED_ONCE = ("idle", "mqtt-idle", "overload", "storm")
+# By then an idle store has flushed its memtables. Idle CPU needs longer: the deadlines of logins must have passed.
+MEMORY_SETTLES_SECONDS = 15
 
 
 @dataclass(frozen=True)
@@ -40,21 +49,22 @@ class Size:
     idle_sessions: int
     # Never shorter: Heronry sheds no load in the first ten seconds of a leader, nor in the first two of an overload.
     overload: float = 10
+    rounds: int = 1
     pairs: int = 10
     publishers: int = 300
     subscribers: tuple[int, ...] = (1000, 5000)
     storm_sessions: int = 15_000
 
 
-FULL = Size(warm_up=2, duration=10, settle=35, watch=30, idle_sessions=19_000)
+FULL = Size(warm_up=0.5, duration=2.5, settle=35, watch=30, idle_sessions=19_000, rounds=5)
 QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000)
 
 
 class Bench:
-    """Measures what the tables ask for, each thing once.
+    """Measures what the tables ask for, each thing once in a round.
 
-    A server is `xmpp` or `mqtt` (Heronry by that protocol), `relay`, or one of `MOSQUITTOS`. A result is that of a scenario of
-    `heronry-loadtest`; it is empty if the scenario has failed.
+    A server is `xmpp` or `mqtt` (Heronry by that protocol), `xmpp-early` (with `EARLY_SHEDDING`), `relay`, or one of `MOSQUITTOS`.
+    A result is that of a scenario of `heronry-loadtest`; it is empty if the scenario has failed.
     """
 
     def __init__(self, options: argparse.Namespace, size: Size) -> None:
@@ -63,21 +73,25 @@ class Bench:
         self.server_cpu, self.generator_cpu = processors[0], processors[-1]
         self.timing = f"--warm-up {size.warm_up} --duration {size.duration}"
         self.results: dict[str, dict[str, Any]] = {}
+        self.rounds: dict[str, list[dict[str, Any]]] = {}
+        self.repeated: dict[str, tuple[str, str, int, str]] = {}
         self.began = time.monotonic()
 
     def messages(self, server: str, flags: str = "", tls: str = "none") -> dict[str, Any]:
         scenario = {"xmpp": "messages", "relay": "floor"}.get(server, "mqtt")
         return self.result(server, f"{scenario} --pairs {self.size.pairs} {self.timing} {flags}", 2 * self.size.pairs, tls)
 
+    @cached_property
     def half_rate(self) -> int:
-        """Half of the messages a second that the slower of Heronry and mosquitto carries with window 1."""
+        """Half of the messages a second that the slower of Heronry and mosquitto carries with window 1 in the first round."""
         return max(1, int(min(self.messages(server).get("messages_per_second", 0) for server in ("xmpp", "mosquitto")) / 2))
 
     def idle(self, server: str, tls: str = "none") -> dict[str, Any]:
         """With `session_bytes`: the growth after the first fifth of the sessions, which also fill buffers and caches."""
         size, scenario = self.size, "idle" if server == "xmpp" else "mqtt-idle"
         watch = size.watch if tls == "none" and server != "mqtt" else 0
-        flags = f"--steps {size.idle_sessions // 5},{size.idle_sessions} --settle {size.settle} --watch {watch} --source-addresses 8"
+        settle = size.settle if watch else min(size.settle, MEMORY_SETTLES_SECONDS)
+        flags = f"--steps {size.idle_sessions // 5},{size.idle_sessions} --settle {settle} --watch {watch} --source-addresses 8"
         result = self.result(server, f"{scenario} {flags}", size.idle_sessions, tls)
         if not result:
             return {}
@@ -87,8 +101,10 @@ class Bench:
         growth = last["server"][memory] - first["server"][memory]
         return {**last, "session_bytes": growth / (last["sessions"] - first["sessions"])}
 
-    def logins(self, tls: str) -> dict[str, Any]:
-        return self.result("xmpp", f"login --users 100 --source-addresses 4 --duration {self.size.duration}", 100, tls)
+    def logins(self, tls: str, at_once: int = 32) -> dict[str, Any]:
+        users = max(100, 2 * at_once)
+        flags = f"--users {users} --concurrency {at_once} --source-addresses 4 --duration {self.size.duration}"
+        return self.result("xmpp", f"login {flags}", users, tls)
 
     def fanout(self, server: str, subscribers: int) -> dict[str, Any]:
         scenario = "fanout" if server == "xmpp" else "mqtt --pairs 1"
@@ -98,9 +114,9 @@ class Bench:
         scenario = "telemetry --publishers" if server == "xmpp" else "mqtt --qos 1 --pairs"
         return self.result(server, f"{scenario} {self.size.publishers} {self.timing}", 2 * self.size.publishers + 3)
 
-    def overload(self) -> dict[str, Any]:
+    def overload(self, server: str = "xmpp") -> dict[str, Any]:
         flags = f"--pairs {self.size.publishers} --warm-up {self.size.warm_up} --duration {self.size.overload}"
-        return self.result("xmpp", f"overload {flags}", 2 * self.size.publishers + 2)
+        return self.result(server, f"overload {flags}", 2 * self.size.publishers + 2)
 
     def storm(self) -> dict[str, Any]:
         sessions = self.size.storm_sessions
@@ -109,13 +125,26 @@ class Bench:
     def result(self, server: str, scenario: str, accounts: int, tls: str = "none") -> dict[str, Any]:
         name = f"{server}: {scenario.strip()} --tls {tls}"
         if name not in self.results:
-            say(f"{time.monotonic() - self.began:4.0f} s  {name}")
-            try:
-                self.results[name] = self.measure(server, scenario, accounts, tls)
-            except command.FAILURES as error:
-                say(f"        failed: {error}")
-                self.results[name] = {}
+            self.add_round(name, server, scenario, accounts, tls)
+            if not scenario.startswith(MEASURED_ONCE):
+                self.repeated[name] = (server, scenario, accounts, tls)
         return self.results[name]
+
+    def repeat(self) -> None:
+        """Measures the further rounds of all that has been asked for."""
+        for _ in range(1, self.size.rounds):
+            for name, arguments in self.repeated.items():
+                self.add_round(name, *arguments)
+
+    def add_round(self, name: str, server: str, scenario: str, accounts: int, tls: str) -> None:
+        rounds = self.rounds.setdefault(name, [])
+        say(f"{time.monotonic() - self.began:4.0f} s  round {len(rounds) + 1}  {name}")
+        try:
+            rounds.append(self.measure(server, scenario, accounts, tls))
+        except command.FAILURES as error:
+            say(f"        failed: {error}")
+            rounds.append({})
+        self.results[name] = median(rounds)
 
     def measure(self, name: str, scenario: str, accounts: int, tls: str) -> dict[str, Any]:
         if name == "relay":
@@ -124,11 +153,12 @@ class Bench:
         is_storm = scenario.startswith("storm")
         first_port = host.free_ports(5)
         with (Mosquitto(first_port, self.server_cpu, MOSQUITTOS[name]) if name in MOSQUITTOS else
-              Heronry(self.programs / "heronry", first_port, self.server_cpu, rates=is_storm, mqtt=name == "mqtt")) as server:
+              Heronry(self.programs / "heronry", first_port, self.server_cpu, rates=is_storm, mqtt=name == "mqtt",
+                      shard_limits=EARLY_SHEDDING if name == "xmpp-early" else None)) as server:
             server.start()
             if name not in MOSQUITTOS:
                 server.create_accounts(accounts, command.PASSWORD)
-            plain, direct = (server.port, server.port_tls) if name == "xmpp" else (server.port_mqtt, server.port_mqtt_tls)
+            plain, direct = (server.port, server.port_tls) if name.startswith("xmpp") else (server.port_mqtt, server.port_mqtt_tls)
             result = self.loadtest(
                 f"{scenario} --server 127.0.0.1:{direct if tls == 'direct' else plain} --tls {tls} --pid {server.pid} "
                 f"--password-template {command.PASSWORD} {'' if is_storm else '--mechanism SCRAM-SHA-1'}")
@@ -147,6 +177,16 @@ class Bench:
         return {**result, "generator": report["generator"]}
 
 
+def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
+    """The median of each number in the results of a scenario. Empty if any round has failed."""
+    def of(key: str) -> Any:
+        values: list[Any] = [result.get(key) for result in rounds]
+        if all(isinstance(value, dict) for value in values):
+            return median(values)
+        return statistics.median_low(values) if all(isinstance(value, int | float) for value in values) else values[0]
+    return {key: of(key) for key in rounds[0]} if all(rounds) else {}
+
+
 TABLES: dict[str, Callable[[Bench], str]] = {
     "costs": bench_tables.costs, "mqtt": bench_tables.mqtt, "overload": bench_tables.overload, "storm": bench_tables.storm,
 }
@@ -157,10 +197,14 @@ def main(options: argparse.Namespace) -> bool:
     bench = Bench(options, QUICK if options.quick else FULL)
     setup = f"`make bench{' ARGS=--quick' if options.quick else ''}` on {command.this_machine()}"
     for name in options.only:
+        TABLES[name](bench)
+    bench.repeat()
+    command.write_json(options.out / "bench.json", bench.results)
+    command.write_json(options.out / "bench-rounds.json", bench.rounds)
+    for name in options.only:
         beside = f", with mosquitto {Mosquitto().version()}" if name in ("costs", "mqtt") else ""
         text = f"{TABLES[name](bench)}\n\n{setup}{beside}."
         print(f"\n## {name}\n\n{text}\n", flush=True)
-        command.write_json(options.out / "bench.json", bench.results)
         if options.write:
             command.write_section(f"make bench, {name}", text)
     return all(bench.results.values())
@@ -168,6 +212,6 @@ def main(options: argparse.Namespace) -> bool:
 
 if __name__ == "__main__":
     flags = command.parser(__doc__)
-    flags.add_argument("--quick", action="store_true", help="2 s instead of 10 for each figure, and fewer idle sessions")
+    flags.add_argument("--quick", action="store_true", help="one round instead of five, and fewer idle sessions")
     flags.add_argument("--only", nargs="+", choices=TABLES, default=list(TABLES), help="these tables")
     command.run(main, flags)

@@ -69,10 +69,10 @@ def idle_cpu_row(bench: "Bench") -> list[str]:
 
 
 def costs(bench: "Bench") -> str:
-    def logins(tls: str) -> float | None:
-        return bench.logins(tls).get("logins_per_server_cpu_second")
+    def logins(tls: str, at_once: int = 32) -> float | None:
+        return bench.logins(tls, at_once).get("logins_per_server_cpu_second")
 
-    mosquitto, rate = Target(1, "mosquitto"), bench.half_rate()
+    mosquitto, rate = Target(1, "mosquitto"), bench.half_rate
     return comparison([
         message_row(bench, "xmpp", "CPU per 1:1 message, window 1, µs", mosquitto, Target(1.5, "relay")),
         message_row(bench, "xmpp", "… window 8", Target(4, "relay"), flags="--window 8"),
@@ -83,6 +83,7 @@ def costs(bench: "Bench") -> str:
         memory_row(bench, "xmpp", "… TLS 1.3", Target(4), "direct"),
         row("logins per CPU second, SCRAM", logins("none"), Target(5000, at_least=True)),
         row("… TLS 1.3", logins("direct"), Target(1700, at_least=True)),
+        row("… without TLS, 512 at once instead of 32", logins("none", 512)),
         *(row(f"CPU per notification, 1 → {number(count)}, µs", cpu(bench.fanout("xmpp", count), "notification"), Target(bound),
               mosquitto=cpu(bench.fanout("mosquitto", count))) for count, bound in zip(bench.size.subscribers, (14, 12))),
         row("CPU per persisted publish, fsynced, µs", cpu(bench.publishes("xmpp"), "publish"), Target(100)),
@@ -108,7 +109,10 @@ def latency(summary: dict[str, int], unit_us: float = 1000) -> str:
 
 
 def overload(bench: "Bench") -> str:
-    result = bench.overload()
+    return f"As shipped:\n\n{phases(bench.overload())}\n\nWith early shedding:\n\n{phases(bench.overload('xmpp-early'))}"
+
+
+def phases(result: dict[str, Any]) -> str:
     if not result:
         return FAILED
     head = [f"load, of {number(result['capacity_per_second'])} publishes a second", "admitted", "refused with `wait`", "missing",

@@ -228,9 +228,11 @@ class Heronry(Server):
 
     name = "heronry"
 
-    def __init__(self, binary, port=16222, cpu=None, rates=False, mqtt=False):
-        """Without `rates` one machine may open connections and log in as fast as it can; all other bounds are as shipped."""
+    def __init__(self, binary, port=16222, cpu=None, rates=False, mqtt=False, shard_limits=None):
+        """Without `rates` one machine may open connections and log in as fast as it can; all other bounds are as shipped, but for
+        the keys of `limits.shard` in `shard_limits`."""
         super().__init__(port, cpu)
+        self.shard_limits = shard_limits or {}
         self.binary = str(pathlib.Path(binary).resolve())
         self.rates, self.mqtt = rates, mqtt
         self.port_mqtt, self.port_mqtt_tls = port + 3, port + 4
@@ -263,7 +265,7 @@ listen_tls = "127.0.0.1:{self.port_mqtt_tls}"
         return [self.binary, "run"] + self.arguments()
 
     def environment(self):
-        return {}
+        return {f"HERONRY_LIMITS__SHARD__{key.upper()}": value for key, value in self.shard_limits.items()}
 
     def is_ready(self):
         connection = http.client.HTTPConnection("127.0.0.1", self.port_http, timeout=5)

@@ -70,7 +70,7 @@ class Scenarios(unittest.TestCase):
         self.assertGreater(self.bench.idle("mqtt", "direct")["server"]["anonymous_bytes"], 0)
 
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
-        result = self.bench.overload()
+        result = self.bench.overload("xmpp-early")
         self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 5)
         due = 1.5 * result["capacity_per_second"] / 2
         self.assertAlmostEqual(result["phases"][1]["offered"], due, delta=4 + due / 10)
@@ -88,3 +88,8 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(row("", 20, Target(1, "mosquitto"), Target(1.5, "relay"), mosquitto=25, relay=10)[1:],
                          ["20", "25 (0.80 ×)", "10 (2.00 ×)", "≤ 1 × mosquitto: met; ≤ 1.5 × relay: **missed**"])
         self.assertEqual(row("", None, Target(5, at_least=True))[1:], ["failed", "–", "–", "≥ 5"])
+
+    def test_one_slow_round_changes_no_figure_and_one_that_fails_is_not_hidden(self) -> None:
+        rounds = [{"cpu": cpu, "latency": {"p50_us": 10 * cpu}} for cpu in (90, 20, 21)]
+        self.assertEqual(bench.median(rounds), {"cpu": 21, "latency": {"p50_us": 210}})
+        self.assertEqual(bench.median([*rounds, {}]), {})
