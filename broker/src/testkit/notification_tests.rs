@@ -127,6 +127,26 @@ fn what_is_lost_with_a_leader_comes_before_what_waits_in_a_queue() {
     }
 }
 
+#[test]
+fn a_new_session_is_not_given_an_old_notification_without_those_after_it() {
+    let mut world = subscribed(Topology::Apart, 1);
+    world.cut(&device(1));
+    while world.step() {}
+    publish(&mut world, 0, 10);
+    while world.step() {}
+    assert!(has_row_in(&world, Table::PubsubNotifying));
+    world.connect(&device(1), How::Resuming);
+    publish(&mut world, 0, 10);
+    world.quiet();
+    world.disconnect(&device(1));
+    world.connect(&device(1), How::Managed);
+    world.fault(Fault::Commit {
+        shard: world.shard_of(&device(1).bare()),
+    });
+    publish(&mut world, 0, 10);
+    assert_eq!(heard(&mut world), [[3]; DEVICES - 2]);
+}
+
 /// Two leaders fail. Between the publishes come other effects of the same shards, late edges, and a device that loses its socket.
 fn publish_through_faults(seed: u64, bytes: usize) {
     let mut draw = Seed::new(seed);

@@ -209,6 +209,14 @@ pub enum PubsubEffect {
 }
 
 impl PubsubEffect {
+    /// The serial of a notification that has one.
+    pub(crate) fn serial(&self) -> Option<Serial> {
+        match self {
+            Self::Notify(notify) => notify.serial(),
+            _ => None,
+        }
+    }
+
     /// How a notification is to be delivered.
     pub(crate) fn terms(&self) -> Terms {
         match self {

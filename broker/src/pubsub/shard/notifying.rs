@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::turns::{Slice, Turns};
-use crate::link::SessionId;
+use crate::link::{Serial, SessionId};
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::{NodeAddress, notifying_key, notifyings_prefix, subscribers_prefix};
 use crate::shard::{Event, Io, Output, Read, Reader, Shard, Transaction};
@@ -46,12 +46,30 @@ pub(super) struct Notifying {
     reading: Option<(u64, Slice)>,
     /// The one that was read last, by its stamp: the others are rows only.
     current: Option<(u64, Arc<PubsubEffect>)>,
-    /// Notifications that are delivered, and since when.
-    done: VecDeque<(u64, Duration)>,
+    /// Notifications that are delivered, oldest first.
+    done: VecDeque<Delivered>,
+    /// Series and stamp of those that have a serial and still have their row.
+    by_series: BTreeSet<(u64, u64)>,
     /// How many pages have been asked for.
     tickets: u64,
     /// Bytes of notifications to few followers that have left since an edge last said that it had taken something.
     pub(super) burst: usize,
+}
+
+/// A notification whose row is kept for the next leader.
+#[derive(Debug)]
+struct Delivered {
+    stamp: u64,
+    series: Option<u64>,
+    since: Duration,
+}
+
+impl Notifying {
+    fn note_delivered(&mut self, stamp: u64, serial: Option<Serial>, since: Duration) {
+        let series = serial.map(|serial| serial.series);
+        self.by_series.extend(series.map(|series| (series, stamp)));
+        self.done.push_back(Delivered { stamp, series, since });
+    }
 }
 
 impl Shard {
@@ -88,7 +106,28 @@ impl Shard {
     ) {
         let row = Write::Put(notifying_key(self.id, stamp), notification.encode());
         transaction.writes.push(row);
-        self.pubsub.notifying.done.push_back((stamp, io.elapsed));
+        self.pubsub
+            .notifying
+            .note_delivered(stamp, notification.serial(), io.elapsed);
+    }
+
+    /// Every subscriber has a notification that has no row, and so the earlier ones of its node. Their rows go: replayed without it, they
+    /// would show a newer session a gap in the node's sequence.
+    pub(crate) fn forget_earlier(&mut self, notification: &PubsubEffect, io: &mut Io<'_>) {
+        let Some(Serial { series, .. }) = notification.serial() else {
+            return;
+        };
+        let by_series = &mut self.pubsub.notifying.by_series;
+        let earlier: Vec<_> = by_series
+            .extract_if((series, 0)..=(series, u64::MAX), |_| true)
+            .collect();
+        for part in earlier.chunks(REMOVED) {
+            let mut transaction = Transaction::of_shard();
+            for (_, stamp) in part {
+                transaction.delete(notifying_key(self.id, *stamp));
+            }
+            self.finish(transaction, io);
+        }
     }
 
     /// A notification is committed: it is delivered when its turn has come.
@@ -271,7 +310,7 @@ impl Shard {
     /// Everybody in this shard has it.
     fn delivered(&mut self, notify: &Notify, stamp: u64, io: &mut Io<'_>) {
         count_notified(notify, stamp, io);
-        self.pubsub.notifying.done.push_back((stamp, io.elapsed));
+        self.pubsub.notifying.note_delivered(stamp, notify.serial(), io.elapsed);
     }
 
     /// The notification goes on with these followers when its turn comes again, or is over.
@@ -292,11 +331,11 @@ impl Shard {
     /// Removes the rows of notifications that nobody can have missed any more.
     pub(super) fn forget_delivered(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
         let alone = self.alone;
-        let over = |(_, since): &mut (u64, Duration)| alone || io.elapsed.saturating_sub(*since) > KEEP;
-        for _ in 0..REMOVED {
-            match self.pubsub.notifying.done.pop_front_if(over) {
-                Some((stamp, _)) => transaction.delete(notifying_key(self.id, stamp)),
-                None => return,
+        let over = |delivered: &mut Delivered| alone || io.elapsed.saturating_sub(delivered.since) > KEEP;
+        let Notifying { done, by_series, .. } = &mut self.pubsub.notifying;
+        for Delivered { stamp, series, .. } in std::iter::from_fn(|| done.pop_front_if(over)).take(REMOVED) {
+            if series.is_none_or(|series| by_series.remove(&(series, stamp))) {
+                transaction.delete(notifying_key(self.id, stamp));
             }
         }
     }

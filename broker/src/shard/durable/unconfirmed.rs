@@ -43,7 +43,7 @@ impl Shard {
         number: u64,
         notification: &Arc<PubsubEffect>,
         notified: Notified,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) {
         let receipt = Receipt {
             shard: from,
@@ -55,9 +55,6 @@ impl Shard {
             let session = self.sessions.get_mut(*place);
             session.is_some_and(|session| session.outbound.owe_for_last(Timestamp(stamp), receipt))
         });
-        if sessions.is_empty() {
-            return;
-        }
         let inbox = &mut self.peers.known.entry(from).or_default().inbox;
         inbox.unconfirmed.push_back(Unconfirmed {
             number,
@@ -66,6 +63,7 @@ impl Shard {
             sessions: sessions.len(),
             since: io.elapsed,
         });
+        self.retire_confirmed(from, io);
     }
 
     /// The number of the oldest effect of a shard that waits for an edge.
@@ -80,11 +78,18 @@ impl Shard {
             return;
         };
         unconfirmed[position].sessions -= 1;
-        if unconfirmed[position].sessions == 0 {
-            unconfirmed.remove(position);
-            if position == 0 {
-                self.done_up_to_unconfirmed(from, io);
-            }
+        self.retire_confirmed(from, io);
+    }
+
+    /// Notifications are done in their order, so that what a next leader delivers again has no gap.
+    fn retire_confirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
+        let unconfirmed = &mut self.peers.known.entry(from).or_default().inbox.unconfirmed;
+        let count = unconfirmed.iter().take_while(|waiting| waiting.sessions == 0).count();
+        for confirmed in unconfirmed.drain(..count).collect::<Vec<_>>() {
+            self.forget_earlier(&confirmed.notification, io);
+        }
+        if count > 0 {
+            self.done_up_to_unconfirmed(from, io);
         }
     }
 
