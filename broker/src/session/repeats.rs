@@ -4,9 +4,11 @@
 //! The session's edge drops repeats. What it remembers goes with the session: to a new leader when it attaches, from there into the
 //! session's row when it loses its socket, and to the edge at which it is resumed.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::FRAMES_MAX;
+use crate::lazy_box::LazyBox;
 use crate::link::{Origin, Serial, SessionId};
 
 /// How long a stanza is remembered at least.
@@ -23,7 +25,8 @@ const SENDERS_MAX: usize = 4096;
 pub(crate) struct Repeats {
     now: Period,
     before: Option<Box<Period>>,
-    began: Duration,
+    /// When the current period began, in nanoseconds: half the size of a `Duration`.
+    began: u64,
 }
 
 /// Sorted lists: most devices hear from one or two senders, and numbers mostly come in order.
@@ -35,7 +38,7 @@ struct Period {
     /// The stamps of stored stanzas.
     stored: Vec<u64>,
     /// The last notification of each series.
-    serials: Vec<Serial>,
+    serials: LazyBox<VecDeque<Serial>>,
 }
 
 /// Which frames of one sender have come. Of a stream no more than [`FRAMES_MAX`] are open, and only those may be sent again.
@@ -53,7 +56,7 @@ impl Repeats {
     /// What somebody else remembered of the session, who told it as [`Self::seen`].
     pub(crate) fn of(origins: impl IntoIterator<Item = Origin>, elapsed: Duration) -> Option<Box<Self>> {
         let mut repeats = Self {
-            began: elapsed,
+            began: elapsed.as_nanos() as u64,
             ..Self::default()
         };
         for origin in origins {
@@ -104,15 +107,15 @@ impl Repeats {
 
     /// When nothing that is remembered now matters any more.
     pub(crate) fn stale_at(&self) -> Duration {
-        self.began + REMEMBER * 2
+        Duration::from_nanos(self.began) + REMEMBER * 2
     }
 
     fn next_period(&mut self, elapsed: Duration) {
         let full = self.now.answers.len() + self.now.stored.len() >= ODD_MAX
             || self.now.senders.len() + self.now.serials.len() >= SENDERS_MAX;
-        if full || elapsed.saturating_sub(self.began) > REMEMBER {
+        if full || elapsed.saturating_sub(Duration::from_nanos(self.began)) > REMEMBER {
             self.before = (!self.now.is_empty()).then(|| Box::new(std::mem::take(&mut self.now)));
-            self.began = elapsed;
+            self.began = elapsed.as_nanos() as u64;
         }
     }
 }
@@ -146,8 +149,8 @@ impl Period {
             Origin::Answer { frame } => insert_sorted(&mut self.answers, frame),
             Origin::Stored { stamp } => insert_sorted(&mut self.stored, stamp),
             Origin::Notification(serial) => match self.series(serial) {
-                Ok(at) => self.serials[at].stamp = self.serials[at].stamp.max(serial.stamp),
-                Err(at) => self.serials.insert(at, serial),
+                Ok(at) => self.serials.make_mut()[at].stamp = self.serials[at].stamp.max(serial.stamp),
+                Err(at) => self.serials.make_mut().insert(at, serial),
             },
         }
     }
@@ -176,7 +179,7 @@ impl Period {
             Origin::Stored { stamp } => self.stored.retain(|other| *other != stamp),
             Origin::Notification(serial) => {
                 if let Ok(at) = self.series(serial) {
-                    self.serials[at].stamp = self.serials[at].stamp.min(serial.stamp.saturating_sub(1));
+                    self.serials.make_mut()[at].stamp = self.serials[at].stamp.min(serial.stamp.saturating_sub(1));
                 }
             }
         }
@@ -186,7 +189,7 @@ impl Period {
     fn origins(&self) -> impl Iterator<Item = Origin> {
         let frames =
             |&(session, frames): &(SessionId, Frames)| frames.each().map(move |frame| Origin::Frame { session, frame });
-        let mut serials = self.serials.clone();
+        let mut serials = Vec::from_iter(self.serials.iter().copied());
         serials.sort_unstable_by_key(|serial| serial.stamp);
         let ages = (0..self.answers.len().max(self.stored.len()).max(serials.len())).rev();
         let others = ages.flat_map(move |age| {
