@@ -4,12 +4,15 @@
 //! One batch at a time is timed. As in CoDel (RFC 8289), only a queue that stands counts: bursts, stalls and the backlog of a failover
 //! wait as ever. The limit follows from Little's law.
 
+mod demand;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{BatchNo, Event, Io, Limits, Output, Shard, Transaction};
 use crate::link::Forward;
 use crate::session::Receipt;
+use demand::Demand;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, StanzaError};
 use heronry_xmpp::xep::pubsub;
 
@@ -17,7 +20,7 @@ use heronry_xmpp::xep::pubsub;
 const QUEUE_MIN: u64 = 128;
 
 /// Uncommitted batches that are always admitted.
-const LIMIT_MIN: u64 = 4;
+const LIMIT_MIN: u64 = 2;
 
 /// A slower commit moves the baseline by this part of the difference.
 const BASELINE_RISE: u32 = 32;
@@ -47,10 +50,14 @@ pub(super) struct Overload {
 enum State {
     #[default]
     Normal,
-    /// Every probe since then has been late.
-    Late { since: Duration },
-    /// No more batches than `limit` are admitted.
-    Shedding { limit: u64, refused_at: Duration },
+    /// Every probe has been late since `first` was committed.
+    Late { since: Duration, first: BatchNo },
+    /// While the demand is excessive, no more batches than `limit` are admitted.
+    Shedding {
+        limit: u64,
+        refused_at: Duration,
+        demand: Demand,
+    },
 }
 
 impl Overload {
@@ -66,6 +73,9 @@ impl Overload {
     pub(super) fn evaluated(&mut self, batch: BatchNo, depth: u64, now: Duration) {
         self.probe.get_or_insert((batch, now));
         self.depth = self.depth.max(depth);
+        if let State::Shedding { demand, .. } = &mut self.state {
+            demand.count(now);
+        }
     }
 
     /// Batches up to this one are committed. Each should take no longer than the target, or than twice the baseline if that is more.
@@ -82,7 +92,11 @@ impl Overload {
         let is_continuous = began < self.probed_at + INTERVAL;
         let in_time = || ((depth as f64 * allowed.div_duration_f64(took)) as u64).max(LIMIT_MIN);
         self.state = match self.state {
-            State::Shedding { limit, refused_at } if now < refused_at + INTERVAL => State::Shedding {
+            State::Shedding {
+                limit,
+                refused_at,
+                demand,
+            } if now < refused_at + INTERVAL => State::Shedding {
                 limit: if is_late {
                     in_time().clamp(limit / 2, limit)
                 } else if took < allowed / 2 {
@@ -91,16 +105,24 @@ impl Overload {
                     limit.max(depth + depth.div_ceil(8))
                 },
                 refused_at,
+                demand,
             },
             _ if !is_late => State::Normal,
-            State::Late { since } if now.saturating_sub(since) >= grace && depth >= QUEUE_MIN && is_continuous => {
+            State::Late { since, first }
+                if now.saturating_sub(since) >= grace && depth >= QUEUE_MIN && is_continuous =>
+            {
+                let capacity = (batch.0 - first.0) as f64 / now.saturating_sub(since).max(took).as_secs_f64();
                 State::Shedding {
                     limit: in_time(),
                     refused_at: now,
+                    demand: Demand::above(capacity, now),
                 }
             }
-            State::Late { since } if is_continuous => State::Late { since },
-            _ if depth >= QUEUE_MIN => State::Late { since: now },
+            late @ State::Late { .. } if is_continuous => late,
+            _ if depth >= QUEUE_MIN => State::Late {
+                since: now,
+                first: batch,
+            },
             _ => State::Normal,
         };
         self.probed_at = now;
@@ -120,13 +142,22 @@ impl Overload {
     }
 
     /// Whether no batch is to be added to `depth` uncommitted ones.
-    fn is_full(&mut self, depth: u64, now: Duration) -> bool {
-        match &mut self.state {
-            State::Shedding { limit, refused_at } if depth >= *limit && now < *refused_at + INTERVAL => {
-                *refused_at = now;
-                true
-            }
-            _ => false,
+    fn is_full(&self, depth: u64, now: Duration) -> bool {
+        match &self.state {
+            State::Shedding {
+                limit,
+                refused_at,
+                demand,
+            } => depth >= *limit && now < *refused_at + INTERVAL && demand.is_excessive(),
+            State::Normal | State::Late { .. } => false,
+        }
+    }
+
+    /// A stanza has been refused.
+    fn refused(&mut self, now: Duration) {
+        if let State::Shedding { refused_at, demand, .. } = &mut self.state {
+            *refused_at = now;
+            demand.count(now);
         }
     }
 }
@@ -138,6 +169,7 @@ impl Shard {
             return false;
         }
         let Some(to) = &forward.stanza.to else { return false };
+        self.overload.refused(io.elapsed);
         io.out.push(Output::Count(Event::Refused("overload")));
         let error = forward.stanza.error(&StanzaError::resource_constraint());
         let mut transaction = Transaction::of(&to.to_bare());
@@ -171,6 +203,7 @@ mod tests {
         overload: Overload,
         limits: Limits,
         now: Duration,
+        committed: u64,
     }
 
     impl Model {
@@ -181,10 +214,13 @@ mod tests {
                 depth = 0;
                 while depth < offered && !self.overload.is_full(depth, self.now) {
                     depth += 1;
-                    self.overload.evaluated(BatchNo(depth), depth, self.now);
+                    self.overload
+                        .evaluated(BatchNo(self.committed + depth), depth, self.now);
                 }
+                (depth..offered).for_each(|_| self.overload.refused(self.now));
+                self.committed += depth;
                 self.now += base + each * depth as u32;
-                self.overload.committed(BatchNo(depth), &self.limits, self.now);
+                self.overload.committed(BatchNo(self.committed), &self.limits, self.now);
             }
             depth
         }
