@@ -47,7 +47,7 @@ impl Stanza {
     }
 
     /// What is between the tags, and the end tag.
-    fn content(&self) -> (&[u8], &[u8]) {
+    pub fn content(&self) -> (&[u8], &[u8]) {
         // The end tag is the last tag there is, and `<` stands nowhere but at the begin of one.
         let end = self.body.iter().rposition(|byte| *byte == b'<').unwrap_or(0);
         self.body.split_at(end)

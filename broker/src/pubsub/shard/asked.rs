@@ -31,6 +31,15 @@ pub(super) enum Asked {
 }
 
 impl Shard {
+    /// As [`Self::asked`], for the sender's shard. It leaves a publish unread if it can: the node's shard may refuse it, or be in another
+    /// process.
+    pub(super) fn destination_of(&self, forward: &mut Forward) -> Result<Asked, StanzaError> {
+        match published_to(&forward.stanza) {
+            Some(address) if self.feature_level >= FEATURE_LEVEL => Ok(Asked::Node(address)),
+            _ => self.asked(forward),
+        }
+    }
+
     /// Whom a stanza for a pubsub service is for. The same wherever it is asked; what has been read of it stays with it.
     pub(super) fn asked(&self, forward: &mut Forward) -> Result<Asked, StanzaError> {
         let stanza = &forward.stanza;
@@ -125,6 +134,30 @@ impl Shard {
     }
 }
 
+/// The node of a publish that begins as most clients write it (XEP-0060 §7.1.1). `None`: it takes a parser to tell.
+fn published_to(stanza: &Stanza) -> Option<NodeAddress> {
+    let (ns, rest) = literal_value(stanza.content().0.strip_prefix(b"<pubsub xmlns=")?)?;
+    let (node, rest) = literal_value(rest.strip_prefix(b"><publish node=")?)?;
+    if stanza.kind != Kind::Iq(IqType::Set) || ns != NS || !rest.starts_with(b">") {
+        return None;
+    }
+    Some(NodeAddress::new(stanza.to.as_ref()?.to_bare(), NodeId::new(node)?))
+}
+
+/// Splits off a quoted value that is not empty and needs no normalization (XML 1.0 §3.3.3).
+fn literal_value(xml: &[u8]) -> Option<(&str, &[u8])> {
+    let [quote @ (b'\'' | b'"'), rest @ ..] = xml else {
+        return None;
+    };
+    let end = rest
+        .iter()
+        .position(|byte| byte == quote || *byte == b'&' || byte.is_ascii_control())?;
+    let value = std::str::from_utf8(&rest[..end])
+        .ok()
+        .filter(|value| !value.is_empty())?;
+    Some((value, rest[end..].strip_prefix(&[*quote])?))
+}
+
 /// What a request asks: read once in a process.
 fn query_of(forward: &mut Forward) -> Result<Arc<Element>, StanzaError> {
     if let Some(query) = &forward.query {
@@ -161,4 +194,29 @@ fn instant_node(session: SessionId, frame: u64) -> NodeId {
         .finalize();
     let hex: String = hash.iter().take(20).map(|byte| format!("{byte:02x}")).collect();
     NodeId::new(&hex).expect("40 characters are an id")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use heronry_xmpp::stanza::testing::stanza;
+
+    #[test]
+    fn a_node_is_found_without_parsing_only_where_the_parser_finds_the_same() {
+        for (attributes, is_found) in [
+            ("node='a/b ü>'", true),
+            ("node=\"it's\"", true),
+            ("node='a&amp;b'", false),
+            ("node='a\tb'", false),
+            ("node= 'a'", false),
+            ("node=''", false),
+            ("node='a' xmlns='urn:example'", false),
+        ] {
+            let publish = format!("<pubsub xmlns='{NS}'><publish {attributes}><item/></publish></pubsub>");
+            let request = stanza(&format!("<iq type='set' id='1' to='pubsub.example.org'>{publish}</iq>"));
+            let parsed = node_of(&request.payload_element().unwrap()).and_then(NodeId::new);
+            let found = published_to(&request).map(|address| address.node);
+            assert_eq!(found, is_found.then(|| parsed.unwrap()), "{attributes}");
+        }
+    }
 }

@@ -150,7 +150,7 @@ impl Shard {
             stanza: Arc::clone(&stanza),
             query: None,
         };
-        match self.asked(&mut forward) {
+        match self.destination_of(&mut forward) {
             Err(error) => self.bounce(place, frame, &stanza, error, io),
             Ok(Asked::Nothing) => self.settle(place, frame, None, io),
             Ok(Asked::Service(content)) => self.settle(place, frame, Some(stanza.result(content.as_ref())), io),
