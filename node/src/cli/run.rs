@@ -69,6 +69,7 @@ pub(super) fn prepare(args: &RunArgs, loaded: &Loaded) -> Result<Recorded, Failu
     telemetry::logs(filter, format, config.limits.log_bytes_waiting_max)?;
     loaded.notices().for_each(|notice| tracing::info!("{notice}"));
     data::make(config.data()).map_err(|error| StartError::data(config.data(), error))?;
+    heronry_malloc::return_large_blocks();
     kernel::small_pages();
     kernel::batch_scheduling(config.batch_scheduling);
     Ok(metrics)
