@@ -39,7 +39,7 @@ impl Clock {
     }
 }
 
-/// The operating system's randomness.
+/// Cryptographic randomness: ChaCha12 for each thread, which the operating system seeds anew after every 64 KiB.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SystemRandom;
 
@@ -57,6 +57,6 @@ impl Random for SystemRandom {
         if DRAWN.with_borrow_mut(|drawn| drawn.as_mut().map(|drawn| drawn.fill(bytes)).is_some()) {
             return;
         }
-        getrandom::fill(bytes).expect("the operating system gives no randomness");
+        rand::fill(bytes);
     }
 }

@@ -6,10 +6,11 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::net::sockopt;
+use rustix::net::{SocketFlags, acceptfrom_with, sockopt};
 use rustls::ServerConfig;
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::io::{Interest, unix::AsyncFd};
+use tokio::net::{TcpSocket, TcpStream};
 
 use super::{
     Edge, EdgeLimits,
@@ -81,7 +82,7 @@ impl Reserved {
     }
 
     /// Opens the listener with the options of its connections, which inherit them.
-    pub(super) fn open_for(self, edge: &Edge, begins: Begins) -> io::Result<TcpListener> {
+    pub(super) fn open_for(self, edge: &Edge, begins: Begins) -> io::Result<Listener> {
         prepare(&self.0, &edge.limits)?;
         // MQTT has no packet with which a server could probe a client whose keep-alive is 0.
         self.0.set_keepalive(edge.mqtt_at(begins).is_some())?;
@@ -89,10 +90,30 @@ impl Reserved {
     }
 
     /// Opens the listener; nothing is accepted yet.
-    pub(super) fn open(self) -> io::Result<TcpListener> {
+    pub(super) fn open(self) -> io::Result<Listener> {
         // Its connections have it too, and so are in nobody's way later.
         self.0.set_reuseaddr(true)?;
-        self.0.listen(BACKLOG)
+        let listener = self.0.listen(BACKLOG)?.into_std()?;
+        #[expect(
+            deprecated,
+            reason = "sound for a socket that is never replaced; its successor is an unsafe function"
+        )]
+        AsyncFd::with_interest(listener, Interest::READABLE).map(Listener)
+    }
+}
+
+/// An open listener. Unlike tokio's it does not register connections with the runtime, for most go to a worker at once.
+pub(super) struct Listener(AsyncFd<std::net::TcpListener>);
+
+impl Listener {
+    pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.get_ref().local_addr()
+    }
+
+    async fn accept(&self) -> io::Result<(std::net::TcpStream, SocketAddr)> {
+        let accept = |listener: &_| Ok(acceptfrom_with(listener, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC)?);
+        let (socket, peer) = self.0.async_io(Interest::READABLE, accept).await?;
+        Ok((socket.into(), peer.ok_or(io::ErrorKind::ConnectionAborted)?.try_into()?))
     }
 }
 
@@ -107,7 +128,7 @@ fn bound(address: SocketAddr, reuse: bool) -> io::Result<TcpSocket> {
 }
 
 /// Accepts connections until the task is aborted. While the edge is to hold none there is no listener: whoever connects hears so at once.
-pub(super) async fn accept(edge: Arc<Edge>, listener: TcpListener, address: SocketAddr, begins: Begins) {
+pub(super) async fn accept(edge: Arc<Edge>, listener: Listener, address: SocketAddr, begins: Begins) {
     let mut listener = Some(listener);
     let mut leaving = edge.others.subscribe();
     loop {
@@ -130,7 +151,7 @@ pub(super) async fn accept(edge: Arc<Edge>, listener: TcpListener, address: Sock
     }
 }
 
-async fn take_all(edge: &Arc<Edge>, listener: &TcpListener, begins: Begins) {
+async fn take_all(edge: &Arc<Edge>, listener: &Listener, begins: Begins) {
     let mut accepted = 0;
     loop {
         accepted = (accepted + 1) % ACCEPTED_AT_ONCE;
@@ -138,13 +159,7 @@ async fn take_all(edge: &Arc<Edge>, listener: &TcpListener, begins: Begins) {
             tokio::task::yield_now().await;
         }
         match listener.accept().await {
-            Ok((stream, peer)) if begins == Begins::Gateway => {
-                tokio::spawn(super::gateways::introduced(Arc::clone(edge), stream, peer));
-            }
-            Ok((stream, peer)) if proxied::is_proxy(edge.proxies(), peer.ip()) => {
-                tokio::spawn(introduced(Arc::clone(edge), stream, peer, begins));
-            }
-            Ok((stream, peer)) => take(edge, stream, peer, begins),
+            Ok((stream, peer)) => begin(edge, stream.into(), peer, begins),
             Err(error) if is_of_the_connection(&error) => {}
             Err(error) => {
                 // Most likely no file descriptor is left; asking again at once would not help.
@@ -153,6 +168,19 @@ async fn take_all(edge: &Arc<Edge>, listener: &TcpListener, begins: Begins) {
                 tokio::time::sleep(BACK_OFF).await;
             }
         }
+    }
+}
+
+/// Takes a connection, after the preamble of a gateway or a proxy if it has one.
+fn begin(edge: &Arc<Edge>, stream: Tcp, peer: SocketAddr, begins: Begins) {
+    if begins == Begins::Gateway {
+        let Some(stream) = stream.into_tokio() else { return };
+        tokio::spawn(super::gateways::introduced(Arc::clone(edge), stream, peer));
+    } else if proxied::is_proxy(edge.proxies(), peer.ip()) {
+        let Some(stream) = stream.into_tokio() else { return };
+        tokio::spawn(introduced(Arc::clone(edge), stream, peer, begins));
+    } else {
+        take(edge, stream, peer, begins);
     }
 }
 
@@ -172,7 +200,7 @@ async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, proxy: SocketAddr, b
     let said = tokio::time::timeout(edge.limits.tls_timeout, proxied::client(&mut stream)).await;
     drop(place);
     match said {
-        Ok(Ok(client)) => take(&edge, stream, client.unwrap_or(proxy), begins),
+        Ok(Ok(client)) => take(&edge, stream.into(), client.unwrap_or(proxy), begins),
         Ok(Err(error)) => {
             metrics::refused("proxy");
             tracing::debug!(%proxy, %error, "a proxy does not say whose connection it passes on (PROXY protocol)");
@@ -181,11 +209,13 @@ async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, proxy: SocketAddr, b
     }
 }
 
-pub(super) fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins: Begins) {
+pub(super) fn take(edge: &Arc<Edge>, stream: Tcp, peer: SocketAddr, begins: Begins) {
     if let Begins::Server { tls } = begins {
+        let Some(stream) = stream.into_tokio() else { return };
         return super::federation::accept(edge, stream, peer, tls);
     }
     if let Begins::Http { site, tls } = begins {
+        let Some(stream) = stream.into_tokio() else { return };
         return http::accept(edge, stream, peer.ip(), site, tls);
     }
     let (place, stranger) = match edge.admission.admit(peer.ip(), edge.clock.elapsed()) {
@@ -195,6 +225,7 @@ pub(super) fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins
             if let Some(after) = refusal.over_after(edge.admission.behind())
                 && edge.mqtt_at(begins).is_none()
                 && let Some(place) = edge.admission.place()
+                && let Some(stream) = stream.into_tokio()
             {
                 let tls = begins.is_direct_tls().then(|| Arc::clone(&edge.tls.current().direct));
                 edge.deferrals.tell(stream, place, tls, after, edge.clock.elapsed());
@@ -204,9 +235,10 @@ pub(super) fn take(edge: &Arc<Edge>, stream: TcpStream, peer: SocketAddr, begins
     };
     let edge = Arc::clone(edge);
     if begins.is_direct_tls() {
+        let Some(stream) = stream.into_tokio() else { return };
         tokio::spawn(begin_tls(edge, place, stranger, stream, begins));
     } else {
-        Task::new(edge, place, stranger, Socket::Plain(stream.into()), None, begins).start();
+        Task::new(edge, place, stranger, Socket::Plain(stream), None, begins).start();
     }
 }
 

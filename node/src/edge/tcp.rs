@@ -1,20 +1,21 @@
-//! The TCP socket of a connection: watched by tokio at first, and by a [worker](super::workers) from when it carries a stream.
+//! The TCP socket of a connection: watched by tokio if a preamble or a handshake comes first, and by a [worker](super::workers) from when it carries a stream.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use rustix::event::epoll::{self, EventData, EventFlags};
+use rustix::net::{SendFlags, send};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A non-blocking TCP socket.
 pub(super) enum Tcp {
     /// Registered with the runtime.
     Tokio(Box<tokio::net::TcpStream>),
-    /// In the epoll set of a worker. It keeps no waker: the worker polls the socket's owner at every event.
-    Worker(std::net::TcpStream, Input),
+    /// In the epoll set of a worker, or on its way there. It keeps no waker: the worker polls the socket's owner at every event.
+    Worker(std::net::TcpStream, Input, Output),
     /// It could not be moved from the one to the other.
     Closed,
 }
@@ -30,6 +31,21 @@ pub(super) enum Input {
     Exceptional,
 }
 
+/// When written bytes leave.
+#[derive(Clone, Copy)]
+pub(super) enum Output {
+    AtOnce,
+    /// In one segment with the FIN, which follows at once.
+    WithShutdown,
+}
+
+impl From<std::net::TcpStream> for Tcp {
+    /// Nothing can be read before [`Tcp::move_to`] or [`Tcp::into_tokio`].
+    fn from(stream: std::net::TcpStream) -> Self {
+        Self::Worker(stream, Input::Drained, Output::AtOnce)
+    }
+}
+
 impl From<tokio::net::TcpStream> for Tcp {
     fn from(stream: tokio::net::TcpStream) -> Self {
         Self::Tokio(Box::new(stream))
@@ -37,24 +53,45 @@ impl From<tokio::net::TcpStream> for Tcp {
 }
 
 impl Tcp {
-    /// Moves the socket from the runtime into an epoll set, edge-triggered. It leaves the set when it is closed.
+    /// Moves the socket into an epoll set, edge-triggered. It leaves the set when it is closed.
     ///
     /// # Errors
     /// What the operating system says; the socket is closed then.
     pub(super) fn move_to(&mut self, set: &OwnedFd, token: u32) -> io::Result<()> {
-        let Self::Tokio(stream) = std::mem::replace(self, Self::Closed) else {
-            return Err(io::ErrorKind::NotConnected.into());
+        let stream = match std::mem::replace(self, Self::Closed) {
+            Self::Tokio(stream) => stream.into_std()?,
+            Self::Worker(stream, ..) => stream,
+            Self::Closed => return Err(io::ErrorKind::NotConnected.into()),
         };
-        let stream = stream.into_std()?;
         let interest = EventFlags::IN | EventFlags::OUT | EventFlags::PRI | EventFlags::RDHUP | EventFlags::ET;
         epoll::add(set, &stream, EventData::new_u64(token.into()), interest)?;
-        *self = Self::Worker(stream, Input::Drained);
+        *self = stream.into();
         Ok(())
+    }
+
+    /// Has the runtime watch a socket that is in no worker's set. `None`: it cannot, and the socket is closed.
+    pub(super) fn into_tokio(self) -> Option<tokio::net::TcpStream> {
+        match self {
+            Self::Tokio(stream) => Some(*stream),
+            Self::Worker(stream, ..) => tokio::net::TcpStream::from_std(stream)
+                .inspect_err(
+                    |error| tracing::warn!(%error, "a connection is closed because its socket cannot be watched"),
+                )
+                .ok(),
+            Self::Closed => None,
+        }
+    }
+
+    /// The socket will be shut down as soon as the next bytes are written.
+    pub(super) fn expect_shutdown(&mut self) {
+        if let Self::Worker(.., output) = self {
+            *output = Output::WithShutdown;
+        }
     }
 
     /// Takes note of an event from the epoll set.
     pub(super) fn note_event(&mut self, flags: EventFlags) {
-        let Self::Worker(_, input) = self else { return };
+        let Self::Worker(_, input, _) = self else { return };
         if flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR | EventFlags::PRI) {
             *input = Input::Exceptional;
         } else if flags.contains(EventFlags::IN) {
@@ -65,7 +102,7 @@ impl Tcp {
     pub(super) fn peer_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Tokio(stream) => stream.peer_addr(),
-            Self::Worker(stream, _) => stream.peer_addr(),
+            Self::Worker(stream, ..) => stream.peer_addr(),
             Self::Closed => Err(io::ErrorKind::NotConnected.into()),
         }
     }
@@ -82,8 +119,8 @@ impl AsyncRead for Tcp {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tokio(stream) => Pin::new(stream).poll_read(context, buffer),
-            Self::Worker(_, Input::Drained) => Poll::Pending,
-            Self::Worker(stream, input) => {
+            Self::Worker(_, Input::Drained, _) => Poll::Pending,
+            Self::Worker(stream, input, _) => {
                 let read = pending_if_blocked(stream.read(buffer.initialize_unfilled()))?;
                 let is_short = matches!(read, Poll::Ready(length @ 1..) if length < buffer.remaining());
                 if read.is_pending() || (is_short && *input == Input::Bytes) {
@@ -101,7 +138,13 @@ impl AsyncWrite for Tcp {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tokio(stream) => Pin::new(stream).poll_write(context, bytes),
-            Self::Worker(stream, _) => pending_if_blocked(stream.write(bytes)),
+            Self::Worker(stream, _, output) => {
+                let flags = match output {
+                    Output::AtOnce => SendFlags::NOSIGNAL,
+                    Output::WithShutdown => SendFlags::NOSIGNAL | SendFlags::MORE,
+                };
+                pending_if_blocked(send(stream, bytes, flags).map_err(Into::into))
+            }
             Self::Closed => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
         }
     }
@@ -113,7 +156,7 @@ impl AsyncWrite for Tcp {
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tokio(stream) => Pin::new(stream).poll_shutdown(context),
-            Self::Worker(stream, _) => Poll::Ready(match stream.shutdown(Shutdown::Write) {
+            Self::Worker(stream, ..) => Poll::Ready(match stream.shutdown(Shutdown::Write) {
                 // The peer was faster; what it has sent can still be read.
                 Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
                 result => result,

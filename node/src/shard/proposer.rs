@@ -11,6 +11,7 @@ use heronry_broker::{
 };
 use heronry_cluster::{Group, ProposeError, Round, Term as RaftTerm};
 use heronry_rows::{Batch, Write};
+use tokio::time::Instant;
 
 use super::{
     ShardLimits,
@@ -44,6 +45,8 @@ pub(super) struct Proposer {
     failed: bool,
     /// A timer runs that ends with [`Control::Lingered`].
     lingers: bool,
+    /// When the batches that linger now will have done so long enough. The timer may be that of earlier ones.
+    due: Option<Instant>,
     /// Batches up to this one have lingered long enough.
     overdue: BatchNo,
 }
@@ -63,6 +66,7 @@ impl Proposer {
             former: Vec::new(),
             failed: false,
             lingers: false,
+            due: None,
             overdue: BatchNo(0),
         }
     }
@@ -105,6 +109,7 @@ impl Proposer {
             if self.should_linger(urgent) {
                 return self.linger();
             }
+            self.due = None;
             let Some((no, batches)) = self.refused.take().or_else(|| self.next_entry()) else {
                 return;
             };
@@ -142,22 +147,25 @@ impl Proposer {
     }
 
     fn linger(&mut self) {
+        let due = *self.due.get_or_insert_with(|| Instant::now() + LINGER);
         if std::mem::replace(&mut self.lingers, true) {
             return;
         }
         let (inboxes, shard) = (Arc::clone(&self.inboxes), self.shard);
         tokio::spawn(async move {
-            tokio::time::sleep(LINGER).await;
+            tokio::time::sleep_until(due).await;
             if let Some(inbox) = inboxes.of(shard) {
                 inbox.control(Control::Lingered);
             }
         });
     }
 
-    /// What is pending waits no longer.
+    /// The timer has ended. [`Self::propose`] sends what is due, or starts it again.
     pub(super) fn lingered(&mut self) {
         self.lingers = false;
-        self.overdue = self.waiting.back().map_or(self.overdue, |(no, _)| *no);
+        if self.due.is_some_and(|due| due <= Instant::now()) {
+            self.overdue = self.waiting.back().map_or(self.overdue, |(no, _)| *no);
+        }
     }
 
     /// What is pending, up to the size of an entry; at least one batch.

@@ -16,6 +16,12 @@ const CHOKED_TICKS: u8 = 4;
 impl Task {
     /// Writes what there is, and tells the connection.
     pub(super) fn write(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) {
+        if self.closing.is_some()
+            && matches!(self.socket, Socket::Plain(_) | Socket::Tls(_))
+            && let Some(tcp) = self.socket.tcp()
+        {
+            tcp.expect_shutdown();
+        }
         let mut written = 0;
         let mut broken = false;
         while written < scratch.bytes.len() {

@@ -364,7 +364,7 @@ impl Responder {
 
     /// Answers the client's header, and says what may come now.
     fn greet(&mut self, random: &mut dyn Random) -> Vec<Output> {
-        let mut text = String::new();
+        let mut text = String::with_capacity(1024);
         self.write_header(random, &mut text);
         match &self.account {
             None => {
