@@ -100,6 +100,14 @@ impl Bound {
         self.full.local().is_some_and(sasl::is_reserved)
     }
 
+    pub(super) fn prefetch(&self) {
+        std::hint::black_box((self.accepted, self.mute, self.full.as_str().bytes().next()));
+        self.outgoing.prefetch();
+        if let Some(repeats) = &self.repeats {
+            repeats.prefetch();
+        }
+    }
+
     pub(super) fn wants_frames(&self, limits: &EdgeLimits) -> bool {
         self.pending.enabling.is_none()
             && self.pending.changing.is_none()

@@ -291,6 +291,14 @@ impl Connection {
         }
     }
 
+    /// Reads the memory that a delivery needs, so that it is in the processor's cache. It changes nothing.
+    #[inline]
+    pub fn prefetch(&self) {
+        if let State::Bound(bound) = &self.state {
+            bound.prefetch();
+        }
+    }
+
     /// Whether it serves a temporary account that nobody had to prove anything for (XEP-0175).
     pub fn is_anonymous(&self) -> bool {
         matches!(&self.state, State::Bound(bound) if bound.is_anonymous())

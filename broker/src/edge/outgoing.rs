@@ -94,6 +94,10 @@ impl Outgoing {
         }
     }
 
+    pub(super) fn prefetch(&self) {
+        std::hint::black_box((self.written, self.in_flight.queue.len(), self.in_flight.untold_bytes));
+    }
+
     /// Takes note of a delivery; says whether it is new.
     pub(super) fn receive(&mut self, seq: u64) -> bool {
         let new = seq > self.received;

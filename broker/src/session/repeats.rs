@@ -75,6 +75,11 @@ impl Repeats {
         repeat
     }
 
+    /// Reads what [`Self::is_repeat`] looks at for a notification, so that it is in the processor's cache.
+    pub(crate) fn prefetch(&self) {
+        std::hint::black_box((self.began, self.now.senders.len(), self.now.stored.last().copied()));
+    }
+
     /// Remembers a stanza.
     pub(crate) fn note(&mut self, origin: Origin, elapsed: Duration) {
         self.next_period(elapsed);

@@ -30,10 +30,16 @@ const EVENTS_MAX: usize = 1024;
 /// Turns after which the runtime's other tasks, timers and sockets get theirs.
 const TURNS_MAX: usize = 64;
 
+/// Jobs that are prefetched together. In a smaller round their memory is likely to be in the cache.
+const PREFETCHED: usize = 32;
+
 /// A future that owns a socket. It is polled when it is woken, and at every event of the socket.
 pub(super) trait Job: Future<Output = ()> + Unpin + Send + 'static {
     /// The socket; `None` once it is closed.
     fn tcp(&mut self) -> Option<&mut Tcp>;
+
+    /// Reads the memory that its next turn will need. It must not lock or write: the reads of several jobs are to overlap.
+    fn prefetch(&self) {}
 }
 
 /// The workers of an edge. They end when this or their runtime is dropped, and drop their jobs.
@@ -150,6 +156,9 @@ impl<J: Job> Worker<J> {
     async fn run(mut self) {
         while poll_fn(|context| self.poll_round(context)).await {
             for position in 0..self.round.len() {
+                if position.is_multiple_of(PREFETCHED) {
+                    self.prefetch(position);
+                }
                 self.turn(self.round[position]);
                 if (position + 1).is_multiple_of(TURNS_MAX) {
                     yield_now().await;
@@ -225,6 +234,19 @@ impl<J: Job> Worker<J> {
                 return;
             }
         }
+    }
+
+    /// A quiet connection is in no cache of the processor. Its turn would wait for a dozen misses, one after the other; here those of many
+    /// jobs overlap.
+    fn prefetch(&self, position: usize) {
+        let Some(tokens) = self.round[position..].first_chunk::<PREFETCHED>() else {
+            return;
+        };
+        let slots = || tokens.iter().filter_map(|token| self.slots[*token as usize].as_deref());
+        for slot in slots() {
+            std::hint::black_box(slot.waker.token);
+        }
+        slots().for_each(|slot| slot.job.prefetch());
     }
 
     /// Polls a job. One that panics ends alone, as a tokio task would.

@@ -528,6 +528,18 @@ impl Job for Task {
     fn tcp(&mut self) -> Option<&mut Tcp> {
         self.socket.tcp()
     }
+
+    fn prefetch(&self) {
+        std::hint::black_box((
+            self.taken,
+            self.due,
+            self.unsent.len(),
+            self.socket.is_gone(),
+            self.leadership.get(),
+        ));
+        std::hint::black_box((self.mailbox.conn(), Arc::strong_count(&self.mailbox)));
+        self.connection.prefetch();
+    }
 }
 
 impl Drop for Task {
