@@ -47,7 +47,7 @@ class Size:
     settle: float
     watch: float
     idle_sessions: int
-    # Never shorter: Heronry sheds no load in the first ten seconds of a leader, nor in the first two of an overload.
+    # Never shorter: Heronry sheds no load in the first ten seconds of a leader, nor in the first second of an overload.
     overload: float = 10
     rounds: int = 1
     pairs: int = 10

@@ -342,7 +342,7 @@ impl Default for Limits {
             durables_under_way_max: 256,
             forward_timeout: Duration::from_secs(10),
             commit_delay_target: Duration::from_millis(25),
-            commit_delay_grace: Duration::from_secs(2),
+            commit_delay_grace: Duration::from_secs(1),
             attach_timeout: Duration::from_secs(2),
             asking_timeout: Duration::from_secs(30),
             executed_keep: Duration::from_secs(600),

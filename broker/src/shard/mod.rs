@@ -64,6 +64,7 @@ pub use audit::{Act, Audit};
 pub use config::{Config, Conflict, FEATURE_LEVEL, IqFromStrangers, Limits, SUCCESSION_LEVEL, ShardMap};
 pub use io::{Event, Io, Output, Read, Reader, Stats};
 pub use operator::OPERATOR_RESOURCE;
+pub use overload::Relief;
 pub use pipeline::BatchNo;
 pub use restore::{Phase, Restore, RestorePlace, UnknownRow, place_of};
 pub use scans::Scan;

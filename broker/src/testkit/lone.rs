@@ -23,6 +23,7 @@ const BEGINNING: u64 = 1_700_000_000_000_000;
 pub struct Lone {
     disk: Disk,
     shard: Shard,
+    relief: shard::Relief,
     shard_config: Arc<Config>,
     edge_config: Arc<edge::Config>,
     roster_relation: LoggedIn,
@@ -140,6 +141,7 @@ impl Lone {
             counted: Vec::new(),
             dials: Vec::new(),
             to_servers: Vec::new(),
+            relief: shard::Relief::default(),
             rows_read_max: 0,
             routine_steps: 0,
             authentications: Vec::new(),
@@ -420,6 +422,9 @@ impl Lone {
             out: &mut out,
         };
         step(&mut self.shard, &mut io);
+        if self.shard.has_shed() {
+            self.shard.consult(&mut self.relief, self.elapsed);
+        }
         self.shard.flush(&mut io);
         self.rows_read_max = self.rows_read_max.max(rows.read());
         for output in out {

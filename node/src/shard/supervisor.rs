@@ -50,6 +50,7 @@ impl Shards {
             config,
             router,
             statuses,
+            relief: Arc::default(),
             clock,
             limits,
         };

@@ -4,7 +4,8 @@
 //! One batch at a time is timed. As in CoDel (RFC 8289), only a queue that stands counts: bursts, stalls and the backlog of a failover
 //! wait as ever. The limit follows from Little's law.
 
-mod demand;
+mod baseline;
+mod relief;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +13,11 @@ use std::time::Duration;
 use super::{BatchNo, Event, Io, Limits, Output, Shard, Transaction};
 use crate::link::Forward;
 use crate::session::Receipt;
-use demand::Demand;
+use baseline::{Baseline, Wait};
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, StanzaError};
 use heronry_xmpp::xep::pubsub;
+use relief::Offered;
+pub use relief::Relief;
 
 /// Uncommitted batches that are a queue: four times what one stream can have under way. With fewer, late commits are a slow disk.
 const QUEUE_MIN: u64 = 128;
@@ -22,10 +25,11 @@ const QUEUE_MIN: u64 = 128;
 /// Uncommitted batches that are always admitted.
 const LIMIT_MIN: u64 = 2;
 
-/// A slower commit moves the baseline by this part of the difference.
-const BASELINE_RISE: u32 = 32;
+/// While load is shed, a commit may wait in the queue for this part of the target. A publish passes four more queues on its way to a
+/// subscriber, which on a busy processor are as long.
+const QUEUE_SHARE: u32 = 5;
 
-/// How long nothing is refused before the limit is lifted, and how far apart late commits may be to count as one queue.
+/// How long nothing is refused before an overload is forgotten, and how far apart late commits may be to count as one queue.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long nothing is refused after any shard has got a new leader.
@@ -40,9 +44,10 @@ pub(super) struct Overload {
     depth: u64,
     /// When the last probe was committed.
     probed_at: Duration,
-    /// How long a commit takes without a queue: what disks and links need, and no refusal shortens.
-    baseline: Duration,
+    baseline: Baseline,
     grace_until: Duration,
+    /// When a stanza was refused last, or shedding began.
+    refused_at: Duration,
     state: State,
 }
 
@@ -50,14 +55,16 @@ pub(super) struct Overload {
 enum State {
     #[default]
     Normal,
-    /// Every probe has been late since `first` was committed.
-    Late { since: Duration, first: BatchNo },
-    /// While the demand is excessive, no more batches than `limit` are admitted.
+    /// Every probe has been late since then.
+    Late { since: Duration },
+    /// No more batches than `limit` are admitted.
     Shedding {
         limit: u64,
-        refused_at: Duration,
-        demand: Demand,
+        since: Duration,
+        offered: Offered,
     },
+    /// Everything is admitted, but a queue gets no grace.
+    Trying,
 }
 
 impl Overload {
@@ -73,96 +80,102 @@ impl Overload {
     pub(super) fn evaluated(&mut self, batch: BatchNo, depth: u64, now: Duration) {
         self.probe.get_or_insert((batch, now));
         self.depth = self.depth.max(depth);
-        if let State::Shedding { demand, .. } = &mut self.state {
-            demand.count(now);
+        self.offered(false);
+    }
+
+    /// A stanza has been refused.
+    fn refused(&mut self, now: Duration) {
+        self.refused_at = now;
+        self.offered(true);
+    }
+
+    fn offered(&mut self, is_refused: bool) {
+        if let State::Shedding { offered, .. } = &mut self.state {
+            offered.all += 1;
+            offered.refused += u64::from(is_refused);
         }
     }
 
-    /// Batches up to this one are committed. Each should take no longer than the target, or than twice the baseline if that is more.
-    /// With a target of zero none is late.
+    fn consult(&mut self, relief: &mut Relief, now: Duration) {
+        if let State::Shedding { since, offered, .. } = &mut self.state
+            && relief.count(*since, std::mem::take(offered), now)
+        {
+            self.state = State::Trying;
+        }
+    }
+
+    /// Batches up to this one are committed. One is late if it took longer than the target and than twice the baseline. With a target of
+    /// zero none is.
     pub(super) fn committed(&mut self, batch: BatchNo, limits: &Limits, now: Duration) {
         let (target, grace) = (limits.commit_delay_target, limits.commit_delay_grace);
         let Some((_, began)) = self.probe.take_if(|(probe, _)| *probe <= batch) else {
             return;
         };
         let (took, depth) = (now.saturating_sub(began), std::mem::take(&mut self.depth));
-        self.follow_baseline(took, depth);
-        let allowed = target.max(self.baseline * 2);
-        let is_late = !target.is_zero() && took > allowed && now >= self.grace_until;
-        let is_continuous = began < self.probed_at + INTERVAL;
-        let in_time = || ((depth as f64 * allowed.div_duration_f64(took)) as u64).max(LIMIT_MIN);
-        self.state = match self.state {
-            State::Shedding {
-                limit,
-                refused_at,
-                demand,
-            } if now < refused_at + INTERVAL => State::Shedding {
-                limit: if is_late {
-                    in_time().clamp(limit / 2, limit)
-                } else if took < allowed / 2 {
-                    (limit * 2).min(QUEUE_MIN.max(depth * 2))
+        self.baseline.follow(took, self.wait_at(depth), now);
+        let unqueued = self.baseline.get() * 2;
+        let is_late = !target.is_zero() && took > target.max(unqueued) && now >= self.grace_until;
+        let is_queued = is_late && depth >= QUEUE_MIN;
+        let is_continuous = began < std::mem::replace(&mut self.probed_at, now) + INTERVAL;
+        let is_recent = now < self.refused_at + INTERVAL;
+        let aim = unqueued + target / QUEUE_SHARE;
+        let in_time = ((depth as f64 * aim.div_duration_f64(took)) as u64).max(LIMIT_MIN);
+        match &mut self.state {
+            // The limit rises slowly, for all shards of a processor raise theirs at the same time.
+            State::Shedding { limit, .. } if is_recent => {
+                *limit = if took > aim {
+                    in_time.clamp(*limit / 2, *limit)
                 } else {
-                    limit.max(depth + depth.div_ceil(8))
-                },
-                refused_at,
-                demand,
-            },
-            _ if !is_late => State::Normal,
-            State::Late { since, first }
-                if now.saturating_sub(since) >= grace && depth >= QUEUE_MIN && is_continuous =>
-            {
-                let capacity = (batch.0 - first.0) as f64 / now.saturating_sub(since).max(took).as_secs_f64();
-                State::Shedding {
-                    limit: in_time(),
-                    refused_at: now,
-                    demand: Demand::above(capacity, now),
+                    (*limit).max(depth + depth.div_ceil(8))
+                };
+            }
+            State::Trying if is_recent && is_queued => self.begin_shedding(in_time, now),
+            State::Trying if is_recent => {}
+            State::Late { since } if is_late && is_continuous => {
+                if is_queued && now >= *since + grace {
+                    self.begin_shedding(in_time, now);
                 }
             }
-            late @ State::Late { .. } if is_continuous => late,
-            _ if depth >= QUEUE_MIN => State::Late {
-                since: now,
-                first: batch,
-            },
-            _ => State::Normal,
-        };
-        self.probed_at = now;
+            _ if is_queued => self.state = State::Late { since: now },
+            _ => self.state = State::Normal,
+        }
     }
 
-    /// The baseline falls at once. It rises slowly, and only by commits that had no queue before them.
-    fn follow_baseline(&mut self, took: Duration, depth: u64) {
-        let had_queue = match self.state {
-            State::Shedding { limit, .. } => limit > LIMIT_MIN,
-            State::Normal | State::Late { .. } => depth >= QUEUE_MIN,
+    fn begin_shedding(&mut self, limit: u64, now: Duration) {
+        self.refused_at = now;
+        self.state = State::Shedding {
+            limit,
+            since: now,
+            offered: Offered::default(),
         };
-        if took < self.baseline {
-            self.baseline = took;
-        } else if !had_queue {
-            self.baseline += (took - self.baseline) / BASELINE_RISE;
+    }
+
+    /// What a commit has waited for while up to `depth` batches were uncommitted.
+    fn wait_at(&self, depth: u64) -> Wait {
+        match self.state {
+            State::Shedding { limit: LIMIT_MIN, .. } => Wait::Processor,
+            State::Normal | State::Late { .. } if depth < QUEUE_MIN => Wait::Nothing,
+            _ => Wait::Queue,
         }
     }
 
     /// Whether no batch is to be added to `depth` uncommitted ones.
     fn is_full(&self, depth: u64, now: Duration) -> bool {
-        match &self.state {
-            State::Shedding {
-                limit,
-                refused_at,
-                demand,
-            } => depth >= *limit && now < *refused_at + INTERVAL && demand.is_excessive(),
-            State::Normal | State::Late { .. } => false,
-        }
-    }
-
-    /// A stanza has been refused.
-    fn refused(&mut self, now: Duration) {
-        if let State::Shedding { refused_at, demand, .. } = &mut self.state {
-            *refused_at = now;
-            demand.count(now);
-        }
+        matches!(self.state, State::Shedding { limit, .. } if depth >= limit) && now < self.refused_at + INTERVAL
     }
 }
 
 impl Shard {
+    /// Whether it has been offered batches while it shed load, and has not [consulted](Self::consult) since.
+    pub fn has_shed(&self) -> bool {
+        matches!(self.overload.state, State::Shedding { offered, .. } if offered.all > 0)
+    }
+
+    /// Reports how much it has refused, and stops refusing if the overload of its node seems to be over.
+    pub fn consult(&mut self, relief: &mut Relief, elapsed: Duration) {
+        self.overload.consult(relief, elapsed);
+    }
+
     /// Refuses a stanza for an entity of this shard if there is no room for it. Says whether it did.
     pub(super) fn shed(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) -> bool {
         if !self.overload.is_full(self.pipeline.uncommitted(), io.elapsed) || !self.may_shed(forward) {
@@ -201,6 +214,7 @@ mod tests {
     #[derive(Default)]
     struct Model {
         overload: Overload,
+        relief: Relief,
         limits: Limits,
         now: Duration,
         committed: u64,
@@ -218,6 +232,7 @@ mod tests {
                         .evaluated(BatchNo(self.committed + depth), depth, self.now);
                 }
                 (depth..offered).for_each(|_| self.overload.refused(self.now));
+                self.overload.consult(&mut self.relief, self.now);
                 self.committed += depth;
                 self.now += base + each * depth as u32;
                 self.overload.committed(BatchNo(self.committed), &self.limits, self.now);
@@ -229,9 +244,54 @@ mod tests {
     #[test]
     fn a_busy_processor_is_given_what_it_commits_within_the_target_and_all_once_it_has_room() {
         let mut model = Model::default();
-        let admitted = model.run(100, 200, MS, 2 * MS);
-        assert!((11..=14).contains(&admitted), "{admitted}");
-        assert_eq!(model.run(5, 100, MS, Duration::ZERO), 100);
+        model.run(10, 1, MS, Duration::ZERO);
+        let admitted = model.run(100, 400, MS, MS / 2);
+        assert!((8..=12).contains(&admitted), "{admitted}");
+        assert_eq!(model.run(30, 100, MS, Duration::ZERO), 100);
+    }
+
+    #[test]
+    fn refusals_end_when_the_load_falls_although_commits_stay_slower_than_the_aim() {
+        let mut model = Model::default();
+        model.run(10, 1, MS, Duration::ZERO);
+        let limit = model.run(100, 400, MS, MS / 2);
+        let offered = limit + 3;
+        assert!(model.run(2, offered, MS, MS / 2) < offered);
+        model.run(100, offered, MS, MS / 2);
+        for _ in 0..500 {
+            assert_eq!(model.run(1, offered, MS, MS / 2), offered);
+        }
+    }
+
+    #[test]
+    fn an_overload_that_returns_gets_no_second_grace() {
+        let mut model = Model::default();
+        model.run(100, 400, MS, MS / 2);
+        model.run(700, 1, MS, Duration::ZERO);
+        assert_eq!(model.run(1, 400, MS, MS / 2), 400);
+        assert!(model.run(1, 400, MS, MS / 2) < 40);
+    }
+
+    /// They share a processor: a commit takes as long as the batches of all of them.
+    #[test]
+    fn shards_that_wait_for_each_other_do_not_raise_each_others_limits() {
+        let mut shards: [Model; 16] = Default::default();
+        let mut admitted = [200; 16];
+        // Spread evenly over 0 to 1.
+        let mut lucks = (0..).map(|n| (f64::from(n) * 0.618).fract());
+        let mut longest = Duration::ZERO;
+        for round in 0..3000 {
+            let cycle = 4 * MS + MS / 10 * admitted.iter().sum::<u64>() as u32;
+            for (shard, admitted) in shards.iter_mut().zip(&mut admitted) {
+                let took = cycle.mul_f64(0.3 + 0.7 * lucks.next().unwrap());
+                *admitted = shard.run(1, 200, took, Duration::ZERO);
+                shard.now += cycle - took;
+            }
+            if round >= 100 && shards[0].now < Duration::from_secs(30) {
+                longest = longest.max(cycle);
+            }
+        }
+        assert!((MS..25 * MS).contains(&longest), "{longest:?}");
     }
 
     #[test]

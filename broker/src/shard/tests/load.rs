@@ -102,7 +102,7 @@ fn refused_of_burst(broker: &mut Lone, publishers: &[Conn], commit: Duration) ->
 fn a_standing_queue_is_cut_to_what_is_committed_in_time() {
     let (mut broker, publishers, romeo) = with_publishers(6, SECOND / 2);
     let refused = [(); 4].map(|()| refused_of_burst(&mut broker, &publishers, SECOND));
-    assert_eq!(refused, [0, 0, 0, 90]);
+    assert_eq!(refused, [0, 0, 162, 171]);
 
     // A message that needs no commit passes a full queue.
     for publisher in publishers.iter().cycle().take(90) {
@@ -114,9 +114,13 @@ fn a_standing_queue_is_cut_to_what_is_committed_in_time() {
     broker.commit(usize::MAX);
     broker.forget_heard();
 
-    // Less load is admitted at once, and soon a burst is, too.
-    assert_eq!(refused_of_burst(&mut broker, &publishers[..1], Duration::ZERO), 0);
-    broker.pass(2 * SECOND);
+    // Less load is admitted at once, and within a second a burst is, too.
+    for _ in 0..200 {
+        ask(&mut broker, publishers[0], "set", "", PUBLISH);
+        broker.pass(SECOND / 200);
+        while broker.commit(usize::MAX) > 0 {}
+        assert!(broker.heard(publishers[0]).contains("type='result'"));
+    }
     assert_eq!(refused_of_burst(&mut broker, &publishers, SECOND), 0);
 }
 

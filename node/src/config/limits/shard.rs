@@ -89,9 +89,9 @@ pub struct Shard {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub forward_timeout: Duration,
-    /// How long a commit may take under lasting load. When a shard's queue of writes has been slower for `commit_delay_grace`, the publishes and
-    /// messages that it cannot commit in this time get `resource-constraint` of type `wait`. Where disks or links are slow, twice the time
-    /// of a commit without a queue is allowed. `0s`: they all wait.
+    /// How long a commit may take under lasting load; where disks or links are slow, twice the time of a commit without a queue. When a
+    /// shard's queue of writes has been slower for `commit_delay_grace`, it admits only so many publishes and messages that they wait about
+    /// this long in all queues together. The others get `resource-constraint` of type `wait`. `0s`: they all wait.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub commit_delay_target: Duration,

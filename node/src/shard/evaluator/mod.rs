@@ -4,12 +4,12 @@ mod inline;
 mod traces;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use heronry_broker::{
     link::{EdgeId, ShardId, Term, ToEdge, ToPeer},
-    shard::{Administered, BatchNo, Config, Io, Output, Shard},
+    shard::{Administered, BatchNo, Config, Io, Output, Relief, Shard},
 };
 use heronry_cluster::{Group, Leadership, ShardRows};
 use heronry_rows::{RowsError, Timestamp};
@@ -41,6 +41,7 @@ pub(super) struct Surroundings {
     pub(super) config: Arc<Config>,
     pub(super) router: Arc<Router>,
     pub(super) statuses: Arc<Statuses>,
+    pub(super) relief: Arc<Mutex<Relief>>,
     pub(super) clock: Clock,
     pub(super) limits: ShardLimits,
 }
@@ -198,6 +199,10 @@ impl Evaluator {
         }
         if std::mem::take(&mut run.tick) {
             self.tick();
+        }
+        if self.shard.has_shed() {
+            let mut relief = self.around.relief.lock().unwrap_or_else(PoisonError::into_inner);
+            self.shard.consult(&mut relief, self.elapsed);
         }
         self.step(Shard::flush);
         self.act();
