@@ -2,7 +2,8 @@
 """Heronry beside mosquitto and a bare relay in one run, as Markdown tables: costs, MQTT, overload, and a reconnect storm.
 
 Each figure comes from a fresh server that is pinned to one processor, with the generator on another. CPU figures are medians of
-several rounds over all scenarios, so that a machine whose speed drifts treats all servers alike.
+several rounds over all scenarios, so that a machine whose speed drifts treats all servers alike. A measurement during which the hypervisor
+ran other machines is repeated.
 Exit code 1: a measurement failed. A missed target is only marked in its table.
 """
 
@@ -36,6 +37,8 @@ EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms"}
 MEASURED_ONCE = ("idle", "mqtt-idle", "overload", "storm")
 # By then an idle store has flushed its memtables. Idle CPU needs longer: the deadlines of logins must have passed.
 MEMORY_SETTLES_SECONDS = 15
+# A measurement is disturbed when the hypervisor has taken more than this part of a processor.
+STOLEN_MAX = 0.02
 
 
 @dataclass(frozen=True)
@@ -50,13 +53,15 @@ class Size:
     # Never shorter: Heronry sheds no load in the first ten seconds of a leader, nor in the first second of an overload.
     overload: float = 10
     rounds: int = 1
+    # How long disturbed measurements may take in all; later ones count.
+    patience: float = 0
     pairs: int = 10
     publishers: int = 300
     subscribers: tuple[int, ...] = (1000, 5000)
     storm_sessions: int = 15_000
 
 
-FULL = Size(warm_up=0.5, duration=2.5, settle=35, watch=30, idle_sessions=19_000, rounds=5)
+FULL = Size(warm_up=0.5, duration=2.5, settle=35, watch=30, idle_sessions=19_000, rounds=5, patience=240)
 QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000)
 
 
@@ -76,6 +81,8 @@ class Bench:
         self.rounds: dict[str, list[dict[str, Any]]] = {}
         self.repeated: dict[str, tuple[str, str, int, str]] = {}
         self.began = time.monotonic()
+        self.patience = size.patience
+        self.discarded = self.disturbed = 0
 
     def messages(self, server: str, flags: str = "", tls: str = "none") -> dict[str, Any]:
         scenario = {"xmpp": "messages", "relay": "floor"}.get(server, "mqtt")
@@ -140,11 +147,26 @@ class Bench:
         rounds = self.rounds.setdefault(name, [])
         say(f"{time.monotonic() - self.began:4.0f} s  round {len(rounds) + 1}  {name}")
         try:
-            rounds.append(self.measure(server, scenario, accounts, tls))
+            rounds.append(self.undisturbed(lambda: self.measure(server, scenario, accounts, tls)))
         except command.FAILURES as error:
             say(f"        failed: {error}")
             rounds.append({})
         self.results[name] = median(rounds)
+
+    def undisturbed(self, measure: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+        """Measures until the machine had its processors to itself, or patience is over. The result has no say in that."""
+        while True:
+            began, stolen = time.monotonic(), host.stolen_seconds()
+            result = measure()
+            took, stolen = time.monotonic() - began, host.stolen_seconds() - stolen
+            if stolen <= STOLEN_MAX * took:
+                return result
+            if took > self.patience:
+                self.disturbed += 1
+                return result
+            say(f"        once more: other machines took {stolen:.1f} s")
+            self.patience -= took
+            self.discarded += 1
 
     def measure(self, name: str, scenario: str, accounts: int, tls: str) -> dict[str, Any]:
         if name == "relay":
@@ -199,6 +221,7 @@ def main(options: argparse.Namespace) -> bool:
     for name in options.only:
         TABLES[name](bench)
     bench.repeat()
+    say(f"disturbed by other machines: {bench.discarded} measurements were repeated, {bench.disturbed} count")
     command.write_json(options.out / "bench.json", bench.results)
     command.write_json(options.out / "bench-rounds.json", bench.rounds)
     for name in options.only:

@@ -1,5 +1,6 @@
 """What the machine and its processes use, from /proc, and whether the machine's limits allow a run."""
 
+import os
 import random
 import resource
 import socket
@@ -27,6 +28,11 @@ def setting(path: str) -> int | None:
 def cpu_seconds(pid: int) -> float:
     """CPU time of a process to the nanosecond, by the clock that clock_getcpuclockid(3) gives on Linux."""
     return time.clock_gettime(~pid << 3 | 2)
+
+
+def stolen_seconds() -> float:
+    """Time for which a hypervisor has run other machines on this one's processors (`steal` in proc_stat(5))."""
+    return int(Path("/proc/stat").read_text().split(maxsplit=9)[8]) / os.sysconf("SC_CLK_TCK")
 
 
 def private_bytes(pid: int) -> int:

@@ -1,12 +1,14 @@
 """Small runs of million.py, scale_out.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
 
 import argparse
+import dataclasses
 import json
 import os
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 from xml.etree import ElementTree
 
 import bench
@@ -88,6 +90,13 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(row("", 20, Target(1, "mosquitto"), Target(1.5, "relay"), mosquitto=25, relay=10)[1:],
                          ["20", "25 (0.80 ×)", "10 (2.00 ×)", "≤ 1 × mosquitto: met; ≤ 1.5 × relay: **missed**"])
         self.assertEqual(row("", None, Target(5, at_least=True))[1:], ["failed", "–", "–", "≥ 5"])
+
+    def test_a_disturbed_measurement_is_repeated_while_there_is_patience(self) -> None:
+        for patience, expected in ((60, (3, 2, 0)), (0, (1, 0, 1))):
+            run = bench.Bench(argparse.Namespace(bin=BIN), dataclasses.replace(bench.QUICK, patience=patience))
+            with mock.patch("host.stolen_seconds", side_effect=[0, 1, 1, 2, 2, 2]):
+                result = run.undisturbed(mock.Mock(side_effect=[{"try": number} for number in (1, 2, 3)]))
+            self.assertEqual((result["try"], run.discarded, run.disturbed), expected)
 
     def test_one_slow_round_changes_no_figure_and_one_that_fails_is_not_hidden(self) -> None:
         rounds = [{"cpu": cpu, "latency": {"p50_us": 10 * cpu}} for cpu in (90, 20, 21)]
