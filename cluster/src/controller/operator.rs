@@ -118,8 +118,12 @@ pub fn evict(view: &View<'_>, node: NodeId, force: bool) -> Result<Command, NoEv
 /// have no live voter.
 fn stopped_without(view: &View<'_>, node: NodeId) -> (BTreeSet<ShardId>, BTreeSet<ShardId>) {
     let (mut stopped, mut lost) = (BTreeSet::new(), BTreeSet::new());
-    for shard in view.map.shards.keys() {
-        let voters = voters(view, *shard);
+    let of_shard = |shard| {
+        possible_voters(view, shard)
+            .into_iter()
+            .map(move |voters| (shard, voters))
+    };
+    for (shard, voters) in view.map.shards.keys().copied().flat_map(of_shard) {
         let live = voters
             .iter()
             .filter(|voter| **voter != node && is_live(view.map, view, **voter))
@@ -127,9 +131,9 @@ fn stopped_without(view: &View<'_>, node: NodeId) -> (BTreeSet<ShardId>, BTreeSe
         if !voters.contains(&node) || live * 2 > voters.len() {
             continue;
         }
-        stopped.insert(*shard);
+        stopped.insert(shard);
         if live == 0 {
-            lost.insert(*shard);
+            lost.insert(shard);
         }
     }
     (stopped, lost)
@@ -142,9 +146,17 @@ fn has_other_edge(view: &View<'_>, node: NodeId) -> bool {
     })
 }
 
-fn voters(view: &View<'_>, shard: ShardId) -> BTreeSet<NodeId> {
-    let reported = view.shards.get(&shard).map(|report| report.voters.clone());
-    reported.unwrap_or_else(|| view.map.shards[&shard].voters())
+/// Who votes in a shard. One without a leader does not report, and may have promoted learners since the map was written.
+fn possible_voters(view: &View<'_>, shard: ShardId) -> Vec<BTreeSet<NodeId>> {
+    if let Some(report) = view.shards.get(&shard) {
+        return vec![report.voters.clone()];
+    }
+    let placement = &view.map.shards[&shard];
+    let (voters, learners) = (placement.voters(), placement.learners());
+    if learners.is_empty() {
+        return vec![voters];
+    }
+    vec![&voters | &learners, placement.target.iter().copied().collect(), voters]
 }
 
 fn is_live(map: &ClusterMap, view: &View<'_>, node: NodeId) -> bool {

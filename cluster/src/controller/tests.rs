@@ -541,6 +541,17 @@ fn whoever_has_the_only_replica_is_not_evicted_without_saying_what_is_lost() {
 }
 
 #[test]
+fn a_voter_that_the_map_still_calls_a_learner_is_not_evicted_from_a_shard_without_a_leader() {
+    let mut colony = Colony::new(3, 4);
+    while colony.groups.values().all(|group| group.voters.len() < 3) {
+        colony.tick();
+    }
+    colony.evict(2, false).unwrap();
+    colony.turn(3, false);
+    assert!(matches!(colony.evict(3, false), Err(NoEvict::Majority { .. })));
+}
+
+#[test]
 fn balance_is_made_once_when_it_is_asked_for() {
     let mut colony = Colony::new(3, 16);
     colony.settle();
