@@ -68,9 +68,9 @@ fn every_subscriber_has_an_item_before_the_next() {
     let report = report(&[&arguments[..], &SHORT].concat());
     let result = &report["result"];
     let number = |name: &str| result[name].as_u64().expect("a number");
-    // Some of the first item's may have come before it was measured.
+    // Some or all of the first item's may have come before it was measured.
     assert!(
-        number("items") > 1 && number("notifications") > (number("items") - 1) * 7,
+        number("items") > 1 && number("notifications") >= (number("items") - 1) * 7,
         "{report}"
     );
     assert_eq!(number("misplaced"), 0);
