@@ -44,7 +44,8 @@ fn make_self_signed(domains: &[String], directory: &Path, certificate: &Path, ke
         .distinguished_name
         .push(rcgen::DnType::CommonName, format!("{name} (made by heronry)"));
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    let pair = rcgen::KeyPair::generate().map_err(failed)?;
+    // Not the default, which is P-384 in rcgen 0.14.12: signing with that triples the cost of a handshake.
+    let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let signed = params.self_signed(&pair).map_err(failed)?;
     let write = || -> io::Result<()> {
         fs::create_dir_all(directory)?;
