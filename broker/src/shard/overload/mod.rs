@@ -264,6 +264,14 @@ mod tests {
     }
 
     #[test]
+    fn a_limit_lapses_when_nothing_more_is_offered() {
+        let mut model = Model::default();
+        assert!(model.run(100, 400, MS, MS / 2) < 40);
+        model.now += INTERVAL;
+        assert_eq!(model.run(2, 400, MS, MS / 2), 400);
+    }
+
+    #[test]
     fn an_overload_that_returns_gets_no_second_grace() {
         let mut model = Model::default();
         model.run(100, 400, MS, MS / 2);

@@ -62,13 +62,9 @@ impl Relief {
         }
         let Offered { all, refused } = std::mem::take(&mut self.window);
         self.window_began = now;
-        let is_time = now
-            >= began
-                + if refused <= all / self.odds {
-                    SETTLING
-                } else {
-                    TRY_AFTER
-                };
+        let refuses_little = refused <= all / self.odds;
+        let wait = if refuses_little { SETTLING } else { TRY_AFTER };
+        let is_time = now >= began + wait;
         if is_time {
             (self.began, self.tried_at) = (None, Some(now));
         }
