@@ -563,6 +563,7 @@ impl Shard {
                 self.run_mqtt(mqtt::Task::Tick, io);
                 self.tick_commands(io);
                 self.answer_late(io);
+                self.overlay.tick(io.elapsed);
             }
         }
     }
