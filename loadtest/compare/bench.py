@@ -34,7 +34,7 @@ MOSQUITTOS = {
 # Keys of `limits.shard` that refuse early, for fleets that prefer latency to bursts.
 EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms"}
 # Scenarios that take long, or whose figures do not depend on the machine's speed.
-MEASURED_ONCE = ("idle", "mqtt-idle", "overload", "storm")
+MEASURED_ONCE = ("idle", "mqtt-idle", "storm")
 # By then an idle store has flushed its memtables. Idle CPU needs longer: the deadlines of logins must have passed.
 MEMORY_SETTLES_SECONDS = 15
 # A measurement is disturbed when the hypervisor has taken more than this part of a processor.
@@ -200,11 +200,15 @@ class Bench:
 
 
 def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
-    """The median of each number in the results of a scenario. Empty if any round has failed."""
+    """The median of each number in the results of a scenario, but all that is `missing`. Empty if any round has failed."""
     def of(key: str) -> Any:
         values: list[Any] = [result.get(key) for result in rounds]
         if all(isinstance(value, dict) for value in values):
             return median(values)
+        if key == "phases":
+            return [median(list(phase)) for phase in zip(*values, strict=True)]
+        if key == "missing":
+            return sum(values)
         return statistics.median_low(values) if all(isinstance(value, int | float) for value in values) else values[0]
     return {key: of(key) for key in rounds[0]} if all(rounds) else {}
 
@@ -221,12 +225,13 @@ def main(options: argparse.Namespace) -> bool:
     for name in options.only:
         TABLES[name](bench)
     bench.repeat()
-    say(f"disturbed by other machines: {bench.discarded} measurements were repeated, {bench.disturbed} count")
+    measured = sum(map(len, bench.rounds.values()))
+    disturbed = f"Other machines disturbed {bench.disturbed} of the run's {measured} measurements; {bench.discarded} more were repeated."
     command.write_json(options.out / "bench.json", bench.results)
     command.write_json(options.out / "bench-rounds.json", bench.rounds)
     for name in options.only:
         beside = f", with mosquitto {Mosquitto().version()}" if name in ("costs", "mqtt") else ""
-        text = f"{TABLES[name](bench)}\n\n{setup}{beside}."
+        text = f"{TABLES[name](bench)}\n\n{setup}{beside}.\n{disturbed}"
         print(f"\n## {name}\n\n{text}\n", flush=True)
         if options.write:
             command.write_section(f"make bench, {name}", text)

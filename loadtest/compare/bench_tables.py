@@ -117,7 +117,8 @@ def phases(result: dict[str, Any]) -> str:
         return FAILED
     head = [f"load, of {number(result['capacity_per_second'])} publishes a second", "admitted", "refused with `wait`", "missing",
             "admitted p50 / p99, ms", "bystander p50 / p99, ms", "peak memory, MiB"]
-    return markdown([head] + [[
+    capacity = ["closed loop, 100 %", number(result["at_capacity"]["count"]), "–", "–", latency(result["at_capacity"]), "–", "–"]
+    return markdown([head, capacity] + [[
         f"{phase['name']}, {phase['percent']} %", number(phase["admitted"]["count"]), number(phase["refused"]), number(phase["missing"]),
         latency(phase["admitted"]),
         latency(phase["bystander"]) + (f", {phase['bystander_refused']} refused" if phase["bystander_refused"] else ""),

@@ -67,6 +67,8 @@ pub enum Load {
 pub struct Overload {
     /// Stanzas delivered per second in the closed loop.
     pub capacity_per_second: f64,
+    /// Their latency.
+    pub at_capacity: Summary,
     /// In their order.
     pub phases: Vec<Phase>,
 }
@@ -104,13 +106,14 @@ pub async fn run(options: &OverloadOptions) -> anyhow::Result<Report<Overload>> 
     let load = connect(options, options.of, 0..pairs, &ledgers[0], &mut readers).await?;
     let bystander = connect(options, Load::Messages, pairs..pairs + 1, &ledgers[1], &mut readers).await?;
     let measure = async {
-        let (capacity_per_second, load) = capacity(options, load, &ledgers[0]).await?;
+        let (capacity_per_second, at_capacity, load) = capacity(options, load, &ledgers[0]).await?;
         let watch = Watch::start()?;
         let phases = phases(options, capacity_per_second, [load, bystander], &ledgers).await?;
         Ok(Report::new(
             "overload",
             Overload {
                 capacity_per_second,
+                at_capacity,
                 phases,
             },
             watch.end()?,
@@ -164,7 +167,7 @@ async fn capacity(
     options: &OverloadOptions,
     mut flows: Vec<Flow>,
     ledger: &Ledger,
-) -> anyhow::Result<(f64, Vec<Flow>)> {
+) -> anyhow::Result<(f64, Summary, Vec<Flow>)> {
     flows = saturate(flows, options.window, options.pubsub.warm_up).await?;
     let began = monotonic_us();
     ledger.0.borrow_mut().push(Period {
@@ -172,9 +175,13 @@ async fn capacity(
         ..Period::default()
     });
     flows = saturate(flows, options.window, options.pubsub.duration / 2).await?;
-    let delivered = ledger.0.take()[0].latencies.summary().count;
-    ensure!(delivered > 0, "nothing was delivered while the capacity was measured");
-    Ok((delivered as f64 * 1e6 / (monotonic_us() - began) as f64, flows))
+    let delivered = ledger.0.take()[0].latencies.summary();
+    ensure!(
+        delivered.count > 0,
+        "nothing was delivered while the capacity was measured"
+    );
+    let per_second = delivered.count as f64 * 1e6 / (monotonic_us() - began) as f64;
+    Ok((per_second, delivered, flows))
 }
 
 async fn saturate(flows: Vec<Flow>, window: u32, time: Duration) -> anyhow::Result<Vec<Flow>> {
@@ -286,7 +293,10 @@ impl Tabular for Overload {
                 microseconds(of.p99_us as f64)
             )
         };
-        let mut rows = vec![row("capacity", format!("{:.0} a second", self.capacity_per_second))];
+        let mut rows = vec![
+            row("capacity", format!("{:.0} a second", self.capacity_per_second)),
+            row("… p50 / p99", latency(&self.at_capacity)),
+        ];
         for phase in &self.phases {
             let counts = format!(
                 "{} admitted, {} refused with wait, {} missing",
