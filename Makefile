@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions deny docs clean
+.PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions deny docs clean
 .PHONY: check lint clippy test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
@@ -21,6 +21,7 @@ help:
 	@echo 'make cluster-demo  kill cores of such a cluster under load, and see that no device notices; a minute'
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
+	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
 	@echo 'make bench    costs beside mosquitto and a bare relay, in one run (ARGS="--quick" is shorter)'
 	@echo 'make million  a million sessions on this machine, with an HTML report (SESSIONS=50000 for fewer)'
 	@echo 'make scale-out  what operations cost each process with 1, 2 and 3 cores'
@@ -37,8 +38,11 @@ setup:
 	@tools/setup.sh $(setup_for)
 
 build: setup
-	@$(BUILD) --release -p heronry-node -p heronry-loadtest
+	@pgo=$$(tools/pgo/flags.sh); RUSTFLAGS="$${RUSTFLAGS:-} $$pgo"; $(BUILD) --release -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh release heronry heronry-loadtest
+
+pgo: setup
+	@tools/pgo/record.sh
 
 package: build
 	@tools/package.sh release
@@ -141,6 +145,7 @@ test-measuring:
 # What runs the broker elsewhere: the chart and its pods, alerts, the Debian package, the image.
 test-operations:
 	@tools/link-binaries.sh debug heronry heronry-loadtest
+	@tools/pgo/test.sh
 	@tools/test-alerts.sh
 	@export HERONRY_BIN=$$PWD/target/debug/heronry; tools/test-chart.sh && tools/test-chart.sh lives && tools/test-image.sh
 	@tools/test-package.sh dev

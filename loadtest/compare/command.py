@@ -1,4 +1,4 @@
-"""What bench.py, million.py and scale_out.py share: flags, Markdown tables, and where results are written."""
+"""What bench.py, million.py, scale_out.py and train.py share: flags, Markdown tables, and where results are written."""
 
 import argparse
 import json
@@ -20,11 +20,12 @@ PASSWORD = "secret"
 FAILURES = (RuntimeError, OSError, subprocess.SubprocessError)
 
 
-def parser(description: str | None) -> argparse.ArgumentParser:
+def parser(description: str | None, writes: bool = True) -> argparse.ArgumentParser:
     flags = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     flags.add_argument("--bin", type=programs, default=str(ROOT / "target/release"), help="directory of heronry and heronry-loadtest")
     flags.add_argument("--out", type=Path, default=ROOT / "target/reports", help="directory for the results (target/reports)")
-    flags.add_argument("--write", action="store_true", help="also replace the figures in the checkout: manual and capacity model")
+    if writes:
+        flags.add_argument("--write", action="store_true", help="also replace the figures in the checkout: manual and capacity model")
     return flags
 
 

@@ -1,4 +1,4 @@
-"""Small runs of million.py, scale_out.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
+"""Small runs of million.py, scale_out.py, train.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
 
 import argparse
 import dataclasses
@@ -57,6 +57,9 @@ class Runs(unittest.TestCase):
                          [(32, 2, 3), (80, 2, 3), (40, 2, 3)])
         self.assertIn("3 cores, 40 sessions", self.plan())
 
+    def test_the_load_for_the_execution_profile_is_carried(self) -> None:
+        self.script("train.py --seconds 0.3 --devices 40")
+
 
 class Scenarios(unittest.TestCase):
     def setUp(self) -> None:
@@ -74,6 +77,7 @@ class Scenarios(unittest.TestCase):
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload("xmpp-early")
         self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 5)
+        self.assertGreater(result["at_capacity"]["p50_us"], 0)
         due = 1.5 * result["capacity_per_second"] / 2
         self.assertAlmostEqual(result["phases"][1]["offered"], due, delta=4 + due / 10)
 
@@ -102,3 +106,7 @@ class Verdicts(unittest.TestCase):
         rounds = [{"cpu": cpu, "latency": {"p50_us": 10 * cpu}} for cpu in (90, 20, 21)]
         self.assertEqual(bench.median(rounds), {"cpu": 21, "latency": {"p50_us": 210}})
         self.assertEqual(bench.median([*rounds, {}]), {})
+
+    def test_phases_have_medians_but_a_loss_in_one_round_shows(self) -> None:
+        rounds = [{"phases": [{"refused": refused, "missing": missing}]} for refused, missing in ((9, 0), (1, 2), (5, 0))]
+        self.assertEqual(bench.median(rounds), {"phases": [{"refused": 5, "missing": 2}]})

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""The load by which the compiler optimizes the broker (`make pgo`): what fleets do, on a lone node and on a cluster. Nothing is measured.
+
+A broker that was built to count its branches leaves its counts in --out when it ends.
+"""
+
+import argparse
+import os
+import subprocess
+
+import command
+import host
+from cluster import EDGES, Cluster, say
+from servers import Heronry
+from testbed import SETTINGS
+
+TIMEOUT_SECONDS = 600
+SCRAM = "--mechanism SCRAM-SHA-1"
+TIMED = "--warm-up 0 --duration {seconds}"
+# Scenarios of `heronry-loadtest`, each with how its streams are encrypted.
+EVERYWHERE = [
+    (f"messages --pairs 20 {TIMED} {SCRAM}", "none"),
+    (f"messages --pairs {{some}} --window 4 --body-bytes 300 {TIMED} {SCRAM}", "direct"),
+    (f"telemetry --publishers {{some}} {TIMED} {SCRAM}", "none"),
+    (f"telemetry --publishers {{some}} --keep 0 {TIMED} {SCRAM}", "direct"),
+    (f"fanout --subscribers {{many}} {TIMED} {SCRAM}", "none"),
+    (f"room --occupants {{some}} --keep {TIMED} {SCRAM}", "direct"),
+    (f"login --users {{many}} --source-addresses 4 --duration {{seconds}} {SCRAM}", "none"),
+    (f"login --users {{some}} --contacts 3 --source-addresses 4 --duration {{seconds}} {SCRAM}", "direct"),
+    (f"steady --devices {{some}} --interval 0.01 --publish-every 2 --duration {{seconds}} {SCRAM}", "starttls"),
+    ("storm --sessions {many} --source-addresses 4 --settle 0", "starttls"),
+]
+LONE = [
+    (f"things --users {{some}} --things {{many}} --searches 20 --decisions {{many}} {SCRAM}", "none"),
+    (f"mqtt --pairs 20 {TIMED}", "none"),
+    (f"mqtt --pairs {{some}} --qos 1 {TIMED}", "direct"),
+]
+
+
+def offer(options: argparse.Namespace, scenario: str, tls: str, address: str) -> None:
+    scenario = scenario.format(seconds=options.seconds, many=options.devices, some=options.devices // 10)
+    say(f"  {scenario} --tls {tls}")
+    line = [options.bin / "heronry-loadtest", *scenario.split(), "--server", address, "--tls", tls, "--password-template", command.PASSWORD]
+    # The generator's counts are not the broker's.
+    done = subprocess.run(line, env=os.environ | {"LLVM_PROFILE_FILE": os.devnull}, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    if done.returncode != 0:
+        raise RuntimeError(done.stderr.strip())
+
+
+def check_ended(process: subprocess.Popen[bytes]) -> None:
+    if process.returncode != 0:
+        raise RuntimeError(f"a node has ended with status {process.returncode}, so its counts are missing")
+
+
+def lone_node(options: argparse.Namespace) -> None:
+    say("a lone node")
+    # A broker that counts is slow, and a refusal would end a scenario.
+    with Heronry(options.bin / "heronry", host.free_ports(5), mqtt=True, shard_limits={"commit_delay_target": "0s"}) as server:
+        server.start()
+        server.create_accounts(options.devices + 1, command.PASSWORD)
+        for scenario, tls in EVERYWHERE + LONE:
+            plain, direct = (server.port_mqtt, server.port_mqtt_tls) if scenario.startswith("mqtt") else (server.port, server.port_tls)
+            offer(options, scenario, tls, f"127.0.0.1:{direct if tls == 'direct' else plain}")
+    check_ended(server.process)
+
+
+def cluster(options: argparse.Namespace) -> None:
+    say("three cores and an edge")
+    with Cluster(options.bin / "heronry", edges=EDGES[:1], settings=SETTINGS) as nodes:
+        nodes.start()
+        nodes.create_accounts(options.devices + 1, command.PASSWORD)
+        for scenario, tls in EVERYWHERE:
+            offer(options, scenario, tls, nodes.nodes[EDGES[0]].listeners(tls == "direct")[0])
+    for node in nodes.nodes.values():
+        check_ended(node.process)
+
+
+def main(options: argparse.Namespace) -> bool:
+    host.raise_open_files()
+    os.environ["LLVM_PROFILE_FILE"] = str(options.out.resolve() / "%m.profraw")
+    lone_node(options)
+    cluster(options)
+    return True
+
+
+if __name__ == "__main__":
+    flags = command.parser(__doc__, writes=False)
+    flags.add_argument("--seconds", type=float, default=4, help="of each scenario (%(default)s)")
+    flags.add_argument("--devices", type=command.at_least(40), default=2000, help="of the largest scenarios (%(default)s)")
+    command.run(main, flags)
