@@ -200,7 +200,7 @@ class Bench:
 
 
 def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
-    """The median of each number in the results of a scenario, but all that is `missing`. Empty if any round has failed."""
+    """The median of each number in the results of a scenario; of `missing`, the sum. Empty if any round has failed."""
     def of(key: str) -> Any:
         values: list[Any] = [result.get(key) for result in rounds]
         if all(isinstance(value, dict) for value in values):

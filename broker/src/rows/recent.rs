@@ -1,6 +1,6 @@
 //! Applied rows that were read lately: what is busy is evaluated without asking the store.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
 use quick_cache::{
     DefaultHashBuilder, OptionsBuilder, Weighter,
@@ -20,10 +20,7 @@ const HOT: f64 = 0.5;
 const ROW_BYTES: u64 = 64;
 
 /// Rows as they are applied, or that there is none. True as long as nobody else writes: while the shard leads.
-pub(super) struct Recent {
-    rows: RefCell<Cache<Key, Option<Value>, Bytes>>,
-    was_read: Cell<bool>,
-}
+pub(super) struct Recent(RefCell<Cache<Key, Option<Value>, Bytes>>);
 
 #[derive(Clone)]
 struct Bytes;
@@ -47,17 +44,14 @@ impl Default for Recent {
             DefaultHashBuilder::default(),
             DefaultLifecycle::default(),
         );
-        Self {
-            rows: RefCell::new(cache),
-            was_read: Cell::new(false),
-        }
+        Self(RefCell::new(cache))
     }
 }
 
 impl std::fmt::Debug for Recent {
     /// Rows hold keys and messages: they are counted, not shown.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Recent({} rows)", self.rows.borrow().len())
+        write!(f, "Recent({} rows)", self.0.borrow().len())
     }
 }
 
@@ -65,7 +59,7 @@ impl Recent {
     /// A row is applied like that now. One that nobody has read is not remembered, for most are never read; but the order of items is, once,
     /// when they go.
     pub(super) fn note(&mut self, key: Key, value: Option<Value>) {
-        let rows = self.rows.get_mut();
+        let rows = self.0.get_mut();
         let is_order = is_of(&key, Table::PubsubItemOrder);
         if is_order && value.is_none() {
             rows.remove(&key);
@@ -80,8 +74,7 @@ impl Recent {
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Value>, RowsError>,
     ) -> Result<Option<Value>, RowsError> {
-        self.was_read.set(true);
-        if let Some(value) = self.rows.borrow().get(key) {
+        if let Some(value) = self.0.borrow().get(key) {
             return Ok(value.clone());
         }
         let value = read()?;
@@ -89,13 +82,8 @@ impl Recent {
             // It is published now, and then hardly asked for.
             return Ok(None);
         }
-        self.rows.borrow_mut().insert(Key::copy_from_slice(key), value.clone());
+        self.0.borrow_mut().insert(Key::copy_from_slice(key), value.clone());
         Ok(value)
-    }
-
-    /// Whether a row has been asked for since the last call.
-    pub(super) fn take_was_read(&mut self) -> bool {
-        self.was_read.take()
     }
 }
 

@@ -1,14 +1,9 @@
 //! The rows of a shard that leads: what it has in flight, what of the applied rows it remembers, and where the others are.
 
-use std::time::Duration;
-
 use super::overlay::{Overlay, Settled, View};
 use super::ranges::Ranges;
 use super::recent::Recent;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
-
-/// How long rows are remembered when none is read.
-const IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// The writes of batches in flight, and applied rows that were read lately. Nobody else writes these rows.
 #[derive(Debug, Default)]
@@ -16,8 +11,6 @@ pub struct WorkingRows {
     in_flight: Overlay,
     recent: Recent,
     ranges: Ranges,
-    /// The last tick before which a row was read, unless all have been forgotten since.
-    read_at: Option<Duration>,
 }
 
 impl WorkingRows {
@@ -36,15 +29,6 @@ impl WorkingRows {
             if let Settled::Is(value) = settled {
                 self.recent.note(key, value);
             }
-        }
-    }
-
-    /// Gives back the memory of the applied rows if none has been read for ten seconds. To be called some times a second.
-    pub fn tick(&mut self, elapsed: Duration) {
-        if self.recent.take_was_read() {
-            self.read_at = Some(elapsed);
-        } else if self.read_at.take_if(|read_at| elapsed >= *read_at + IDLE_MAX).is_some() {
-            (self.recent, self.ranges) = Default::default();
         }
     }
 
@@ -109,24 +93,6 @@ mod tests {
     fn put(key: &'static str, value: &'static str) -> Write {
         let (key, value) = row(key, value);
         Write::Put(key, value)
-    }
-
-    #[test]
-    fn an_idle_shard_forgets_the_rows_it_has_read_and_keeps_those_in_flight() {
-        let mut rows = WorkingRows::default();
-        let read = |rows: &WorkingRows, key: &str, stored| {
-            let applied = Applied(vec![row("00a", stored)]);
-            rows.over(&applied).row(key.as_bytes()).unwrap().unwrap()
-        };
-        rows.write(1, &put("00b", "in flight"));
-        for turn in 0..3 {
-            assert_eq!(read(&rows, "00a", if turn == 0 { "first" } else { "second" }), "first");
-            rows.tick(turn * IDLE_MAX);
-            rows.tick(turn * IDLE_MAX + IDLE_MAX / 2);
-        }
-        rows.tick(3 * IDLE_MAX);
-        assert_eq!(read(&rows, "00a", "second"), "second");
-        assert_eq!(read(&rows, "00b", "second"), "in flight");
     }
 
     #[test]

@@ -563,7 +563,6 @@ impl Shard {
                 self.run_mqtt(mqtt::Task::Tick, io);
                 self.tick_commands(io);
                 self.answer_late(io);
-                self.overlay.tick(io.elapsed);
             }
         }
     }
