@@ -1,0 +1,100 @@
+//! Durable effects, and their bytes in an outbox row.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::account::registration::keys::RegistrationEffect;
+use crate::mqtt;
+use crate::muc::dispatch::{Dispatch, Inbound};
+use crate::pubsub::effect::PubsubEffect;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Stanza;
+
+/// What one shard owes another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Durable {
+    /// This stanza is routed to its `to`.
+    Stanza(Arc<Stanza>),
+    /// A part of a registration with a key. Not below feature level 8.
+    Registration(Arc<RegistrationEffect>),
+    /// Pubsub nodes and the shards of their subscribers. Not below feature level 2.
+    Pubsub(Arc<PubsubEffect>),
+    /// What a room has for the clients of a shard. Not below feature level 8.
+    RoomDispatch(Arc<Dispatch>),
+    /// A stanza for a room. Not below feature level 8.
+    RoomInbound(Arc<Inbound>),
+    /// Routes and messages of MQTT. Not below feature level 8.
+    Mqtt(Box<mqtt::peer::MqttEffect>),
+    /// An account is gone: whoever gets its address next is nothing to anybody. Not below feature level 3.
+    Gone(BareJid),
+}
+
+/// What [`Durable::encode`] begins with that is no stanza: those begin with their version, 1.
+const PUBSUB: u8 = 2;
+const GONE: u8 = 3;
+const ROOM_DISPATCH: u8 = 10;
+pub(crate) const ROOM_INBOUND: u8 = 11;
+/// In outboxes only: a reference to the row of a dispatch.
+pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
+const REGISTRATION: u8 = 25;
+const MQTT: u8 = 80;
+
+impl Durable {
+    /// As bytes for rows and links.
+    pub fn encode(&self) -> Bytes {
+        match self {
+            Self::Stanza(stanza) => stanza.encode(),
+            Self::Registration(effect) => [vec![REGISTRATION], prost::Message::encode_to_vec(&**effect)]
+                .concat()
+                .into(),
+            Self::Pubsub(effect) => Self::pubsub_bytes(&effect.encode()),
+            Self::RoomDispatch(dispatch) => [vec![ROOM_DISPATCH], dispatch.encode_to_vec()].concat().into(),
+            Self::RoomInbound(inbound) => [vec![ROOM_INBOUND], inbound.encode_to_vec()].concat().into(),
+            Self::Mqtt(effect) => [vec![MQTT], effect.encode_to_vec()].concat().into(),
+            Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
+        }
+    }
+
+    /// The bytes of an effect of pubsub that is encoded already.
+    pub(crate) fn pubsub_bytes(effect: &[u8]) -> Bytes {
+        [&[PUBSUB], effect].concat().into()
+    }
+
+    /// The encoded effect of pubsub in these bytes, if it is one.
+    pub(crate) fn pubsub_in(bytes: &Bytes) -> Option<Bytes> {
+        (bytes.first() == Some(&PUBSUB)).then(|| bytes.slice(1..))
+    }
+
+    /// The effect of MQTT in these bytes, if it is one.
+    pub(crate) fn mqtt_in(bytes: &Bytes) -> Option<mqtt::peer::MqttEffect> {
+        bytes.first().filter(|kind| **kind == MQTT)?;
+        Message::decode(bytes.slice(1..)).ok()
+    }
+
+    /// Reads what [`Self::encode`] wrote; `None` when it is something else.
+    pub fn decode(bytes: Bytes) -> Option<Self> {
+        if let Some((&REGISTRATION, effect)) = bytes.split_first() {
+            return prost::Message::decode(effect)
+                .ok()
+                .map(Arc::new)
+                .map(Self::Registration);
+        }
+        if let Some((&GONE, account)) = bytes.split_first() {
+            return BareJid::parse(std::str::from_utf8(account).ok()?).ok().map(Self::Gone);
+        }
+        match bytes.first() {
+            Some(&ROOM_DISPATCH) => {
+                return Some(Self::RoomDispatch(Arc::new(Dispatch::decode(bytes.slice(1..)).ok()?)));
+            }
+            Some(&MQTT) => return Self::mqtt_in(&bytes).map(Box::new).map(Self::Mqtt),
+            Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
+            _ => {}
+        }
+        match Self::pubsub_in(&bytes) {
+            Some(effect) => PubsubEffect::decode(effect).map(Arc::new).map(Self::Pubsub),
+            None => Stanza::decode(bytes).ok().map(Arc::new).map(Self::Stanza),
+        }
+    }
+}

@@ -1,0 +1,386 @@
+//! Messages between an edge and a shard.
+
+use std::sync::Arc;
+
+use super::{Conn, Delivery, Fanout, Origin, SessionId};
+use crate::account::registration::keys::KeyRequest;
+use crate::federation::{Pair, Report};
+use crate::mqtt;
+use heronry_rows::Timestamp;
+use heronry_xmpp::jid::{BareJid, FullJid, Jid};
+use heronry_xmpp::sasl::{self, Credentials, ScramHash, ScramKeys};
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::stream::StreamError;
+use heronry_xmpp::xep::fast::{Granted, TokenRequest};
+use heronry_xmpp::xep::sm;
+
+/// From an edge to the shard of the account it serves.
+#[derive(Clone, Debug)]
+pub enum ToShard {
+    /// Asks for what is needed to verify this account's password; answered by [`ToEdge::Credentials`].
+    Credentials {
+        /// Where the answer goes.
+        conn: Conn,
+        /// Whose.
+        account: BareJid,
+        /// The hash of the chosen mechanism; `None` for PLAIN: any key the account has.
+        hash: Option<ScramHash>,
+    },
+    /// XEP-0077: asks for a new account; answered by [`ToEdge::Registered`]. Asked again with the same keys it is the same request.
+    Register {
+        /// Where the answer goes.
+        conn: Conn,
+        /// Its address.
+        account: BareJid,
+        /// Keys made of its password.
+        keys: Box<[ScramKeys]>,
+    },
+    /// A step of a registration with a key; answered by [`ToEdge::Redeemed`]. Not below feature level 8.
+    Redeem {
+        /// Where the answer goes.
+        conn: Conn,
+        /// Which step.
+        request: Box<KeyRequest>,
+    },
+    /// Keys of an account's password for hash functions that it has none for (XEP-0480); nobody waits for an answer. Not below feature
+    /// level 3.
+    AddKeys {
+        /// Whose.
+        account: BareJid,
+        /// The version of the credentials that they belong to.
+        version: u64,
+        /// The keys.
+        keys: Box<[ScramKeys]>,
+    },
+    /// XEP-0484: has a token verified or made; answered by [`ToEdge::Token`]. Not below feature level 3.
+    Token {
+        /// Where the answer goes.
+        conn: Conn,
+        /// What is wanted.
+        request: Box<TokenRequest>,
+    },
+    /// Asks for a session; answered by [`ToEdge::Bound`].
+    Bind {
+        /// The authenticated connection.
+        conn: Conn,
+        /// The authenticated account.
+        account: BareJid,
+        /// The resource asked for; the account chooses when absent (RFC 6120 §7.6).
+        resource: Option<Box<str>>,
+        /// The version of the credentials that were verified.
+        version: u64,
+        /// The resource is the client's own name (XEP-0386 §3.2.1): whoever has it is a former connection of the very client. Not below
+        /// feature level 3.
+        own: bool,
+        /// XEP-0198 §9.1: stream management begins with the session. Not below feature level 3.
+        enable: Option<sm::Enable>,
+        /// The session has carbons from the beginning (XEP-0386). Not below feature level 3.
+        carbons: bool,
+    },
+    /// XEP-0198 §5: asks for a former session; answered by [`ToEdge::Resumed`].
+    Resume {
+        /// The authenticated connection.
+        conn: Conn,
+        /// The authenticated account.
+        account: BareJid,
+        /// The version of the credentials that were verified.
+        version: u64,
+        /// The SM-ID of the former stream.
+        previd: Box<str>,
+        /// How many stanzas the device has handled.
+        h: u32,
+    },
+    /// XEP-0198 §3: asks for stream management; the edge reads no further until [`ToEdge::Managed`].
+    Enable {
+        /// The session's connection.
+        conn: Conn,
+        /// Which session.
+        session: SessionId,
+        /// The last frame before `<enable/>`: the device's count starts after it.
+        base: u64,
+        /// Whether the session shall be resumable.
+        resume: bool,
+        /// The resumption time the device would like, in seconds.
+        max: Option<u32>,
+    },
+    /// One stanza of the device.
+    Submit {
+        /// The session's connection.
+        conn: Conn,
+        /// Which session.
+        session: SessionId,
+        /// Its number, from 1.
+        frame: u64,
+        /// Up to where the edge has heard that frames are accepted.
+        settled: u64,
+        /// Whether the edge sent it before, to whoever led then.
+        repeat: bool,
+        /// The stanza.
+        stanza: Arc<Stanza>,
+        /// What the edge found out about it.
+        finding: Option<Box<Finding>>,
+    },
+    /// How far deliveries have come.
+    Progress {
+        /// The session's connection.
+        conn: Conn,
+        /// Which session.
+        session: SessionId,
+        /// The last delivery that is at the edge.
+        received: u64,
+        /// The last delivery the core may forget: written to the socket or, under XEP-0198, acknowledged by the device.
+        released: u64,
+        /// Deliveries the edge dropped as repeats: they do not count for the device.
+        voided: Vec<u64>,
+        /// Whether the device is inactive (XEP-0352).
+        inactive: bool,
+    },
+    /// The socket is gone; answered by [`ToEdge::Detached`].
+    Detach {
+        /// The connection that was.
+        conn: Conn,
+        /// Which session.
+        session: SessionId,
+        /// The last delivery the core may forget.
+        released: u64,
+        /// Deliveries the edge dropped as repeats.
+        voided: Vec<u64>,
+        /// Whether the device closed its stream (RFC 6120 §4.4) or a stream error did: then there is nothing to resume.
+        clean: bool,
+    },
+    /// News of a stream with another server. Not below feature level 8.
+    Federation {
+        /// The stream's connection.
+        conn: Conn,
+        /// The news.
+        report: Box<Report>,
+    },
+    /// What an MQTT client wants. Not below feature level 8.
+    Mqtt {
+        /// Its connection.
+        conn: Conn,
+        /// The request.
+        request: Box<mqtt::link::Request>,
+    },
+    /// The answer to [`ToEdge::Lead`]: everything this edge holds of the shard.
+    Attach {
+        /// Its sessions, a part of them.
+        sessions: Vec<Attachment>,
+        /// Connections that wait for an answer to bind or resume, and will ask again.
+        asking: Vec<Conn>,
+        /// Whether this is the last part.
+        last: bool,
+    },
+}
+
+/// What an edge finds out about a stanza before the shard evaluates it in its turn.
+#[derive(Clone, Debug)]
+pub enum Finding {
+    /// It cannot be processed, and why: it is answered, and counts like any other.
+    Refused(StanzaError),
+    /// It changes the password (XEP-0077 §3.3) to the one of these keys; the stanza does not say it any more.
+    NewPassword(Box<[ScramKeys]>),
+}
+
+/// One session as its edge knows it: what is not replicated, so that whoever leads next can go on.
+#[derive(Clone, Debug)]
+pub struct Attachment {
+    /// Which session.
+    pub session: SessionId,
+    /// Its connection at this edge.
+    pub conn: Conn,
+    /// Its address.
+    pub full: FullJid,
+    /// Frames up to here were accepted, as far as the edge has heard.
+    pub accepted: u64,
+    /// The last delivery that reached the edge.
+    pub received: u64,
+    /// Deliveries up to here may be forgotten.
+    pub released: u64,
+    /// XEP-0198: what the device had acknowledged at `released`.
+    pub acknowledged: u32,
+    /// What the device has been sent lately: rows of it that are left are done with.
+    pub seen: Vec<Origin>,
+    /// The deliveries after `released`, without those dropped as repeats.
+    pub unreleased: Vec<Delivery>,
+    /// The device's last presence without a `to`, while it is available (RFC 6121 §4.2).
+    pub presence: Option<Arc<Stanza>>,
+    /// What else the device has said, as the shard last put it.
+    pub flags: Option<Arc<SessionFlags>>,
+}
+
+/// What a device has said in this session besides its presence. Not replicated: the edge keeps what the shard tells it
+/// ([`ToEdge::Remember`]) and hands it to the next leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SessionFlags {
+    /// It asked for the roster: it gets roster pushes (RFC 6121 §2.1.6).
+    pub roster: bool,
+    /// It asked for the block list: it gets pushes of blocks (XEP-0191 §3.3).
+    pub blocklist: bool,
+    /// It retrieves stored messages itself (XEP-0013).
+    pub retrieves_stored: bool,
+    /// It is inactive (XEP-0352). Kept only for accounts with push notifications, and not beyond the socket.
+    pub inactive: bool,
+    /// It wants copies of what the account's other resources send and receive (XEP-0280 §4).
+    pub carbons: bool,
+    /// To whom it has sent presence of its own accord (RFC 6121 §4.6).
+    pub directed: Vec<Jid>,
+    /// What it wants to be notified of; `None` until that is known.
+    pub interests: Option<Interests>,
+}
+
+/// The pubsub nodes that a device wants to be notified of, whosever they are (XEP-0060 §9.2).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interests {
+    /// Their ids, in their order.
+    pub nodes: Arc<[Box<str>]>,
+    /// Since when that is known, in the shard's time. What it was notified of before, the device gets as a last item.
+    pub since: Timestamp,
+}
+
+/// What a bound or resumed session starts with at its edge.
+#[derive(Clone, Debug)]
+pub struct Binding {
+    /// Which session.
+    pub session: SessionId,
+    /// Its address.
+    pub full: FullJid,
+    /// The last accepted frame: the device's next stanza is the one after.
+    pub accepted: u64,
+    /// The last delivery that needs no repeating.
+    pub released: u64,
+    /// XEP-0198, on a session that is resumed or begins with it.
+    pub managed: Option<Managed>,
+    /// The last presence without a `to`, while available.
+    pub presence: Option<Arc<Stanza>>,
+    /// What else the device has said, on a resumed session or together with its authentication.
+    pub flags: Option<Arc<SessionFlags>>,
+    /// What the device was given lately at its former edges.
+    pub given: Vec<Origin>,
+}
+
+/// XEP-0198 as agreed for a session.
+#[derive(Clone, Debug)]
+pub struct Managed {
+    /// The SM-ID for the device; absent when the session cannot be resumed.
+    pub id: Option<Box<str>>,
+    /// How long the session outlives its socket, in seconds.
+    pub max: u32,
+    /// The frame after which the device's stanzas count.
+    pub base: u64,
+    /// How many of our stanzas the device had acknowledged at [`Binding::released`].
+    pub acknowledged: u32,
+}
+
+/// Why a session was not resumed (XEP-0198 §5).
+#[derive(Clone, Debug)]
+pub struct ResumeRefused {
+    /// The condition within `<failed/>`.
+    pub error: StanzaError,
+    /// How many of the device's stanzas had been handled, when that is still known.
+    pub h: Option<u32>,
+}
+
+/// From a shard to an edge.
+#[derive(Clone, Debug)]
+pub enum ToEdge {
+    /// A new term begins: attach. Nothing else is accepted until [`Self::Leading`].
+    Lead,
+    /// All edges have attached: send what is unanswered, then go on.
+    Leading,
+    /// Answers [`ToShard::Credentials`].
+    Credentials {
+        /// Who asked.
+        conn: Conn,
+        /// The answer.
+        credentials: Box<Credentials>,
+    },
+    /// Answers [`ToShard::Register`]: committed, or refused.
+    Registered {
+        /// Who asked.
+        conn: Conn,
+        /// Done, or the error of XEP-0077 §3.1.
+        result: Result<(), StanzaError>,
+    },
+    /// Answers [`ToShard::Redeem`].
+    Redeemed {
+        /// Who asked.
+        conn: Conn,
+        /// The key's secret for [`KeyRequest::Look`], empty for the other steps; or the refusal.
+        result: Result<String, StanzaError>,
+    },
+    /// Answers [`ToShard::Token`]: committed, or refused.
+    Token {
+        /// Who asked.
+        conn: Conn,
+        /// What came of it, or why nothing (RFC 6120 §6.5).
+        result: Result<Box<Granted>, sasl::Condition>,
+    },
+    /// Answers [`ToShard::Bind`]: committed, or refused.
+    Bound {
+        /// Who asked.
+        conn: Conn,
+        /// The session, or the error of RFC 6120 §7.6.2, §7.7.2.
+        result: Result<Box<Binding>, StanzaError>,
+    },
+    /// Answers [`ToShard::Resume`]; what is unacknowledged follows as deliveries.
+    Resumed {
+        /// Who asked.
+        conn: Conn,
+        /// The session, or why not.
+        result: Result<Box<Binding>, ResumeRefused>,
+    },
+    /// Answers [`ToShard::Enable`]; deliveries after it count.
+    Managed {
+        /// Who asked.
+        conn: Conn,
+        /// What was agreed.
+        managed: Managed,
+    },
+    /// The longest prefix of frames that is accepted, for each of these connections.
+    Accepted(Vec<(Conn, u64)>),
+    /// A stanza for the device.
+    Deliver {
+        /// Its connection.
+        conn: Conn,
+        /// The stanza and its number.
+        delivery: Delivery,
+    },
+    /// A stanza for many devices.
+    Fanout(Box<Fanout>),
+    /// What the device has said, to be attached with its session.
+    Remember {
+        /// Its connection.
+        conn: Conn,
+        /// In place of what was to be remembered before; `None` for nothing.
+        flags: Option<Arc<SessionFlags>>,
+    },
+    /// Asks for a stream to another server; answered by [`ToShard::Federation`]. Not below feature level 8.
+    Dial(Box<Pair>),
+    /// Another stream carries the queue that this one has offered to carry. Not below feature level 8.
+    Declined {
+        /// The stream's connection.
+        conn: Conn,
+    },
+    /// For an MQTT client. Not below feature level 8.
+    Mqtt {
+        /// Its connection.
+        conn: Conn,
+        /// An answer or a delivery.
+        notice: Box<mqtt::link::Notice>,
+    },
+    /// For many MQTT clients. Not below feature level 8.
+    MqttFanout(Box<mqtt::link::Fanout>),
+    /// Answers [`ToShard::Detach`]: the edge may forget the session.
+    Detached {
+        /// The connection that was.
+        conn: Conn,
+    },
+    /// Ends the stream; the session is no longer this connection's.
+    Close {
+        /// Its connection.
+        conn: Conn,
+        /// What the device is told.
+        error: StreamError,
+    },
+}
