@@ -12,6 +12,7 @@ pub mod bosh;
 mod bound;
 mod changing;
 mod component;
+mod config;
 pub(crate) mod forged;
 mod inactive;
 pub mod mqtt;
@@ -24,126 +25,17 @@ mod silence;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use config::{Config, EdgeLimits, Patience};
+
 use crate::link::{Attachment, Conn, Finding, ShardId, Term, ToEdge, ToShard};
 use bound::Bound;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::Random;
 use heronry_xmpp::sasl::{ChannelBindings, Condition, Mechanism, PasswordDone, PasswordJob, ScramKeys};
 use heronry_xmpp::stanza::StanzaError;
-use heronry_xmpp::stream::{NegotiationPhase, Responder, ResponderConfig, StreamError};
+use heronry_xmpp::stream::{NegotiationPhase, Responder, StreamError};
 use heronry_xmpp::xml::{Frame, Limits, XmlError};
 use negotiating::Negotiating;
-
-/// What an edge's connections share.
-#[derive(Clone)]
-pub struct Config {
-    /// How streams are negotiated.
-    pub responder: Arc<ResponderConfig>,
-    /// Bounds.
-    pub limits: EdgeLimits,
-    /// Where devices are asked to come back to when their connection breaks: `host:port` (XEP-0198 §5). `None`: anywhere.
-    pub location: Option<Box<str>>,
-}
-
-/// Bounds on what an edge does and keeps for one connection.
-#[derive(Clone, Debug)]
-pub struct EdgeLimits {
-    /// Frames that are not accepted yet. Full: the socket is not read. At most 32.
-    pub frames_max: usize,
-    /// Bytes of those frames. Full: the socket is not read.
-    pub frames_bytes_max: usize,
-    /// Bytes released before the shard is told at once; a tick tells it otherwise.
-    pub progress_bytes: usize,
-    /// How long the device may take for each part of a negotiation.
-    pub patience: Patience,
-    /// How long a shard may take to answer a request of the negotiation. Then: `temporary-auth-failure`, or a bind or resume
-    /// error of type wait.
-    pub answer_timeout: Duration,
-    /// How long a device may wait for its shard when nobody leads it. Then its socket is closed, to try elsewhere. A device that waits for
-    /// nothing and could go on with its session elsewhere keeps its socket for half of the time in which it could.
-    pub orphan_timeout: Duration,
-    /// How long an acknowledgement the device asked for may wait for frames to be accepted (XEP-0198 §4).
-    pub acknowledge_timeout: Duration,
-    /// Bytes of presence and chat states that came while a device is inactive and wait until it is not (XEP-0352); less than the
-    /// credit of a session. Full: everything is written, and waiting begins anew. 0: nothing waits.
-    pub held_bytes_max: usize,
-    /// How long nothing may be said on a stream, by neither side, until it carries a space (RFC 6120 §4.6.1): then the device's operating system
-    /// acknowledges it, or the connection turns out to be lost. Zero: for ever.
-    pub probe_after: Duration,
-    /// How long a device may say nothing, not even white space, until it is asked whether it is there (XEP-0199; `<r/>` under XEP-0198).
-    /// Zero: for ever.
-    pub ping_after: Duration,
-    /// How long it may take to answer. Then its stream ends, and its session may be resumed.
-    pub ping_timeout: Duration,
-}
-
-impl Default for EdgeLimits {
-    fn default() -> Self {
-        Self {
-            frames_max: 32,
-            frames_bytes_max: 32 << 10,
-            progress_bytes: 16 << 10,
-            patience: Patience::default(),
-            answer_timeout: Duration::from_secs(5),
-            orphan_timeout: Duration::from_secs(30),
-            acknowledge_timeout: Duration::from_secs(1),
-            held_bytes_max: 32 << 10,
-            probe_after: Duration::from_secs(10 * 60),
-            ping_after: Duration::from_secs(20 * 60),
-            ping_timeout: Duration::from_secs(60),
-        }
-    }
-}
-
-/// How long a device may take for each part of a negotiation, however many bytes it sends meanwhile. Then, or a little later
-/// ([`Patience::staggered`]), it gets `connection-timeout` (RFC 6120 §4.9.3.4).
-#[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// For a stream header.
-    pub header: Duration,
-    /// For a TLS handshake. Nothing is said when it is over: there is no stream to say it on.
-    pub handshake: Duration,
-    /// From the features to the beginning of TLS or of an authentication.
-    pub features: Duration,
-    /// For each answer in an authentication.
-    pub step: Duration,
-    /// From authentication to a request for a session.
-    pub binding: Duration,
-}
-
-impl Default for Patience {
-    fn default() -> Self {
-        Self {
-            header: Duration::from_secs(10),
-            handshake: Duration::from_secs(10),
-            features: Duration::from_secs(20),
-            // A small device may need long to derive its keys.
-            step: Duration::from_secs(20),
-            binding: Duration::from_secs(15),
-        }
-    }
-}
-
-impl Patience {
-    /// How long this connection may take: up to an eighth longer than `time`. Those that came together are not all ended together then, for
-    /// that would take long enough to be noticed by others.
-    pub fn staggered(time: Duration, conn: Conn) -> Duration {
-        const STEPS: u64 = 64;
-        time + time * (conn.0 % STEPS) as u32 / (STEPS as u32 * 8)
-    }
-
-    fn with(&self, phase: NegotiationPhase) -> Option<Duration> {
-        match phase {
-            NegotiationPhase::Header => Some(self.header),
-            NegotiationPhase::Handshake => Some(self.handshake),
-            NegotiationPhase::Features => Some(self.features),
-            NegotiationPhase::Step => Some(self.step),
-            NegotiationPhase::Binding => Some(self.binding),
-            // Those have deadlines of their own.
-            NegotiationPhase::Ours => None,
-        }
-    }
-}
 
 /// What is known of the shards.
 pub trait Shards {

@@ -1,7 +1,11 @@
-//! A connection with a session: frames in, deliveries out, stream management (XEP-0198).
+//! A connection with a session: frames in, deliveries out.
+
+mod deadlines;
+mod management;
 
 use std::sync::Arc;
-use std::time::Duration;
+
+pub(super) use management::enabled;
 
 use super::changing::{self, Change};
 use super::component;
@@ -9,23 +13,20 @@ use super::forged::without_forged;
 use super::inactive::can_wait;
 use super::outgoing::{Outgoing, Progress};
 use super::pending::{Pending, UnacceptedFrame};
-use super::silence::{Silence, Verdict};
+use super::silence::Silence;
 use super::{Config, EdgeLimits, End, Io, Output};
-use crate::account::ping;
 use crate::lazy_box::LazyBox;
 use crate::link::{
-    Addressee, Attachment, Binding, Conn, Delivery, Finding, Managed, Origin, SessionFlags, SessionId, ShardId, ToEdge,
-    ToShard,
+    Addressee, Attachment, Binding, Conn, Delivery, Finding, Origin, SessionFlags, SessionId, ShardId, ToEdge, ToShard,
 };
 use crate::session::{GIVEN_MAX, Repeats};
-use heronry_xmpp::jid::{BareJid, FullJid, Jid};
-use heronry_xmpp::random::token;
+use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::sasl::{self, PasswordJob};
-use heronry_xmpp::stanza::{Condition, IqType, Kind, Parsed, PresenceType, Stanza};
+use heronry_xmpp::stanza::{Condition, Kind, Parsed, PresenceType, Stanza};
 use heronry_xmpp::stream::StreamError;
 use heronry_xmpp::xep::csi::ClientState;
-use heronry_xmpp::xep::sm::{self, Counter, Nonza};
-use heronry_xmpp::xml::{Element, Frame, StreamPrefixes};
+use heronry_xmpp::xep::sm::Nonza;
+use heronry_xmpp::xml::{Frame, StreamPrefixes};
 
 /// A session at its edge.
 pub(super) struct Bound {
@@ -62,7 +63,7 @@ impl Bound {
         io: &Io<'_>,
     ) -> Self {
         let acknowledged = binding.managed.as_ref().map(|managed| managed.acknowledged);
-        let resumable_for = binding.managed.as_ref().map_or(0, resumable_for);
+        let resumable_for = binding.managed.as_ref().map_or(0, management::resumable_for);
         let mut outgoing = Outgoing::after(binding.released, acknowledged);
         outgoing.written(io.taken);
         Self {
@@ -235,82 +236,6 @@ impl Bound {
         }
     }
 
-    fn nonza(&mut self, conn: Conn, nonza: Nonza, io: &mut Io<'_>) -> Result<(), End> {
-        match nonza {
-            Nonza::Enable(_) if self.managed.is_some() => {
-                // XEP-0198 §3 would also have the stream end, which helps nobody: its session is managed, as the client wants it.
-                self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io);
-            }
-            // It could not be told.
-            Nonza::Enable(_) if self.mute => {}
-            Nonza::Enable(enable) => {
-                self.pending.make_mut().enabling = Some(enable);
-                self.enable(conn, io);
-            }
-            Nonza::Resume(_) => self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io),
-            Nonza::Request if self.managed.is_none() => {
-                self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io);
-            }
-            Nonza::Request => self.acknowledge(io),
-            Nonza::Ack(ack) if self.managed.is_some() => {
-                self.outgoing.acknowledge(ack.h).map_err(StreamError::from)?;
-            }
-            // Counting has not begun.
-            Nonza::Ack(_) => {}
-            Nonza::Enabled(_) | Nonza::Resumed(_) | Nonza::Failed(_) => {
-                return Err(StreamError::unsupported_stanza_type().into());
-            }
-        }
-        Ok(())
-    }
-
-    fn enable(&mut self, conn: Conn, io: &mut Io<'_>) {
-        let Some(enable) = self.pending.enabling else { return };
-        let base = self.last_frame();
-        let (session, resume, max) = (self.session, enable.resume, enable.max_seconds);
-        self.send(
-            ToShard::Enable {
-                conn,
-                session,
-                base,
-                resume,
-                max,
-            },
-            io,
-        );
-        self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
-    }
-
-    /// XEP-0198 §4: `<r/>` is answered at once, or as soon as what came before it is accepted.
-    fn acknowledge(&mut self, io: &mut Io<'_>) {
-        let last = self.last_frame();
-        if last == self.accepted && self.pending.asked.is_none() {
-            return self.write_ack(io);
-        }
-        self.pending.make_mut().asked.get_or_insert((last, io.elapsed)).0 = last;
-        self.answer_request(false, io);
-    }
-
-    /// An answer that cannot wait (`now`) is followed by an unrequested one (XEP-0198 §4): a quiet device may not ask again for hours.
-    fn answer_request(&mut self, now: bool, io: &mut Io<'_>) {
-        let Some(pending) = self.pending.get_mut() else { return };
-        let owed = pending.owes_ack.take_if(|frame| *frame <= self.accepted);
-        let asked = pending.asked.take_if(|(frame, _)| now || *frame <= self.accepted);
-        if let Some((frame, _)) = asked.filter(|(frame, _)| *frame > self.accepted) {
-            pending.owes_ack = Some(frame);
-        }
-        if owed.is_some() || asked.is_some() {
-            self.write_ack(io);
-        }
-    }
-
-    fn write_ack(&self, io: &mut Io<'_>) {
-        if let Some(base) = self.managed {
-            let h = Counter(self.accepted.saturating_sub(base) as u32);
-            self.write_nonza(&Nonza::Ack(sm::Ack { h }), io);
-        }
-    }
-
     pub(super) fn from_shard(
         &mut self,
         conn: Conn,
@@ -395,12 +320,6 @@ impl Bound {
         self.outgoing.sent(delivery, io.put_out());
     }
 
-    fn write_nonza(&self, nonza: &Nonza, io: &mut Io<'_>) {
-        if !self.mute {
-            nonza.write(io.bytes);
-        }
-    }
-
     /// The stream's end has been written, or its socket is gone.
     pub(super) fn falls_silent(&mut self) {
         self.mute = true;
@@ -434,21 +353,6 @@ impl Bound {
         }
     }
 
-    fn managed(&mut self, managed: &Managed, config: &Config, io: &mut Io<'_>) {
-        if self.pending.make_mut().enabling.take().is_none() {
-            return;
-        }
-        if self.pending.frames.is_empty() {
-            self.pending.make_mut().waits_since = None;
-        }
-        // The shard gave these before: they do not count.
-        self.write_held(io);
-        self.outgoing.count_from_here();
-        self.managed = Some(managed.base);
-        self.resumable_for = resumable_for(managed);
-        self.write_nonza(&Nonza::Enabled(enabled(managed, config)), io);
-    }
-
     pub(super) fn written(&mut self, conn: Conn, config: &Config, bytes: u64, io: &mut Io<'_>) {
         if self.outgoing.written(bytes) {
             self.silence.note_sent(io.elapsed);
@@ -467,96 +371,6 @@ impl Bound {
         if tell || self.outgoing.untold_bytes() >= config.limits.progress_bytes {
             self.tell(conn, io);
         }
-    }
-
-    pub(super) fn tick(&mut self, conn: Conn, config: &Config, io: &mut Io<'_>) {
-        let timeout = config.limits.acknowledge_timeout;
-        let asked = self.pending.asked;
-        if asked.is_some_and(|(_, since)| io.elapsed.saturating_sub(since) >= timeout) {
-            self.answer_request(true, io);
-        }
-        if self.outgoing.has_news() {
-            self.tell(conn, io);
-        }
-        self.repeats.take_if(|repeats| repeats.is_stale(io.elapsed));
-        self.pending.shrink();
-        self.outgoing.shrink();
-    }
-
-    /// Something has come from the device.
-    pub(super) fn record_activity(&mut self, now: Duration) {
-        self.silence.ends(now);
-    }
-
-    /// When nothing has been said for too long, sees whether the device is there. Says whether it is not.
-    pub(super) fn is_gone(&mut self, config: &Config, io: &mut Io<'_>) -> bool {
-        if self.mute {
-            return false;
-        }
-        match self.silence.judge(io.elapsed, &config.limits) {
-            Verdict::Wait => {}
-            Verdict::Probe => io.bytes.push(b' '),
-            Verdict::Ask if self.managed.is_some() => self.write_nonza(&Nonza::Request, io),
-            Verdict::Ask => self.ping(config, io),
-            Verdict::Gone => return true,
-        }
-        false
-    }
-
-    /// XEP-0199 §4.1. Whatever the device answers, it is there.
-    fn ping(&self, config: &Config, io: &mut Io<'_>) {
-        let ping = Element::new("ping", ping::NS);
-        let mut ping = Stanza::iq(IqType::Get, token(io.random), Some(&ping)).with_to(&self.full);
-        ping.from = BareJid::new(None, self.full.domain()).ok().map(Jid::from);
-        if self.is_component() {
-            ping.to = ping.from.take();
-            ping.from = config.responder.domains.first().map(Jid::from);
-        }
-        ping.write(io.bytes);
-    }
-
-    /// From now on the shard is waited for.
-    pub(super) fn waits_from(&mut self, elapsed: Duration) {
-        self.pending.make_mut().waits_since = Some(elapsed);
-    }
-
-    /// Whether the shard has not answered for too long.
-    pub(super) fn is_orphan(&self, config: &Config, io: &Io<'_>) -> bool {
-        self.orphaned_at(&config.limits).is_some_and(|at| io.elapsed >= at)
-    }
-
-    /// Whether a device that waits for nothing is better off at another edge when nobody is known to have led its shard for `time`. Perhaps
-    /// that is so for this edge only. Then its session can be resumed elsewhere, and half of the time for that is left.
-    pub(super) fn waits_in_vain(&self, time: Duration) -> bool {
-        time >= Duration::from_secs(self.resumable_for.into()) / 2
-    }
-
-    /// When nobody will ask any more for a session that has lost its socket: it could not be resumed if somebody did.
-    pub(super) fn given_up_at(&self, clean: bool, limits: &EdgeLimits) -> Option<Duration> {
-        let resumable_for = if clean { 0 } else { self.resumable_for };
-        let keep = Duration::from_secs(resumable_for.into()).max(limits.orphan_timeout);
-        self.pending.waits_since.map(|since| since + keep)
-    }
-
-    /// When the shard will have been waited for for too long.
-    pub(super) fn orphaned_at(&self, limits: &EdgeLimits) -> Option<Duration> {
-        self.pending.waits_since.map(|since| since + limits.orphan_timeout)
-    }
-
-    /// When time matters next. What the shard has accepted, and what it has not been told, is seen to soon: buffers are given back then.
-    pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
-        let can_shrink = self.pending.can_shrink() || self.outgoing.can_shrink();
-        if !self.pending.frames.is_empty() || self.outgoing.has_news() || can_shrink {
-            return Some(Duration::ZERO);
-        }
-        let asked = self.pending.asked;
-        let deadlines = [
-            asked.map(|(_, since)| since + limits.acknowledge_timeout),
-            self.orphaned_at(limits),
-            self.repeats.as_ref().map(|repeats| repeats.stale_at()),
-            self.silence.deadline(limits).filter(|_| !self.mute),
-        ];
-        deadlines.into_iter().flatten().min()
     }
 
     fn tell(&mut self, conn: Conn, io: &mut Io<'_>) {
@@ -645,21 +459,5 @@ impl Bound {
         if self.pending.waits_since.is_some() {
             self.waits_from(io.elapsed);
         }
-    }
-}
-
-/// How long a session may be resumed, in seconds.
-fn resumable_for(managed: &Managed) -> u32 {
-    managed.id.as_ref().map_or(0, |_| managed.max)
-}
-
-/// What the device is told of stream management as it was agreed (XEP-0198 §3).
-pub(super) fn enabled(managed: &Managed, config: &Config) -> sm::Enabled {
-    let resume = managed.id.is_some();
-    sm::Enabled {
-        id: managed.id.clone(),
-        resume,
-        max_seconds: resume.then_some(managed.max),
-        location: config.location.clone().filter(|_| resume),
     }
 }
