@@ -25,6 +25,7 @@ mod consequences;
 mod deliver;
 mod detach;
 mod displacement;
+mod drain;
 pub(crate) mod durable;
 mod executed;
 mod former_leader;
