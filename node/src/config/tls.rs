@@ -1,0 +1,86 @@
+//! `[tls]`: certificates and protocol versions.
+
+use std::{path::PathBuf, time::Duration};
+
+use heronry_gateway::units;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `[tls]`: encryption of client connections.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Tls {
+    /// Whether clients must use TLS before they authenticate.
+    pub required: bool,
+    /// File with the server's certificate and those between it and the authority (PEM or DER). Without it the broker signs one itself
+    /// and keeps it in the data directory, which is good for trying out and nothing else.
+    #[schemars(with = "Option<units::Path>")]
+    pub certificate: Option<PathBuf>,
+    /// File with the private key of `certificate` (PEM or DER, not encrypted); it may be the same file.
+    #[schemars(with = "Option<units::Path>")]
+    pub key: Option<PathBuf>,
+    /// Files with further certificates, for `domains` that `certificate` is not for. Each holds a chain and its private key (PEM). A
+    /// client sees the first one for the domain that it wants, and `certificate` when there is none.
+    #[schemars(with = "Vec<units::Path>")]
+    pub further_certificates: Vec<PathBuf>,
+    /// The oldest version of TLS that is spoken: `1.2` or `1.3`. Of 1.2 only what RFC 9325 recommends: forward secrecy,
+    /// authenticated encryption, extended master secret.
+    pub min_version: TlsVersion,
+    /// File with certificates (PEM) of authorities that vouch for clients. With it clients are asked for a certificate, and who shows one
+    /// logs in without a password (SASL EXTERNAL): as the account that its `xmppAddr` names, or, without any, as `lamp@example.org` for
+    /// the host name `lamp.example.org`. Its subject is not looked at. A certificate of anybody else ends the connection.
+    #[schemars(with = "Option<units::Path>")]
+    pub client_ca: Option<PathBuf>,
+    /// File with those authorities' lists of revoked certificates (PEM). With it a certificate whose authority has no list there is refused,
+    /// too.
+    #[schemars(with = "Option<units::Path>")]
+    pub client_crl: Option<PathBuf>,
+    /// What becomes of clients with a certificate when their authority's list in `client_crl` has run out: `accept` lets those log in who are not
+    /// in it, and those who were revoked since; `refuse` ends their connections and takes no new ones until there is another list. Both are logged.
+    pub client_crl_expired: ExpiredList,
+    /// How often the files above are looked at. When they have changed, new connections see the new certificate and
+    /// nobody is disconnected; what cannot be used is logged, and the former certificate stays. SIGHUP has them looked at at
+    /// once.
+    #[serde(with = "units::duration")]
+    #[schemars(with = "units::Time")]
+    pub check_interval: Duration,
+}
+
+impl Default for Tls {
+    fn default() -> Self {
+        Self {
+            required: true,
+            certificate: None,
+            key: None,
+            further_certificates: Vec::new(),
+            min_version: TlsVersion::Tls12,
+            client_ca: None,
+            client_crl: None,
+            client_crl_expired: ExpiredList::Accept,
+            check_interval: Duration::from_secs(60),
+        }
+    }
+}
+
+/// What a list of revoked certificates is worth that has run out (RFC 5280 §5.1.2.5).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+#[serde(rename_all = "lowercase")]
+pub enum ExpiredList {
+    /// It says who was revoked until then.
+    Accept,
+    /// Nothing: nobody is known not to be revoked.
+    Refuse,
+}
+
+/// A version of TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub enum TlsVersion {
+    /// RFC 5246.
+    #[serde(rename = "1.2")]
+    Tls12,
+    /// RFC 8446.
+    #[serde(rename = "1.3")]
+    Tls13,
+}
