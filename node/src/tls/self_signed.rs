@@ -58,3 +58,20 @@ fn make_self_signed(domains: &[String], directory: &Path, certificate: &Path, ke
 fn covers_all(leaf: &X509Certificate<'_>, domains: &[String]) -> bool {
     domains.iter().all(|domain| covers(leaf, domain))
 }
+
+#[cfg(test)]
+mod tests {
+    use x509_parser::oid_registry::OID_EC_P256;
+
+    use super::*;
+
+    #[test]
+    fn the_key_is_on_the_curve_that_is_cheap_to_sign_with() {
+        let data = tempfile::tempdir().unwrap();
+        let (certificate, _) = self_signed(&["example.org".to_owned()], data.path(), &mut Vec::new()).unwrap();
+        let der = CertificateDer::from_pem_file(certificate).unwrap();
+        let (_, leaf) = X509Certificate::from_der(&der).unwrap();
+        let curve = leaf.public_key().algorithm.parameters.as_ref().unwrap().as_oid();
+        assert_eq!(curve.unwrap(), OID_EC_P256);
+    }
+}
