@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::row::is_waiting;
-use crate::lazy_box::LazyBox;
+use crate::lazy_box::{Idle, LazyBox};
 use crate::link::{Addressee, Delivery, Origin, Serial, SessionId, ShardId, shared};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::FullJid;
@@ -21,8 +21,40 @@ pub(crate) struct Outbound {
     base: u64,
     /// XEP-0198: how many counted deliveries lie at or below `released`, modulo 2^32.
     acknowledged: u32,
+    unreleased: LazyBox<Unreleased>,
+}
+
+/// An idle session has none of this.
+#[derive(Debug, Default)]
+struct Unreleased {
+    queue: VecDeque<Queued>,
+    /// Of the stanzas in it.
     bytes: usize,
-    queue: LazyBox<VecDeque<Queued>>,
+}
+
+impl Unreleased {
+    fn push(&mut self, queued: Queued) {
+        self.bytes += queued.delivery.stanza.size();
+        self.queue.push_back(queued);
+    }
+
+    /// Takes the oldest, if its number is at most `seq`.
+    fn pop_through(&mut self, seq: u64) -> Option<Queued> {
+        let queued = self.queue.pop_front_if(|queued| queued.delivery.seq <= seq)?;
+        self.bytes -= queued.delivery.stanza.size();
+        Some(queued)
+    }
+}
+
+impl Idle for Unreleased {
+    const IDLE: &'static Self = &Self {
+        queue: VecDeque::new(),
+        bytes: 0,
+    };
+
+    fn is_idle(&self) -> bool {
+        self.queue.is_empty()
+    }
 }
 
 /// A stanza for a session.
@@ -85,8 +117,7 @@ impl Outbound {
             released,
             base,
             acknowledged,
-            bytes: 0,
-            queue: LazyBox::default(),
+            unreleased: LazyBox::default(),
         }
     }
 
@@ -104,12 +135,12 @@ impl Outbound {
 
     /// When the oldest stanza under way was accepted.
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
-        self.queue.front().map(|queued| queued.delivery.at)
+        self.unreleased.queue.front().map(|queued| queued.delivery.at)
     }
 
     /// Bytes under way, which the credit bounds.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.unreleased.bytes
     }
 
     /// XEP-0198: deliveries from the next one on count.
@@ -147,15 +178,14 @@ impl Outbound {
 
     /// Owes a receipt for the last delivery, if that was accepted at `since` or later and has none. Says whether it does.
     pub(crate) fn owe_for_last(&mut self, since: Timestamp, receipt: Receipt) -> bool {
-        let last = self.queue.get_mut().and_then(VecDeque::back_mut);
+        let last = self.queued_mut().next_back();
         let last = last.filter(|last| last.delivery.at >= since && last.receipt.is_none());
         last.map(|last| last.receipt = Some(receipt)).is_some()
     }
 
     fn keep(&mut self, delivery: Delivery, row: Option<Key>, receipt: Option<Receipt>) {
         self.last = delivery.seq;
-        self.bytes += delivery.stanza.size();
-        self.queue.make_mut().push_back(Queued {
+        self.unreleased.make_mut().push(Queued {
             delivery,
             row,
             receipt,
@@ -166,8 +196,7 @@ impl Outbound {
     /// Takes over a delivery as its edge still holds it; what lies between was dropped as a repeat.
     pub(crate) fn restore(&mut self, delivery: Delivery) {
         self.last = self.last.max(delivery.seq);
-        self.bytes += delivery.stanza.size();
-        self.queue.make_mut().push_back(Queued {
+        self.unreleased.make_mut().push(Queued {
             delivery,
             row: None,
             receipt: None,
@@ -191,12 +220,12 @@ impl Outbound {
 
     /// Where what is under way stems from.
     pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
-        self.queue.iter().map(|queued| queued.delivery.origin)
+        self.unreleased.queue.iter().map(|queued| queued.delivery.origin)
     }
 
     /// Messages under way, as the device gets them, and when each was accepted.
     pub(crate) fn unconfirmed<'s>(&'s self, device: &'s FullJid) -> impl Iterator<Item = (Timestamp, Arc<Stanza>)> {
-        let messages = self.queue.iter().filter(|queued| !queued.voided);
+        let messages = self.unreleased.queue.iter().filter(|queued| !queued.voided);
         let messages = messages.filter(|queued| queued.delivery.stanza.kind.is_message());
         messages.map(|queued| (queued.delivery.at, queued.delivery.addressed(device)))
     }
@@ -204,17 +233,17 @@ impl Outbound {
     /// Whether something is under way that had waited in a row, and is still there under the key it had.
     pub(crate) fn has_waited(&self) -> bool {
         let waited = |queued: &Queued| queued.row.as_ref().is_some_and(is_waiting);
-        self.queue.iter().any(waited)
+        self.unreleased.queue.iter().any(waited)
     }
 
     /// Whether anything under way is also in a row.
     pub(crate) fn has_rows(&self) -> bool {
-        self.queue.iter().any(|queued| queued.row.is_some())
+        self.unreleased.queue.iter().any(|queued| queued.row.is_some())
     }
 
     /// What the device is to get and has not said that it has.
     pub(crate) fn unreleased(&self) -> impl Iterator<Item = &Queued> {
-        self.queue.iter().filter(|queued| !queued.voided)
+        self.unreleased.queue.iter().filter(|queued| !queued.voided)
     }
 
     /// Notes in which rows that is, as far as it is in any.
@@ -226,8 +255,12 @@ impl Outbound {
 
     /// The edge dropped this delivery as a repeat: it will not count.
     pub(crate) fn void(&mut self, seq: u64) {
-        if let Ok(place) = self.queue.binary_search_by_key(&seq, |queued| queued.delivery.seq) {
-            self.queue.make_mut()[place].voided = true;
+        if let Ok(place) = self
+            .unreleased
+            .queue
+            .binary_search_by_key(&seq, |queued| queued.delivery.seq)
+        {
+            self.unreleased.make_mut().queue[place].voided = true;
         }
     }
 
@@ -246,7 +279,10 @@ impl Outbound {
     /// The receipts owed for deliveries up to `received`.
     pub(crate) fn received(&mut self, received: u64) -> Vec<Receipt> {
         self.received = self.received.max(received.min(self.last));
-        let heard = self.queue.partition_point(|queued| queued.delivery.seq <= received);
+        let heard = self
+            .unreleased
+            .queue
+            .partition_point(|queued| queued.delivery.seq <= received);
         self.queued_mut()
             .take(heard)
             .filter_map(|queued| queued.receipt.take())
@@ -256,27 +292,29 @@ impl Outbound {
     /// Forgets deliveries up to `released` and returns them.
     pub(crate) fn release(&mut self, released: u64) -> Vec<Queued> {
         let mut done = Vec::new();
-        while let Some(queue) = self.queue.get_mut()
-            && let Some(queued) = queue.pop_front_if(|queued| queued.delivery.seq <= released)
+        while let Some(unreleased) = self.unreleased.get_mut()
+            && let Some(queued) = unreleased.pop_through(released)
         {
             self.forget(&queued);
             done.push(queued);
         }
         self.released = self.released.max(released.min(self.last));
-        self.queue.shrink();
+        self.unreleased.shrink();
         done
     }
 
     /// Takes everything that is not released, oldest first.
     pub(crate) fn take(&mut self) -> Vec<Queued> {
-        self.bytes = 0;
-        let queue = self.queue.get_mut().map(std::mem::take);
-        self.queue.shrink();
-        queue.unwrap_or_default().into()
+        let unreleased = self.unreleased.get_mut().map(std::mem::take);
+        self.unreleased.shrink();
+        unreleased.unwrap_or_default().queue.into()
     }
 
-    fn queued_mut(&mut self) -> impl Iterator<Item = &mut Queued> {
-        self.queue.get_mut().into_iter().flatten()
+    fn queued_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut Queued> {
+        self.unreleased
+            .get_mut()
+            .into_iter()
+            .flat_map(|unreleased| &mut unreleased.queue)
     }
 
     fn counts(&self, queued: &Queued) -> bool {
@@ -284,7 +322,6 @@ impl Outbound {
     }
 
     fn forget(&mut self, queued: &Queued) {
-        self.bytes -= queued.delivery.stanza.size();
         self.released = queued.delivery.seq;
         if self.counts(queued) {
             self.acknowledged = self.acknowledged.wrapping_add(1);
