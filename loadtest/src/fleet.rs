@@ -250,7 +250,8 @@ fn drain(framer: &mut Framer, mut unread: &[u8]) {
     while let Ok(Some(_)) = framer.next(&mut unread, &Limits::after_auth()) {}
 }
 
-fn check_room(sockets: u64, open_files_max: Option<u64>) -> anyhow::Result<()> {
+/// Fails when a process with that limit of open files cannot hold so many sockets.
+pub(crate) fn check_room(sockets: u64, open_files_max: Option<u64>) -> anyhow::Result<()> {
     match open_files_max {
         Some(max) if sockets + OTHER_FILES > max => {
             bail!("{sockets} sessions at once, but this process may open only {max} files: start more generators")

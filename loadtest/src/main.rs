@@ -33,7 +33,10 @@ fn run(scenario: Scenario) -> anyhow::Result<()> {
         Scenario::Messages(options) => measured(options.server.pin, &options.output, messages::run(&options)),
         Scenario::Login(options) => measured(options.server.pin, &options.output, login::run(&options)),
         Scenario::Things(options) => measured(options.server.pin, &options.output, things::run(&options)),
-        Scenario::Floor(options) => measured(options.pin, &options.output, floor::run(&options)),
+        Scenario::Floor(options) => match options.subscribers {
+            Some(subscribers) => measured(options.pin, &options.output, floor::fanout(&options, subscribers)),
+            None => measured(options.pin, &options.output, floor::run(&options)),
+        },
         Scenario::Fanout(options) => match (options.part, &options.node) {
             (Some(part), Some(node)) => on_one_event_loop(options.server.pin, fanout::part(&options, part, node)),
             _ => measured(options.server.pin, &options.output, fanout::run(&options)),

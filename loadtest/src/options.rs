@@ -246,6 +246,9 @@ pub struct FloorOptions {
     #[command(flatten)]
     #[allow(missing_docs, reason = "options common to scenarios")]
     pub output: OutputOptions,
+    /// Measure notifications instead of messages: the relay writes what one publisher says to so many sockets.
+    #[arg(long, conflicts_with_all = ["pairs", "window", "rate"], value_parser = clap::value_parser!(u32).range(1..))]
+    pub subscribers: Option<u32>,
     /// Pin the relay to this processor.
     #[arg(long)]
     pub relay_pin: Option<usize>,

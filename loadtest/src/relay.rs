@@ -1,7 +1,7 @@
 //! The floor of every comparison: a relay of epoll, read and write that understands nothing of what it relays.
 //!
 //! A connection says first which pair it belongs to (four bytes, little endian) and which side it is (one byte, 0 or 1).
-//! From then on whatever one side says the other hears.
+//! From then on whatever one side says the other hears. Two more sides belong to no pair: [`SUBSCRIBER`] and [`PUBLISHER`].
 
 use std::{
     collections::HashMap,
@@ -14,7 +14,14 @@ use rustix::event::epoll;
 /// Length of what a connection says first.
 pub const HELLO_BYTES: usize = 5;
 
+/// The side of a connection that hears what the publisher says. It is sent a space when it is subscribed.
+pub const SUBSCRIBER: u8 = 2;
+
+/// The side of the one connection whose words go to all subscribers.
+pub const PUBLISHER: u8 = 3;
+
 const LISTENER: u64 = u64::MAX;
+const PUBLISHER_END: u64 = u64::MAX - 1;
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// What a connection says first.
@@ -31,6 +38,7 @@ pub fn run(listener: &TcpListener) -> io::Result<()> {
     let mut relay = Relay {
         epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
         ends: HashMap::new(),
+        subscribers: Vec::new(),
     };
     epoll::add(
         &relay.epoll,
@@ -60,6 +68,7 @@ struct Relay {
     epoll: std::os::fd::OwnedFd,
     /// By pair and side: twice the pair's number, plus the side.
     ends: HashMap<u64, TcpStream>,
+    subscribers: Vec<TcpStream>,
 }
 
 impl Relay {
@@ -71,22 +80,30 @@ impl Relay {
         if stream.read_exact(&mut hello).is_err() {
             return Ok(());
         }
-        let [a, b, c, d, side] = hello;
-        let end = u64::from(u32::from_le_bytes([a, b, c, d])) * 2 + u64::from(side & 1);
-        self.ends.insert(end, stream);
-        // Nobody is listened to before there is somebody to tell.
-        if self.ends.contains_key(&(end ^ 1)) {
-            for end in [end, end ^ 1] {
-                let stream = &self.ends[&end];
-                epoll::add(
-                    &self.epoll,
-                    stream,
-                    epoll::EventData::new_u64(end),
-                    epoll::EventFlags::IN,
-                )?;
+        match hello {
+            [.., SUBSCRIBER] => self
+                .subscribers
+                .extend(stream.write_all(b" ").is_ok().then_some(stream)),
+            [.., PUBLISHER] => {
+                self.ends.insert(PUBLISHER_END, stream);
+                self.listen_to(PUBLISHER_END)?;
+            }
+            [a, b, c, d, side] => {
+                let end = u64::from(u32::from_le_bytes([a, b, c, d])) * 2 + u64::from(side & 1);
+                self.ends.insert(end, stream);
+                // Nobody is listened to before there is somebody to tell.
+                if self.ends.contains_key(&(end ^ 1)) {
+                    self.listen_to(end)?;
+                    self.listen_to(end ^ 1)?;
+                }
             }
         }
         Ok(())
+    }
+
+    fn listen_to(&self, end: u64) -> io::Result<()> {
+        let data = epoll::EventData::new_u64(end);
+        Ok(epoll::add(&self.epoll, &self.ends[&end], data, epoll::EventFlags::IN)?)
     }
 
     fn pass_on(&mut self, end: u64, buffer: &mut [u8]) {
@@ -94,6 +111,10 @@ impl Relay {
         let to = self.ends.get(&(end ^ 1));
         let done = match from.read(buffer) {
             Ok(0) | Err(_) => true,
+            Ok(count) if end == PUBLISHER_END => {
+                self.subscribers.retain(|mut to| to.write_all(&buffer[..count]).is_ok());
+                false
+            }
             Ok(count) => to.is_none_or(|mut to| to.write_all(&buffer[..count]).is_err()),
         };
         if done {

@@ -4,7 +4,7 @@
 //! The first account owns the node and publishes, the others subscribe; each with its full JID, without presence and without stream
 //! management. Where one process or one edge is not enough, they are shared among several of each.
 
-use std::{net::SocketAddr, ops::Range, rc::Rc};
+use std::{net::SocketAddr, ops::Range, rc::Rc, time::Duration};
 
 use anyhow::bail;
 use heronry_client::connection::Transport;
@@ -17,6 +17,7 @@ use crate::{
     measure::{
         generator::Verdict,
         latency::{Latencies, Summary},
+        process::Process,
     },
     options::{FanoutOptions, ServerOptions},
     progress,
@@ -166,8 +167,17 @@ pub async fn run(options: &FanoutOptions) -> anyhow::Result<Report<Fanout>> {
         pause: options.pause,
         tally: tally.clone(),
     };
+    let times = (options.pubsub.warm_up, options.pubsub.duration);
     let measuring = async {
-        let alone = measure(options, &tally, &heard, &mut parts).await?;
+        let alone = measure(
+            options.subscribers,
+            times,
+            options.server.process(),
+            &tally,
+            &heard,
+            &mut parts,
+        )
+        .await?;
         if options.slow == 0 {
             return Ok((alone, None));
         }
@@ -176,7 +186,15 @@ pub async fn run(options: &FanoutOptions) -> anyhow::Result<Report<Fanout>> {
         for subscriber in &mut deaf {
             subscriber.write(b"<enable xmlns='urn:xmpp:sm:3'/>").await?;
         }
-        let with_slow = measure(options, &tally, &heard, &mut parts).await?;
+        let with_slow = measure(
+            options.subscribers,
+            times,
+            options.server.process(),
+            &tally,
+            &heard,
+            &mut parts,
+        )
+        .await?;
         anyhow::Ok((alone, Some(with_slow)))
     };
     let (measured, with_slow) = tokio::select! {
@@ -215,27 +233,29 @@ pub async fn part(options: &FanoutOptions, number: u32, node: &str) -> anyhow::R
     take_part(Shares::new(options).subscribe(number as usize, node)).await
 }
 
-async fn measure(
-    options: &FanoutOptions,
+/// Measures the notifications of so many subscribers, in this process and in `parts`.
+pub(super) async fn measure(
+    subscribers: u32,
+    (warm_up, duration): (Duration, Duration),
+    process: Option<Process>,
     tally: &Fanouts,
     heard: &Heard,
     parts: &mut [Part],
 ) -> anyhow::Result<Measured> {
-    let notified = || tally.items.get() * u64::from(options.subscribers);
+    let notified = || tally.items.get() * u64::from(subscribers);
     let begin = || {
         tally.clear();
         heard.clear();
         parts.iter_mut().for_each(Part::begin);
     };
-    let times = (options.pubsub.warm_up, options.pubsub.duration);
-    let (server, verdict) = measured("notifications", times, options.server.process(), notified, begin).await?;
+    let (server, verdict) = measured("notifications", (warm_up, duration), process, notified, begin).await?;
     let mut found = vec![Found::new(heard, verdict)];
     for part in parts {
         found.push(part.end().await?);
     }
     let notifications = found.iter().map(|found| found.notified).sum::<u64>();
     if tally.items.get() == 0 || notifications == 0 {
-        bail!("not one item reached everybody in {:?}", options.pubsub.duration);
+        bail!("not one item reached everybody in {duration:?}");
     }
     let mut each = Latencies::default();
     found.iter().for_each(|found| each.add(&found.each));
@@ -296,7 +316,7 @@ impl Tabular for Fanout {
     }
 }
 
-impl Measured {
+impl Tabular for Measured {
     fn rows(&self) -> Rows {
         let mut rows = Vec::new();
         if let Some(cost) = self.server_cpu_us_per_notification {
@@ -306,7 +326,9 @@ impl Measured {
         rows.push(row("last subscriber p99", microseconds(self.last.p99_us as f64)));
         rows.push(row("each subscriber p50", microseconds(self.each.p50_us as f64)));
         rows.push(row("each subscriber p99", microseconds(self.each.p99_us as f64)));
-        rows.push(row("answer p50", microseconds(self.answer.p50_us as f64)));
+        if self.answer.count > 0 {
+            rows.push(row("answer p50", microseconds(self.answer.p50_us as f64)));
+        }
         rows.push(row("items", self.items.to_string()));
         let rate = format!("{:.0}", self.notifications_per_second);
         rows.push(row("notifications per second", rate));

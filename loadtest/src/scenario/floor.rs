@@ -1,24 +1,42 @@
-//! The floor: message traffic through a relay that understands nothing. What it costs no server can save.
+//! The floor: messages or notifications through a relay that understands nothing. What it costs no server can save.
 
 use std::{
+    convert::Infallible,
     io::{self, BufRead, BufReader, Read, Write},
     net::TcpListener,
     process::{Child, Command, Stdio},
     rc::Rc,
+    time::Duration,
 };
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use heronry_xmpp::xml::Framer;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    sync::mpsc,
+};
 
-use super::messages::{self, Messages};
+use super::{
+    fanout::{self, Measured},
+    messages::{self, Messages},
+};
 use crate::{
+    fleet::check_room,
     measure::{machine, process::Process},
     options::FloorOptions,
+    pubsub::{Completed, Fanouts, Heard, Numbered, listen},
     relay,
     report::Report,
     traffic::{End, Pair, Tally},
 };
+
+/// What stands before and after the payload of a notification (XEP-0060 §7.1.2.1), about as long as a server's.
+const NOTIFICATION: (&str, &str) = (
+    "<message from='pubsub.localhost' to='u1000@localhost/resource' type='headline' id='0123456789abcdef0123456789abcdef'>\
+     <event xmlns='http://jabber.org/protocol/pubsub#event'><items node='0123456789abcdef'><item id='0123456789abcdef'>",
+    "</item></items></event></message>",
+);
 
 /// Starts a relay as a process of its own and measures it as if it were a server.
 ///
@@ -29,8 +47,8 @@ pub async fn run(options: &FloorOptions) -> anyhow::Result<Report<Messages>> {
     let tally = Rc::new(Tally::default());
     let mut pairs = Vec::with_capacity(options.traffic.pairs);
     for number in 0..options.traffic.pairs {
-        let sender = relay.connect(number as u32, 0).await?;
-        let receiver = relay.connect(number as u32, 1).await?;
+        let sender = End::new(relay.connect(number as u32, 0).await?, Framer::headless());
+        let receiver = End::new(relay.connect(number as u32, 1).await?, Framer::headless());
         let to = format!("u{number}@localhost/resource");
         let traffic = &options.traffic;
         pairs.push(Pair::new(
@@ -45,6 +63,56 @@ pub async fn run(options: &FloorOptions) -> anyhow::Result<Report<Messages>> {
     let process = Process::new(relay.child.id());
     let (result, verdict) = messages::measure(pairs, &options.traffic, &tally, Some(process)).await?;
     Ok(Report::new("floor", result, verdict))
+}
+
+/// As [`run`], with one publisher and so many subscribers. An item is published when all have the one before.
+///
+/// # Errors
+/// Also when the process may not open so many sockets.
+pub async fn fanout(options: &FloorOptions, subscribers: u32) -> anyhow::Result<Report<Measured>> {
+    check_room(u64::from(subscribers) + 1, machine::open_files_max())?;
+    let relay = RelayProcess::start(options.relay_pin)?;
+    let mut ends = Vec::with_capacity(subscribers as usize);
+    for _ in 0..subscribers {
+        let mut stream = relay.connect(0, relay::SUBSCRIBER).await?;
+        stream.read_u8().await.context("subscribing at the relay")?;
+        ends.push(End::new(stream, Framer::headless()));
+    }
+    let publisher = relay.connect(0, relay::PUBLISHER).await?;
+    let (complete, completed) = mpsc::unbounded_channel();
+    let (heard, tally) = (Rc::new(Heard::new(ends.len(), complete)), Fanouts::default());
+    let times = (options.traffic.warm_up, options.traffic.duration);
+    let process = Process::new(relay.child.id());
+    let payload = Numbered::new(options.traffic.body_bytes);
+    let measured = tokio::select! {
+        measured = fanout::measure(subscribers, times, Some(process), &tally, &heard, &mut []) => measured?,
+        Err(error) = publish(publisher, &payload, completed, &tally) => return Err(error),
+        stopped = listen(ends, heard.clone()) => return Err(stopped.into()),
+    };
+    let verdict = measured.generator.clone();
+    Ok(Report::new("floor", measured, verdict))
+}
+
+/// Writes one notification after the other, until that fails.
+async fn publish(
+    mut publisher: TcpStream,
+    payload: &Numbered,
+    mut completed: mpsc::UnboundedReceiver<Completed>,
+    tally: &Fanouts,
+) -> anyhow::Result<Infallible> {
+    loop {
+        let (item, mut text) = (machine::monotonic_us(), NOTIFICATION.0.to_owned());
+        payload.write(item, &mut text);
+        text.push_str(NOTIFICATION.1);
+        publisher.write_all(text.as_bytes()).await?;
+        let complete = completed.recv().await.context("the subscribers have ended")?;
+        let last = complete.map_err(|why| anyhow!(why))?.at;
+        tally
+            .last
+            .borrow_mut()
+            .record(Duration::from_micros(last.saturating_sub(item)));
+        tally.items.set(tally.items.get() + 1);
+    }
 }
 
 /// What the relay's process does: prints its port, relays, and ends with its standard input.
@@ -91,11 +159,11 @@ impl RelayProcess {
         Ok(relay)
     }
 
-    async fn connect(&self, pair: u32, side: u8) -> anyhow::Result<End<TcpStream>> {
+    async fn connect(&self, pair: u32, side: u8) -> anyhow::Result<TcpStream> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).await?;
         stream.set_nodelay(true)?;
         stream.write_all(&relay::hello(pair, side)).await?;
-        Ok(End::new(stream, Framer::headless()))
+        Ok(stream)
     }
 }
 

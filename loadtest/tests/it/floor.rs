@@ -33,6 +33,19 @@ fn the_floor_is_measured_and_reported_as_json() {
 }
 
 #[test]
+fn every_subscriber_of_the_floor_gets_every_notification() {
+    let report = report(&["floor", "--subscribers", "7", "--warm-up", "0", "--duration", "0.3"]);
+    let count = |name: &str| report["result"][name].as_u64().expect("a number");
+    // Counting begins and ends within an item.
+    assert!(
+        count("items") > 0 && count("notifications").abs_diff(7 * count("items")) <= 7,
+        "{report}"
+    );
+    assert_eq!(count("misplaced"), 0);
+    assert!(report["result"]["server_cpu_us_per_notification"].is_number());
+}
+
+#[test]
 fn people_get_a_table() {
     let output = loadtest(&["floor", "--pairs", "1", "--warm-up", "0.05", "--duration", "0.2"]);
     assert!(output.status.success(), "{output:?}");
