@@ -114,7 +114,7 @@ class Bench:
         return self.result("xmpp", f"login {flags}", users, tls)
 
     def fanout(self, server: str, subscribers: int) -> dict[str, Any]:
-        scenario = "fanout" if server == "xmpp" else "mqtt --pairs 1"
+        scenario = {"xmpp": "fanout", "relay": "floor"}.get(server, "mqtt --pairs 1")
         return self.result(server, f"{scenario} --subscribers {subscribers} {self.timing}", subscribers + 1)
 
     def publishes(self, server: str) -> dict[str, Any]:

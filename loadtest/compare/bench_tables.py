@@ -12,6 +12,9 @@ FAILED = "failed"
 STORM_SECONDS_MAX = 8
 # Over a shorter time, what the server takes without any session varies by more than the target.
 IDLE_US_MAX, IDLE_WATCH_SECONDS_MIN = 0.05, 30
+LOGINS_MIN, TLS_LOGINS_MIN, NOTIFICATION_US_MAX, PUBLISH_US_MAX = 5000, 1700, (14, 12), 100
+# What a message with window 1 costs mosquitto on the machine for which those four were set, µs.
+REFERENCE_MESSAGE_US = 25.9
 
 
 @dataclass(frozen=True)
@@ -81,13 +84,40 @@ def costs(bench: "Bench") -> str:
         idle_cpu_row(bench),
         memory_row(bench, "xmpp", "memory per idle session, KiB", Target(1.2)),
         memory_row(bench, "xmpp", "… TLS 1.3", Target(4), "direct"),
-        row("logins per CPU second, SCRAM", logins("none"), Target(5000, at_least=True)),
-        row("… TLS 1.3", logins("direct"), Target(1700, at_least=True)),
+        row("logins per CPU second, SCRAM", logins("none"), Target(LOGINS_MIN, at_least=True)),
+        row("… TLS 1.3", logins("direct"), Target(TLS_LOGINS_MIN, at_least=True)),
         row("… without TLS, 512 at once instead of 32", logins("none", 512)),
         *(row(f"CPU per notification, 1 → {number(count)}, µs", cpu(bench.fanout("xmpp", count), "notification"), Target(bound),
-              mosquitto=cpu(bench.fanout("mosquitto", count))) for count, bound in zip(bench.size.subscribers, (14, 12))),
-        row("CPU per persisted publish, fsynced, µs", cpu(bench.publishes("xmpp"), "publish"), Target(100)),
+              mosquitto=cpu(bench.fanout("mosquitto", count)), relay=cpu(bench.fanout("relay", count), "notification"))
+          for count, bound in zip(bench.size.subscribers, NOTIFICATION_US_MAX)),
+        row("CPU per persisted publish, fsynced, µs", cpu(bench.publishes("xmpp"), "publish"), Target(PUBLISH_US_MAX)),
+    ]) + f"\n\n{scaled_costs(bench)}"
+
+
+def scaled_costs(bench: "Bench") -> str:
+    """The costs whose targets are times, in a unit that grows and shrinks with the machine."""
+    unit = cpu(bench.messages("mosquitto"))
+
+    def login(tls: str) -> float | None:
+        logins = bench.logins(tls).get("logins_per_server_cpu_second")
+        return 1e6 / logins if logins else None
+
+    return markdown([
+        ["CPU in messages of mosquitto, window 1", "Heronry", "bare relay", "target"],
+        scaled_row("login, SCRAM", unit, 1e6 / LOGINS_MIN, login("none")),
+        scaled_row("… TLS 1.3", unit, 1e6 / TLS_LOGINS_MIN, login("direct")),
+        *(scaled_row(f"notification, 1 → {number(count)}", unit, bound,
+                     cpu(bench.fanout("xmpp", count), "notification"), cpu(bench.fanout("relay", count), "notification"))
+          for count, bound in zip(bench.size.subscribers, NOTIFICATION_US_MAX)),
+        scaled_row("persisted publish", unit, PUBLISH_US_MAX, cpu(bench.publishes("xmpp"), "publish")),
     ])
+
+
+def scaled_row(what: str, unit_us: float | None, bound_us: float, ours_us: float | None, relay_us: float | None = None) -> list[str]:
+    """Costs in messages of this run's mosquitto, and the bound in those of the machine for which it was set."""
+    ours, relay = (cost / unit_us if cost is not None and unit_us else None for cost in (ours_us, relay_us))
+    return [what, FAILED if ours is None else number(ours), "–" if relay is None else number(relay),
+            Target(bound_us / REFERENCE_MESSAGE_US).judge(ours, {})]
 
 
 def mqtt(bench: "Bench") -> str:

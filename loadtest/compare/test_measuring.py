@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 import bench
 import command
 import million_report
-from bench_tables import Target, row
+from bench_tables import Target, row, scaled_row
 from million_result import Result
 
 BIN = command.ROOT / os.environ.get("BIN", "target/debug")
@@ -71,6 +71,9 @@ class Scenarios(unittest.TestCase):
         self.assertGreater(self.bench.publishes("mosquitto-persistent")["messages"], 4)
         self.assertEqual(self.bench.idle("mosquitto", "direct")["sessions"], 10)
 
+    def test_the_relay_notifies_all_subscribers(self) -> None:
+        self.assertGreater(self.bench.fanout("relay", 3)["notifications"], 3)
+
     def test_mqtt_clients_work_with_heronry(self) -> None:
         self.assertGreater(self.bench.idle("mqtt", "direct")["server"]["anonymous_bytes"], 0)
 
@@ -94,6 +97,11 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(row("", 20, Target(1, "mosquitto"), Target(1.5, "relay"), mosquitto=25, relay=10)[1:],
                          ["20", "25 (0.80 ×)", "10 (2.00 ×)", "≤ 1 × mosquitto: met; ≤ 1.5 × relay: **missed**"])
         self.assertEqual(row("", None, Target(5, at_least=True))[1:], ["failed", "–", "–", "≥ 5"])
+
+    def test_a_faster_machine_does_not_meet_a_scaled_target_by_that(self) -> None:
+        self.assertEqual(scaled_row("", 25.9, 100, 90)[-1], "≤ 3.86: met")
+        self.assertEqual(scaled_row("", 10, 100, 90, 5)[1:], ["9", "0.5", "≤ 3.86: **missed**"])
+        self.assertEqual(scaled_row("", None, 100, 90)[1:], ["failed", "–", "≤ 3.86"])
 
     def test_a_disturbed_measurement_is_repeated_while_there_is_patience(self) -> None:
         for patience, expected in ((60, (3, 2, 0)), (0, (1, 0, 1))):
