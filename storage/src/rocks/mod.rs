@@ -1,5 +1,6 @@
 //! The store on disk: one RocksDB for all shards of a node.
 
+mod idle;
 mod lock;
 mod open;
 mod open_stores;
@@ -76,6 +77,8 @@ struct Shared {
 /// RocksDB, and the lock that must outlive it. Fields are dropped in this order.
 struct Db {
     rocks: rocksdb::DB,
+    /// The block cache of all column families.
+    cache: rocksdb::Cache,
     _lock: lock::DataLock,
     _open: OpenStore,
 }
@@ -389,7 +392,7 @@ impl Store for RocksStore {
         let shared = &*self.shared;
         shared.alive()?;
         let current = shared.generation(shard);
-        let mut batch = WriteBatch::default();
+        let mut batch = write_batch(batches.iter().map(Batch::size).sum::<usize>() + applied.len());
         match current.load(Ordering::Acquire) {
             0 => {
                 // The first rows of this shard. The lock is held until the number is written, so that none is given out twice.
@@ -527,6 +530,12 @@ impl Shared {
                     || self.family_number(family, "rocksdb.num-immutable-mem-table") >= open::MEMTABLES_PRESSED
             })
     }
+}
+
+/// A write batch with room for so many bytes of keys and values. One that grows is copied, and from 128 KiB on into new pages each time.
+fn write_batch(bytes: usize) -> WriteBatch {
+    // RocksDB adds a header, and a few bytes to each record.
+    WriteBatch::with_capacity_bytes(bytes + bytes / 8 + 64)
 }
 
 /// The last write of each row, in the order of keys: a memtable finds the place of a key from that of the one before. With a range

@@ -63,10 +63,12 @@ pub(super) fn open(path: &Path, options: &Options) -> Result<Opened, OpenError> 
     if families.is_empty() && synced.is_some() {
         return Err(failed(StoreError::Corrupt("its rows are gone".to_owned())));
     }
-    let rocks = DB::open_cf_descriptors(&database_options(options), &store, descriptors(options));
+    let cache = block_cache(options.block_cache_bytes);
+    let rocks = DB::open_cf_descriptors(&database_options(options), &store, descriptors(options, &cache));
     let rocks = rocks.map_err(|failure| failed(open_error(failure)))?;
     let db = Db {
         rocks,
+        cache,
         _lock: lock,
         _open: OpenStore::new(),
     };
@@ -280,11 +282,10 @@ fn block_cache(bytes: usize) -> Cache {
     Cache::new_lru_cache_opts(&options)
 }
 
-fn descriptors(options: &Options) -> Vec<ColumnFamilyDescriptor> {
-    let cache = block_cache(options.block_cache_bytes);
+fn descriptors(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
     let family = |bloom: bool, compression, write_buffer_bytes| {
         let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_cache(&cache);
+        blocks.set_block_cache(cache);
         blocks.set_cache_index_and_filter_blocks(true);
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         let mut rocks = rocksdb::Options::default();

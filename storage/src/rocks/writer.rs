@@ -3,20 +3,14 @@
 use std::{
     sync::{Arc, atomic::Ordering, mpsc},
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::Bytes;
-use rocksdb::{FlushOptions, WriteBatch};
+use rocksdb::WriteBatch;
 
-use super::{LOG, RAFT, ROWS, Shared, error, lock::io_error, sync_mark::SyncMark};
+use super::{LOG, RAFT, Shared, error, idle, lock::io_error, sync_mark::SyncMark, write_batch};
 use crate::{Done, Record, ShardId, StoreError, key, key::Kind, metrics};
-
-/// After so long without a commit the store is idle.
-const IDLE_AFTER: Duration = Duration::from_secs(10);
-
-/// Bytes of a memtable that an idle store keeps. Smaller ones are not worth a file.
-const IDLE_MEMTABLE_BYTES: u64 = 1 << 20;
 
 /// Something for the log writer.
 pub(super) enum Op {
@@ -63,15 +57,21 @@ impl Writer {
 }
 
 fn run(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &SyncMark) -> Result<(), StoreError> {
-    let mut waiting = Vec::new();
+    let (mut taken, mut waiting) = (Vec::new(), Vec::new());
     while let Some(first) = wait(shared, queue) {
-        let mut commit = Commit::default();
-        commit.add(shared, first, &mut waiting);
-        while commit.bytes < shared.options.commit_bytes_max {
+        let mut bytes = first.bytes;
+        taken.push(first);
+        while bytes < shared.options.commit_bytes_max {
             let Ok(next) = queue.try_recv() else { break };
-            commit.add(shared, next, &mut waiting);
+            bytes += next.bytes;
+            taken.push(next);
         }
-        let (records, bytes) = (commit.records, commit.bytes);
+        let mut commit = Commit::new(bytes);
+        for pending in taken.drain(..) {
+            waiting.push(pending.done);
+            commit.add(shared, pending.op);
+        }
+        let records = commit.records;
         let result = commit.write(shared, mark);
         shared.pressure.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         if let Err(error) = &result {
@@ -87,36 +87,15 @@ fn run(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &SyncMark) -> Res
 
 /// Waits for work; `None`: the store is closing. When it turns idle, the memory that a burst has filled is given back.
 fn wait(shared: &Shared, queue: &mpsc::Receiver<Pending>) -> Option<Pending> {
-    match queue.recv_timeout(IDLE_AFTER) {
+    match queue.recv_timeout(idle::IDLE_AFTER) {
         Err(mpsc::RecvTimeoutError::Timeout) => {
-            flush_memtables(shared);
+            idle::release_memory(shared);
             queue.recv().ok()
         }
         received => received.ok(),
     }
 }
 
-/// Has large memtables written to sorted files in the background, unless the disk is in trouble.
-fn flush_memtables(shared: &Shared) {
-    if shared.alive().is_err() || shared.full() || shared.would_delay() {
-        return;
-    }
-    let mut options = FlushOptions::default();
-    options.set_wait(false);
-    for family in [LOG, ROWS] {
-        if memtable_bytes(shared, family) > IDLE_MEMTABLE_BYTES
-            && let Err(error) = shared.db.rocks.flush_cf_opt(&shared.family(family), &options)
-        {
-            tracing::warn!(family, %error, "an idle store cannot flush its memtable");
-        }
-    }
-}
-
-fn memtable_bytes(shared: &Shared, family: &str) -> u64 {
-    shared.family_number(family, "rocksdb.cur-size-active-mem-table")
-}
-
-#[derive(Default)]
 struct Commit {
     batch: WriteBatch,
     bytes: usize,
@@ -124,11 +103,18 @@ struct Commit {
 }
 
 impl Commit {
-    fn add(&mut self, shared: &Shared, pending: Pending, waiting: &mut Vec<Done>) {
-        self.bytes += pending.bytes;
-        waiting.push(pending.done);
+    /// For operations that count so many bytes together.
+    fn new(bytes: usize) -> Self {
+        Self {
+            batch: write_batch(bytes),
+            bytes,
+            records: 0,
+        }
+    }
+
+    fn add(&mut self, shared: &Shared, op: Op) {
         let (log, raft) = (shared.family(LOG), shared.family(RAFT));
-        match pending.op {
+        match op {
             Op::Append(shard, records) => {
                 self.records += records.len();
                 for record in records {
@@ -186,36 +172,5 @@ impl Op {
             Self::Vote(_, bytes) | Self::Purge(_, _, bytes) => bytes.len() + 10,
             Self::Truncate(..) => 20,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Options, RocksStore, Store};
-
-    #[test]
-    fn an_idle_store_empties_a_large_memtable_and_keeps_what_was_in_it() {
-        let directory = tempfile::tempdir().unwrap();
-        let store = RocksStore::open(directory.path(), Options::default()).unwrap();
-        let records = vec![Record {
-            index: 1,
-            bytes: vec![7; 2 << 20].into(),
-        }];
-        let (done, written) = mpsc::channel();
-        store.append(
-            ShardId(0),
-            records.clone(),
-            Box::new(move |result| done.send(result).unwrap()),
-        );
-        written.recv().unwrap().unwrap();
-        let is_large = || memtable_bytes(&store.shared, LOG) > IDLE_MEMTABLE_BYTES;
-        assert!(is_large());
-        let began = Instant::now();
-        while is_large() {
-            assert!(began.elapsed() < IDLE_AFTER * 6, "it is never flushed");
-            thread::sleep(Duration::from_millis(100));
-        }
-        assert!(store.read_log(ShardId(0), 1..2, usize::MAX).unwrap() == records);
     }
 }

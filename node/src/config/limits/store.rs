@@ -10,7 +10,7 @@ use super::Limits;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Store {
-    /// Memory for blocks read from disk.
+    /// Memory for blocks read from disk. It is given back when nothing has been written for ten seconds.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub block_cache_bytes_max: usize,
