@@ -168,8 +168,8 @@ pub async fn run(options: &FanoutOptions) -> anyhow::Result<Report<Fanout>> {
         tally: tally.clone(),
     };
     let times = (options.pubsub.warm_up, options.pubsub.duration);
-    let measuring = async {
-        let alone = measure(
+    let mut measure_all = async || {
+        measure(
             options.subscribers,
             times,
             options.server.process(),
@@ -177,7 +177,10 @@ pub async fn run(options: &FanoutOptions) -> anyhow::Result<Report<Fanout>> {
             &heard,
             &mut parts,
         )
-        .await?;
+        .await
+    };
+    let measuring = async {
+        let alone = measure_all().await?;
         if options.slow == 0 {
             return Ok((alone, None));
         }
@@ -186,15 +189,7 @@ pub async fn run(options: &FanoutOptions) -> anyhow::Result<Report<Fanout>> {
         for subscriber in &mut deaf {
             subscriber.write(b"<enable xmlns='urn:xmpp:sm:3'/>").await?;
         }
-        let with_slow = measure(
-            options.subscribers,
-            times,
-            options.server.process(),
-            &tally,
-            &heard,
-            &mut parts,
-        )
-        .await?;
+        let with_slow = measure_all().await?;
         anyhow::Ok((alone, Some(with_slow)))
     };
     let (measured, with_slow) = tokio::select! {
