@@ -21,7 +21,7 @@ use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 use heronry_xmpp::xep::data_policy::DataPolicy;
 
 /// The highest feature level of the cluster that shards know.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// From this level on a shard's new leader asks the former one what was under way.
 pub const SUCCESSION_LEVEL: u32 = 4;
