@@ -37,9 +37,20 @@ pub(super) fn unqualified(name: &str) -> &str {
     name.split_once('/').unwrap_or_default().1
 }
 
-/// Whether a client's topic or filter is the server's, and names no pubsub node.
+/// Whether a client's topic or filter is of its own account, and names no pubsub node.
+pub(super) fn is_private(name: &str) -> bool {
+    name.starts_with('$') && matches!(name.split('/').next(), Some("$xmpp" | "$share"))
+}
+
+/// Whether a client's topic or filter is below `$SYS`.
+pub(super) fn is_system(name: &str) -> bool {
+    name.starts_with('$') && name.split('/').next() == Some("$SYS")
+}
+
+/// Whether no pubsub node is the topic of this name. Below `$SYS` there are only the topics in which bridges say whether they are connected.
 pub(super) fn is_reserved(name: &str) -> bool {
-    name.starts_with('$') && matches!(name.split('/').next(), Some("$xmpp" | "$SYS" | "$share"))
+    let is_bridge_state = || name.starts_with("$SYS/broker/connection/") && name.ends_with("/state");
+    is_private(name) || (is_system(name) && !is_bridge_state())
 }
 
 /// The entries whose keys begin with `prefix`.

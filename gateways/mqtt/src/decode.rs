@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::dialect::read_protocol;
 use crate::field::{Field, take, varint};
 use crate::packet::{flag, kind};
 use crate::{
@@ -18,8 +19,8 @@ const INVALID_NAME: Error = Error::new(
 impl Version {
     /// The version that a CONNECT asks for, however malformed its rest is. `None` for other versions and packets.
     pub fn of_connect(frame: &Frame) -> Option<Self> {
-        let version = read_version(&mut frame.body.clone()).ok();
-        version.filter(|_| frame.header >> 4 == kind::CONNECT)
+        let (version, _) = read_protocol(&mut frame.body.clone()).ok()?;
+        (frame.header >> 4 == kind::CONNECT).then_some(version)
     }
 }
 
@@ -77,15 +78,19 @@ struct Decoder {
 
 impl Decoder {
     fn connect(&mut self) -> Result<Connect, Error> {
-        self.version = read_version(&mut self.input)?;
+        let (version, dialect) = read_protocol(&mut self.input)?;
+        self.version = version;
         let flags: u8 = self.read()?;
         let has = |mask| flags & mask != 0;
-        if has(flag::RESERVED) || (has(flag::WILL_QOS | flag::WILL_RETAIN) && !has(flag::WILL)) {
+        let has_stray_flags = has(flag::RESERVED) || (has(flag::WILL_QOS | flag::WILL_RETAIN) && !has(flag::WILL));
+        if has_stray_flags && !dialect.is_3_1 {
             return Err(RESERVED_BITS);
         }
         if self.version == Version::V3_1_1 && has(flag::PASSWORD) && !has(flag::USERNAME) {
             return Err(Error::protocol("a password needs a user name"));
         }
+        // MQTT 3.1 §3.1: the packet may end before a user name or password whose flag is set.
+        let follows = |body: &Self, mask| has(mask) && !(dialect.is_3_1 && body.input.is_empty());
         Ok(Connect {
             version: self.version,
             clean_start: has(flag::CLEAN_START),
@@ -93,8 +98,8 @@ impl Decoder {
             properties: self.properties(kind::CONNECT)?,
             client_id: self.read()?,
             will: has(flag::WILL).then(|| self.will(flags)).transpose()?,
-            username: has(flag::USERNAME).then(|| self.read()).transpose()?,
-            password: has(flag::PASSWORD).then(|| self.read()).transpose()?,
+            username: follows(self, flag::USERNAME).then(|| self.read()).transpose()?,
+            password: follows(self, flag::PASSWORD).then(|| self.read()).transpose()?,
         })
     }
 
@@ -229,16 +234,6 @@ impl Decoder {
 
     fn read<T: Field>(&mut self) -> Result<T, Error> {
         T::read(&mut self.input)
-    }
-}
-
-/// §3.1.2.1, §3.1.2.2. `MQIsdp` is MQTT 3.1.
-fn read_version(input: &mut Bytes) -> Result<Version, Error> {
-    match (&Bytes::read(input)?[..], u8::read(input)?) {
-        (b"MQTT", 4) => Ok(Version::V3_1_1),
-        (b"MQTT", 5) => Ok(Version::V5),
-        (b"MQTT" | b"MQIsdp", _) => Err(Error::new(Reason::UNSUPPORTED_PROTOCOL_VERSION, "use MQTT 3.1.1 or 5")),
-        _ => Err(Error::malformed("the protocol is not MQTT")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! MQTT 3.1.1 and 5 packets, without I/O, for servers and clients.
+//! MQTT 3.1.1 and 5 packets, without I/O, for servers and clients. MQTT 3.1 is a [`Dialect`] of 3.1.1.
 //!
 //! A [`Framer`] cuts a byte stream into frames, [`Packet::decode`] checks and reads one, and [`Packet::encode`] writes one. Both versions
 //! share the types of MQTT 5; what 3.1.1 lacks is left out on the wire. Section numbers refer to the OASIS standard MQTT Version 5.0.
@@ -20,6 +20,7 @@
 //! ```
 
 mod decode;
+mod dialect;
 mod encode;
 mod field;
 mod framer;
@@ -28,6 +29,7 @@ mod property;
 mod reason;
 pub mod topic;
 
+pub use dialect::Dialect;
 pub use field::Text;
 pub use framer::{Frame, Framer};
 pub use packet::{

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use heronry_mqtt::{Connect, Error, Frame, Packet, Reason, Version};
+use heronry_mqtt::{Connect, Dialect, Error, Frame, Packet, Reason, Version};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{
     ChannelBindings, Condition, Credentials, Mechanism, PasswordJob, PasswordVerdict, ServerExchange, ServerStep,
@@ -54,6 +54,7 @@ impl Login {
     pub(super) fn connect(&mut self, frame: Frame, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         // Clients of other versions understand the refusal of 3.1.1.
         cx.writer.begin(Version::of_connect(&frame).unwrap_or(Version::V3_1_1));
+        cx.writer.dialect = Dialect::of_connect(&frame);
         let Packet::Connect(connect) = Packet::decode(frame, cx.writer.version)? else {
             return Err(Error::protocol("the first packet is not CONNECT"));
         };

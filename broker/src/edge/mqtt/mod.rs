@@ -196,7 +196,10 @@ impl Client {
         let size = frame.as_ref().ok().map(|frame| frame.body.len());
         self.step(io, |phase, cx| match phase {
             Phase::Login(login) => login.connect(frame?, cx),
-            Phase::Session(session) => session.packet(Packet::decode(frame?, cx.writer.version)?, cx),
+            Phase::Session(session) => {
+                let frame = cx.writer.dialect.normalize(frame?);
+                session.packet(Packet::decode(frame, cx.writer.version)?, cx)
+            }
             Phase::Over => Ok(()),
         });
         size

@@ -59,12 +59,7 @@ struct Transition {
 impl Session {
     /// Asks the account's shard for a session.
     pub(super) fn open(account: &BareJid, terms: Terms, cx: &mut Context<'_, '_>) -> Result<Self, Error> {
-        let client = account.with_resource(&terms.client_id).map_err(|_| {
-            Error::new(
-                Reason::CLIENT_IDENTIFIER_NOT_VALID,
-                "the client identifier is no valid XMPP resource",
-            )
-        })?;
+        let client = translate::client(account, &terms.client_id)?;
         let connect = Action::Connect(Box::new(terms.request.clone()));
         let session = Self {
             client,
@@ -113,7 +108,7 @@ impl Session {
                 }
             }
             Packet::Subscribe(packet) if packet.filters.len() <= FILTERS_MAX => {
-                let action = Action::Subscribe(translate::subscribe(&packet));
+                let action = Action::Subscribe(translate::subscribe(&packet, cx.writer.dialect));
                 self.request(action, Reply::SubAck(packet.id), cx);
             }
             Packet::Unsubscribe(packet) if packet.filters.len() <= FILTERS_MAX => {

@@ -2,9 +2,12 @@
 
 use bytes::Bytes;
 use heronry_mqtt::{
-    ConnAck, Connect, Error, Outcome, Properties, Property, Publish, QoS, Reason, Subscribe, Text, Unsubscribe, Version,
+    ConnAck, Connect, Dialect, Error, Outcome, Properties, Property, Publish, QoS, Reason, Subscribe, Text,
+    Unsubscribe, Version, topic,
 };
+use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::random::{Random, token};
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::Limits;
 use crate::mqtt::link::{self, Connected, Delivery, Disconnect, Filter, Filters, Message, Options, RECEIVE_MAX};
@@ -78,6 +81,17 @@ impl Terms {
             properties: self.overridden.into_iter().chain(expiry).chain(limits).collect(),
         }
     }
+}
+
+/// The JID of a client. An identifier that is no valid resource, such as one that ends in a line feed, is percent-encoded.
+pub(super) fn client(account: &BareJid, id: &str) -> Result<FullJid, Error> {
+    let encoded = |_| account.with_resource(&utf8_percent_encode(id, CONTROLS).to_string());
+    account.with_resource(id).or_else(encoded).map_err(|_| {
+        Error::new(
+            Reason::CLIENT_IDENTIFIER_NOT_VALID,
+            "the client identifier is longer than 1023 bytes",
+        )
+    })
 }
 
 fn session_request(connect: &Connect) -> Result<link::Connect, Error> {
@@ -166,7 +180,8 @@ pub(super) fn outgoing(delivery: Delivery, version: Version) -> Option<Publish> 
     })
 }
 
-pub(super) fn subscribe(packet: &Subscribe) -> Filters {
+/// A bridge is not sent its own messages, which it would forward again, and keeps RETAIN, so that its broker retains the same values.
+pub(super) fn subscribe(packet: &Subscribe, dialect: Dialect) -> Filters {
     let identifier = packet.properties.iter().find_map(|property| match property {
         Property::SubscriptionId(identifier) => Some(identifier),
         _ => None,
@@ -174,8 +189,8 @@ pub(super) fn subscribe(packet: &Subscribe) -> Filters {
     filters(packet.filters.iter().map(|(filter, options)| {
         let options = Options {
             qos: options.qos as u32,
-            no_local: options.no_local,
-            retain_as_published: options.retain_as_published,
+            no_local: options.no_local || (dialect.is_bridge && topic::shared(filter.as_str()).is_none()),
+            retain_as_published: options.retain_as_published || dialect.is_bridge,
             retain_handling: options.retain_handling as u32,
             identifier: identifier.unwrap_or(0),
         };

@@ -1,6 +1,6 @@
 //! Packets to the client: which may be written when, and how a connection is told that it ends (§4.13).
 
-use heronry_mqtt::{ConnAck, Outcome, Packet, Properties, Property, Reason, Version};
+use heronry_mqtt::{ConnAck, Dialect, Outcome, Packet, Properties, Property, Reason, Version};
 
 use super::Event;
 use crate::edge::{Io, Output};
@@ -8,6 +8,7 @@ use crate::edge::{Io, Output};
 /// The client's side of a connection.
 pub(super) struct Writer {
     pub(super) version: Version,
+    pub(super) dialect: Dialect,
     /// The client's Maximum Packet Size.
     pub(super) bytes_max: u32,
     stage: Stage,
@@ -27,6 +28,7 @@ impl Default for Writer {
     fn default() -> Self {
         Self {
             version: Version::V3_1_1,
+            dialect: Dialect::default(),
             bytes_max: u32::MAX,
             stage: Stage::Unknown,
         }
@@ -48,8 +50,9 @@ impl Writer {
     }
 
     /// Writes the CONNACK of success, unless the connection has ended.
-    pub(super) fn accept(&mut self, ack: ConnAck, io: &mut Io<'_>) {
+    pub(super) fn accept(&mut self, mut ack: ConnAck, io: &mut Io<'_>) {
         if self.stage == Stage::Connecting {
+            ack.session_present &= !self.dialect.is_3_1;
             self.stage = Stage::Connected;
             self.write(&Packet::ConnAck(ack), io);
             io.out.push(Output::Mqtt(Event::Connected));

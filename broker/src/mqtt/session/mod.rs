@@ -21,7 +21,7 @@ use std::time::Duration;
 pub(crate) use queue::Queued;
 
 use super::credit::Credit;
-use super::index::{Index, is_reserved, with_prefix};
+use super::index::{Index, is_private, with_prefix};
 use super::link::{Notice, Options};
 use super::rows::{SessionRow, account_of};
 use crate::link::{Conn, EdgeId, NodeId, SessionId, ShardId, ToEdge};
@@ -203,12 +203,12 @@ fn transaction_of(client: &str) -> Transaction {
     BareJid::parse(account_of(client)).map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account))
 }
 
-/// A client's topic or filter with its scope: the pubsub service of its domain, or its account if it is reserved.
+/// A client's topic or filter with its scope: the pubsub service of its domain, or its account if it is private.
 /// `None` if the domain has no service.
 fn qualified(config: &Config, client: &str, name: &str) -> Option<String> {
     let account = account_of(client);
     let domain = account.split_once('@').map(|(_, domain)| domain);
-    let scope = match is_reserved(name) {
+    let scope = match is_private(name) {
         true => account,
         false => config
             .pubsub_services

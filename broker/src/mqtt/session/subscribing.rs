@@ -8,7 +8,7 @@ use super::frames::Running;
 use super::{Ticket, qualified, transaction_of};
 use crate::link::ShardId;
 use crate::mqtt::calls::Call;
-use crate::mqtt::index::{is_reserved, is_wild};
+use crate::mqtt::index::{is_private, is_system, is_wild};
 use crate::mqtt::link::{Filter, Options};
 use crate::mqtt::peer::{EffectBody, PeerBody, Read, Route};
 use crate::mqtt::rows::{RouteRow, SubscriptionRow, account_of, split_key, subscription_key};
@@ -37,12 +37,12 @@ pub(super) struct Scope<'f> {
 impl<'f> Scope<'f> {
     pub(super) fn of(config: &Config, client: &str, written: &'f str) -> Result<Self, Reason> {
         let (group, levels) = topic::shared(written).map_or((None, written), |(group, levels)| (Some(group), levels));
-        if written.len() > ID_BYTES_MAX || (group.is_some() && is_reserved(levels)) {
+        if written.len() > ID_BYTES_MAX || (group.is_some() && is_private(levels)) {
             return Err(Reason::TOPIC_FILTER_INVALID);
         }
         let filter = qualified(config, client, levels).ok_or(Reason::NOT_AUTHORIZED)?;
         let shards = match config.shard_of(&filter) {
-            _ if is_reserved(levels) => 0..0,
+            _ if is_private(levels) => 0..0,
             _ if is_wild(&filter) => 0..config.map.shards(),
             ShardId(shard) => shard..shard + 1,
         };
@@ -234,7 +234,8 @@ impl Shard {
             if let Some(retrieval) = client.retrieval.as_mut().filter(|_| row.is_none()) {
                 retrieval.cancel(&scope.filter);
             }
-            if self.index_subscription(name, &scope, options) {
+            // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
+            if self.index_subscription(name, &scope, options) || (is_system(filter) && row.is_some()) {
                 self.send_routes(&mut transaction, name, &scope, options, connected, io);
             }
         }

@@ -104,6 +104,8 @@ proptest! {
             _ => body.truncate(at),
         }
         damaged.body = body.into();
+        // The other codec knows no bridges.
+        prop_assume!(heronry_mqtt::Dialect::of_connect(&damaged) == Default::default());
         let version = Version::of_connect(&damaged).unwrap_or(version);
         if let Ok(ours @ (Packet::Connect(_) | Packet::Publish(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_))) =
             Packet::decode(damaged.clone(), version)

@@ -1,8 +1,10 @@
 //! The codec against itself, against bad input, and against mqtt-protocol-core.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod dialects;
 mod differential;
 mod generate;
+mod packets;
 
 use heronry_mqtt::{Error, Frame, Framer, Packet, Reason, Text, Version};
 use proptest::{collection::vec, prelude::*};
@@ -65,7 +67,7 @@ fn bad_packets_get_their_reason_codes() {
         (
             "MQTT 3.1",
             0x10,
-            b"\0\x06MQIsdp\x03",
+            b"\0\x06MQIsdp\x02",
             Reason::UNSUPPORTED_PROTOCOL_VERSION,
         ),
         ("reserved connect flag", 0x10, b"\0\x04MQTT\x04\x01\0\0\0\0", malformed),

@@ -212,7 +212,7 @@ fn bad_input_gets_its_reason_code_and_disturbs_nobody() {
     }
     let first_packets: [(&[u8], _); 4] = [
         (b"GET / HTTP/1.1\r\n", None),
-        (b"\x10\x09\0\x06MQIsdp\x03", Some(Reason::UNSUPPORTED_PROTOCOL_VERSION)),
+        (b"\x10\x09\0\x06MQIsdp\x02", Some(Reason::UNSUPPORTED_PROTOCOL_VERSION)),
         (b"\x10\x0c\0\x04MQTT\x04\x02\0\0\0\0", Some(Reason::NOT_AUTHORIZED)),
         (
             b"\x10\x0c\0\x04MQTT\x04\x00\0\0\0\0",

@@ -18,16 +18,16 @@ use super::{
 /// Answers a handshake. After status 101 the connection becomes a [`WebSocket`]. No extension is negotiated, so there is no compression.
 ///
 /// # Errors
-/// Status 400 without the subprotocol `xmpp` (RFC 7395 §3.1) or `mqtt`.
+/// Status 400 without the subprotocol `xmpp` (RFC 7395 §3.1), or `mqtt` or one of its names from before 3.1.1.
 pub(super) fn upgrade(peer: &Peer, site: Site, client: Client, request: &Request) -> Result<Response, HttpError> {
-    let (subprotocol, purpose, not_offered) = match site {
+    let (subprotocols, purpose, not_offered): (&[&'static str], _, _) = match site {
         Site::Mqtt => (
-            "mqtt",
+            &["mqtt", "mqttv3.1", "mqttv3.1.1"],
             "this is an endpoint for MQTT over WebSocket",
             "Sec-WebSocket-Protocol must include mqtt",
         ),
         _ => (
-            SUBPROTOCOL,
+            &[SUBPROTOCOL],
             "this is an endpoint for XMPP over WebSocket",
             "Sec-WebSocket-Protocol must include xmpp",
         ),
@@ -39,9 +39,11 @@ pub(super) fn upgrade(peer: &Peer, site: Site, client: Client, request: &Request
         response::set(&mut response, header::SEC_WEBSOCKET_VERSION, "13");
         return Ok(response);
     };
-    if !peer::list(request.headers(), "sec-websocket-protocol").any(|offered| offered == subprotocol.as_bytes()) {
+    let is_offered =
+        |name: &&str| peer::list(request.headers(), "sec-websocket-protocol").any(|offered| offered == name.as_bytes());
+    let Some(subprotocol) = subprotocols.iter().copied().find(is_offered) else {
         return Err(HttpError(StatusCode::BAD_REQUEST, not_offered));
-    }
+    };
     // One socket counts once: as a stream from here on.
     peer.exempt();
     *peer.permits() = Permits::default();
