@@ -74,6 +74,13 @@ pub(super) struct Publish {
     pub(super) repeat: bool,
 }
 
+impl Publish {
+    /// Whether it is a will, which no connection has sent.
+    pub(super) fn is_will(&self) -> bool {
+        self.connection == 0
+    }
+}
+
 /// An account wants what matches a filter.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Read {

@@ -120,7 +120,7 @@ impl Evaluation<'_> {
         } else {
             self.limits().nodes_per_shard_max
         };
-        if nodes >= max {
+        if nodes >= max.saturating_add(self.waiver.excess_max()) {
             return Err(StanzaError::resource_constraint().with_text("this service has too many nodes"));
         }
         self.put(count_key, &NodeCountRow { nodes: nodes + 1 });

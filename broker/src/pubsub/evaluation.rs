@@ -70,6 +70,30 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) totals: u32,
     /// What it means for MQTT.
     pub(crate) topic: AsTopic<'a>,
+    /// The checks that a publish is spared.
+    pub(crate) waiver: Waiver,
+}
+
+/// The checks that a publish is spared because its publisher cannot be sent a refusal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Waiver {
+    #[default]
+    None,
+    /// A will does not fail for lack of room in the shard or the node.
+    Room,
+    /// A message that is acknowledged has passed every check before, and is published whatever has changed since.
+    All,
+}
+
+impl Waiver {
+    /// By how much a count of nodes or items may pass its limit. The windows of publishers bound what is acknowledged.
+    pub(super) fn excess_max(self) -> u64 {
+        match self {
+            Self::None => 0,
+            Self::Room => 100_000,
+            Self::All => u64::MAX,
+        }
+    }
 }
 
 /// What somebody is to an account, as the account's roster says (§4.5).
@@ -182,6 +206,7 @@ impl<'a> Evaluation<'a> {
             is_closing: false,
             totals: 0,
             topic: AsTopic::default(),
+            waiver: Waiver::None,
         }
     }
 

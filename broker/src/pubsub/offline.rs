@@ -3,7 +3,7 @@
 //! The publisher's shard knows when that is. To it, the publisher has a temporary subscription (§12.5) that gets nothing.
 
 use super::effect::{PubsubEffect, SubscriberRow};
-use super::evaluation::{Evaluation, Node, NodeEffect};
+use super::evaluation::{Evaluation, Node, NodeEffect, Waiver};
 use super::options::Options;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
@@ -23,6 +23,9 @@ impl Evaluation<'_> {
             return Ok(());
         }
         if node.state.publishers.len() >= PUBLISHERS_MAX {
+            if self.waiver != Waiver::None {
+                return Ok(());
+            }
             let text = "too many resources publish to this node, which is purged when one of them goes offline";
             return Err(StanzaError::resource_constraint().with_text(text));
         }

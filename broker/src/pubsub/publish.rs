@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::config::{OPTIONS_FORM_TYPE, WhenFull};
 use super::create::improper;
 use super::errors;
-use super::evaluation::{Answer, Evaluation, Node, Refusal};
+use super::evaluation::{Answer, Evaluation, Node, Refusal, Waiver};
 use super::event::{item_element, items_event, retract_element};
 use super::items::end_of_item;
 use super::payload::NewItem;
@@ -88,7 +88,7 @@ impl Evaluation<'_> {
                 at: self.now.0,
                 place: place(number, position),
             };
-            if row.payload.len() > node.config.payload_bytes_max(self.limits()) {
+            if row.payload.len() > node.config.payload_bytes_max(self.limits()) && self.waiver != Waiver::All {
                 return Err(errors::payload_too_big());
             }
             let id = match &item.id {
@@ -123,7 +123,10 @@ impl Evaluation<'_> {
         }
         let kinship = preconditions.map(Kinship::of).transpose()?.unwrap_or_default();
         if let Some(node) = self.node_if_any()? {
-            let affiliation = self.may_publish(&node)?;
+            let affiliation = match self.waiver {
+                Waiver::All => self.asks_as(&node)?,
+                Waiver::None | Waiver::Room => self.may_publish(&node)?,
+            };
             if let Some(form) = preconditions
                 && !(node.config.meets(form, self.limits()).map_err(improper)? && kinship.is_of(&node))
             {
@@ -135,7 +138,7 @@ impl Evaluation<'_> {
         if is_elsewhere || attachments::is_reserved(&self.address.node) {
             return Err(StanzaError::item_not_found().into());
         }
-        if !self.may_create() {
+        if !self.may_create() && self.waiver != Waiver::All {
             // §7.1.3.3.
             return Err(StanzaError::item_not_found().into());
         }
@@ -162,6 +165,9 @@ impl Evaluation<'_> {
         if config.takes_children() {
             // XEP-0248 §4.1. An aggregator makes its items itself.
             return Err(errors::unsupported("publish"));
+        }
+        if self.waiver == Waiver::All {
+            return Ok(());
         }
         let silent_and_transient = !config.persist_items && !config.deliver_payloads;
         if items.is_empty() {
@@ -249,7 +255,10 @@ impl Evaluation<'_> {
         }
         let is_transient = !node.config.persist_items;
         if node.config.publish_node_full() == WhenFull::Reject && !is_transient {
-            return Err(errors::node_full());
+            return match self.surplus(node) <= self.waiver.excess_max() {
+                true => Ok(Vec::new()),
+                false => Err(errors::node_full()),
+            };
         }
         let evicted = self.evict(node, published.len())?;
         Ok(match node.config.publish_node_full() {

@@ -12,7 +12,7 @@ use crate::mqtt::peer::{PeerBody, Publication, Publish, Reply, transaction_of_to
 use crate::mqtt::rows::account_of;
 use crate::mqtt::session::session_id;
 use crate::pubsub::payload::NewItem;
-use crate::pubsub::{Evaluation, NodeAddress, Pressure, Refusal, attachments};
+use crate::pubsub::{Evaluation, NodeAddress, Pressure, Refusal, Waiver, attachments};
 use crate::shard::{Event, Io, Output, Shard, Transaction};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
@@ -42,8 +42,8 @@ enum Mode {
     Normal,
     /// As `Normal`, and nothing is kept of it.
     Trial,
-    /// However far behind subscribers are: it has been acknowledged.
-    Accepted,
+    /// However far behind subscribers are, and without these checks.
+    Accepted(Waiver),
     /// It was delivered at this time, and only becomes an item.
     Delivered(Timestamp),
 }
@@ -227,9 +227,11 @@ impl Shard {
         publish: &Publish,
         io: &mut Io<'_>,
     ) {
-        if let Some(address) = NodeAddress::of_entity(&publish.topic) {
-            self.evaluate_message(transaction, &address, publish, Mode::Accepted, io);
-        }
+        let Some(address) = NodeAddress::of_entity(&publish.topic) else {
+            return;
+        };
+        let waiver = if publish.is_will() { Waiver::Room } else { Waiver::All };
+        self.evaluate_message(transaction, &address, publish, Mode::Accepted(waiver), io);
     }
 
     /// Publishes a message as an item. *Server busy* says that subscribers are too far behind.
@@ -252,7 +254,7 @@ impl Shard {
         let answer = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
             evaluation.topic.source = Some(publish.message.clone());
             match mode {
-                Mode::Accepted => evaluation.pressure = &|_| Pressure::default(),
+                Mode::Accepted(waiver) => (evaluation.pressure, evaluation.waiver) = (&|_| Pressure::default(), waiver),
                 Mode::Delivered(at) => (evaluation.now, evaluation.topic.topics) = (at, None),
                 Mode::Normal | Mode::Trial => {}
             }

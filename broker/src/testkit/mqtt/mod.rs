@@ -1,5 +1,6 @@
 //! MQTT in the world: `topics` and `sessions` by the standard, `xmpp` across protocols, `faults` while leaders, edges and sockets die.
 
+mod exactly_once;
 mod faults;
 mod sessions;
 mod topics;
@@ -8,6 +9,7 @@ mod xmpp;
 use std::time::Duration;
 
 use super::conversation::{self, Conversation, Stage};
+use super::world::Stall;
 use super::{Topology, World};
 use crate::tables::Table;
 use heronry_mqtt::{Connect, Packet, Property, Publish, QoS, Reason, Subscribe, SubscriptionOptions, Will};

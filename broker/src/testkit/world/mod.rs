@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use self::edges::EdgeHost;
 pub use self::faults::Fault;
+pub(super) use self::mqtt::Stall;
 use self::shards::Host;
 use super::Seed;
 use super::counter::Counter;
@@ -71,6 +72,8 @@ pub struct World {
     pub(super) administered: Vec<Administered>,
     /// What goes wrong after so many steps.
     to_come: Option<(usize, Fault)>,
+    /// Nothing arrives at these parties, or from them.
+    stalled: Vec<Party>,
 }
 
 /// What the shards answer in the world: everything there is, and a counter.
@@ -140,6 +143,7 @@ impl World {
             steps: 0,
             administered: Vec::new(),
             to_come: None,
+            stalled: Vec::new(),
         };
         for shard in 0..3 {
             world.found_shard(shard);
@@ -311,7 +315,8 @@ impl World {
     }
 
     fn events(&self) -> Vec<Event> {
-        let mut events: Vec<Event> = self.network.busy().map(Event::Arrive).collect();
+        let is_open = |(from, to): &(Party, Party)| !self.stalled.contains(from) && !self.stalled.contains(to);
+        let mut events: Vec<Event> = self.network.busy().filter(is_open).map(Event::Arrive).collect();
         for (shard, host) in self.hosts.iter().enumerate() {
             if host.vacant && host.powerless <= self.elapsed {
                 events.push(Event::Elect(shard));

@@ -7,13 +7,20 @@ use std::sync::atomic::Ordering;
 use super::World;
 use super::edges::Socket;
 use crate::edge::{Connection, mqtt};
-use crate::link::{Conn, EdgeId};
+use crate::link::{Conn, EdgeId, ShardId};
 use crate::testkit::network::{Parcel, Party};
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Version};
 use heronry_xmpp::sasl::{CertifiedName, ChannelBindings};
 
 /// On the network clients are the devices from this number on.
 pub(super) const FIRST_CLIENT: usize = 1 << 16;
+
+/// A party whose messages wait, in both directions, until [`World::go_on`].
+#[derive(Clone, Copy)]
+pub(in crate::testkit) enum Stall {
+    Shard(usize),
+    Edge(EdgeId),
+}
 
 #[derive(Default)]
 pub(in crate::testkit) struct Client {
@@ -135,6 +142,22 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    pub(in crate::testkit) fn stall(&mut self, party: Stall) {
+        self.stalled.push(match party {
+            Stall::Shard(shard) => Party::Shard(ShardId(shard as u16)),
+            Stall::Edge(edge) => Party::Edge(edge),
+        });
+    }
+
+    /// Ends all stalls.
+    pub(in crate::testkit) fn go_on(&mut self) {
+        self.stalled.clear();
+    }
+
+    pub(in crate::testkit) fn shard_config(&self) -> &crate::shard::Config {
+        &self.shard_config
     }
 
     /// Changes the configuration of all shards, and of their next leaders.
