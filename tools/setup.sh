@@ -38,8 +38,8 @@ if command -v dpkg-query >/dev/null; then
     # Tests start their own.
     if [[ " ${missing[*]} " = *" biboumi "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now biboumi; fi
   fi
-  # Other servers and a signed DNS, for the tests of federation.
-  [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl
+  # Other servers and a signed DNS, for the tests of bridges and federation.
+  [ "${1:-}" != tests ] || tools/install-servers.sh mosquitto prosody lua-unbound ejabberd unbound ldnsutils openssl
 else
   for program in g++ make curl clang; do
     command -v "$program" >/dev/null || { say "not a Debian system: install what gives '$program', and libclang"; exit 1; }

@@ -379,7 +379,7 @@ impl Connection {
     pub fn orphaned(&mut self, time: Duration, io: &mut Io<'_>) {
         match &mut self.state {
             State::Bound(bound) if bound.waits_in_vain(time) => self.send_away(io),
-            State::Mqtt(client) => client.orphaned(io),
+            State::Mqtt(client) => client.orphaned(time, io),
             _ => {}
         }
     }

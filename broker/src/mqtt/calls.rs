@@ -110,7 +110,8 @@ impl Shard {
         self.mqtt.calls.held = held;
     }
 
-    /// A shard has a new leader: what it has not answered is sent again, except messages with QoS 0.
+    /// A shard has a new leader: what it has not answered is sent again, except messages with QoS 0, and those of connections
+    /// that have ended, which would follow their will.
     pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId, io: &mut Io<'_>) {
         self.mqtt.topics.credits.remove(&to);
         let mut repeated = Vec::new();
@@ -119,7 +120,11 @@ impl Shard {
                 continue;
             }
             match &mut call.query {
-                Some(PeerBody::Publish(publish)) if publish.message.is_volatile() => call.query = None,
+                Some(PeerBody::Publish(publish))
+                    if publish.message.is_volatile() || self.mqtt.sessions.holder(&call.ticket).is_none() =>
+                {
+                    call.query = None;
+                }
                 Some(PeerBody::Publish(publish)) => publish.repeat = true,
                 _ => {}
             }

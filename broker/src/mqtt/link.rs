@@ -45,7 +45,7 @@ pub struct Request {
     #[prost(bool, tag = "3")]
     pub repeat: bool,
     /// What the client wants.
-    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub action: Option<Action>,
 }
 
@@ -58,7 +58,7 @@ pub const RECEIVE_MAX: u16 = u16::MAX;
 /// What a client wants.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Action {
-    /// Answered by [`Notice::Connected`] or [`Notice::Closed`]; nothing but [`Disconnect`] is sent until then.
+    /// Answered by [`Notice::Connected`], [`Notice::InUse`] or [`Notice::Closed`]; nothing but [`Disconnect`] is sent until then.
     #[prost(message, tag = "4")]
     Connect(Box<Connect>),
     /// The connection is still there, and this is the highest [`Delivery::seq`] that it has had.
@@ -91,6 +91,9 @@ pub enum Action {
     /// Answers [`Notice::Probe`].
     #[prost(uint64, tag = "14")]
     Echo(u64),
+    /// Answers [`Notice::Check`]: the socket has been read, and the connection has not ended.
+    #[prost(message, tag = "15")]
+    Checked(()),
 }
 
 /// CONNECT.
@@ -114,6 +117,12 @@ pub struct Connect {
     /// Seconds that the will waits for the client to come back.
     #[prost(uint32, tag = "6")]
     pub will_delay: u32,
+    /// It is answered by [`Notice::InUse`] if it would end a connection, a session or the wait of a will.
+    #[prost(bool, tag = "7")]
+    pub yields: bool,
+    /// Microseconds since the edge has read it. It replaces no connection whose CONNECT came later.
+    #[prost(uint64, tag = "8")]
+    pub age: u64,
 }
 
 /// PUBLISH from a client.
@@ -183,6 +192,9 @@ pub struct Disconnect {
     /// Another session expiry, in seconds (§3.14.2.2.2).
     #[prost(uint32, optional, tag = "2")]
     pub session_expiry: Option<u32>,
+    /// The broker has ended the connection for a cause of its own, so the will waits for the grace period.
+    #[prost(bool, tag = "3")]
+    pub is_outage: bool,
 }
 
 /// From a shard to a connection. Reasons are the codes of MQTT 5.
@@ -206,13 +218,20 @@ pub enum Notice {
     /// Answered at once by [`Action::Echo`], whatever the socket does: it shows how far the edge is behind.
     #[prost(uint64, tag = "6")]
     Probe(u64),
+    /// Answers a [`Connect`] that yields. The edge sends it again without, unless the client has closed its socket meanwhile.
+    #[prost(message, tag = "7")]
+    InUse(()),
+    /// Another connection wants the session: answer [`Action::Checked`], or [`Action::Disconnect`] if that is what the socket holds.
+    /// Not below feature level 10.
+    #[prost(message, tag = "8")]
+    Check(()),
 }
 
 /// A [`Notice`] as a message of its own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Envelope {
     /// `None` if it is of a newer program.
-    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub notice: Option<Notice>,
 }
 

@@ -37,9 +37,9 @@ impl Shard {
     fn load_sessions(&mut self, slot: u16, rows: &dyn Rows) -> Result<(), RowsError> {
         let prefix = |table: Table| Key::from([&slot.to_be_bytes()[..], &[table as u8]].concat());
         let sessions = for_each(rows, &prefix(Table::MqttSession), |key, value| {
-            self.mqtt
-                .sessions
-                .load(split_key(key)?.0, &SessionRow::decode(value).ok()?);
+            let (name, row) = (split_key(key)?.0, SessionRow::decode(value).ok()?);
+            self.mqtt.sessions.load(name, &row);
+            self.note_arrival(name, &row);
             Some(())
         })?;
         if sessions == 0 {

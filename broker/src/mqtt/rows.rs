@@ -41,6 +41,12 @@ pub(super) struct SessionRow {
     /// Whether the last connection continued a session.
     #[prost(bool, tag = "11")]
     pub(super) was_present: bool,
+    /// Seconds that the will waits because the broker has ended the connection. The row stays for that long, also of a session that has ended.
+    #[prost(uint32, tag = "12")]
+    pub(super) will_grace: u32,
+    /// When the last connection's CONNECT came to its edge, or a little later; 0 if that is not known.
+    #[prost(uint64, tag = "13")]
+    pub(super) asked_at: u64,
 }
 
 impl SessionRow {
@@ -48,12 +54,23 @@ impl SessionRow {
         self.left_at.saturating_add(u64::from(self.expiry) * SECOND)
     }
 
-    /// When the will is due or the session expires, whichever is first (§3.1.3.2.2).
+    /// When the will is due: after its delay or with the end of the session (§3.1.3.2.2), and not within its grace period.
+    pub(super) fn will_at(&self) -> u64 {
+        let seconds = self.will_delay.min(self.expiry).max(self.will_grace);
+        self.left_at.saturating_add(u64::from(seconds) * SECOND)
+    }
+
+    /// Whether the grace period of its will lasts at this time.
+    pub(super) fn is_in_grace(&self, now: u64) -> bool {
+        now < self.left_at.saturating_add(u64::from(self.will_grace) * SECOND)
+    }
+
+    /// When the will is due or the session expires, whichever is first.
     pub(super) fn deadline(&self) -> u64 {
-        let will_at = self.left_at.saturating_add(u64::from(self.will_delay) * SECOND);
-        match self.will {
-            Some(_) => will_at.min(self.expires_at()),
-            None => self.expires_at(),
+        match (&self.will, self.expiry) {
+            (Some(_), 0) => self.will_at(),
+            (Some(_), _) => self.will_at().min(self.expires_at()),
+            (None, _) => self.expires_at(),
         }
     }
 }

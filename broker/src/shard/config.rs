@@ -64,6 +64,8 @@ pub struct Config {
     pub pubsub_creators: pubsub::Creators,
     /// Whether a new topic is open to the accounts of its domain, or only to whoever created it.
     pub topics_are_open: bool,
+    /// How long the will of an MQTT client waits for its return when the broker has ended its connection. Rounded up to seconds.
+    pub will_grace: Duration,
     /// Pubsub services of other domains that a search reaches on to.
     pub pubsub_partners: Vec<jid::Jid>,
     /// Whether owners may chain their nodes (XEP-0253), or only administrators.
@@ -129,6 +131,7 @@ impl Config {
             pubsub_services: vec![format!("pubsub.{domain}").into()],
             pubsub_creators: pubsub::Creators::default(),
             topics_are_open: true,
+            will_grace: Duration::ZERO,
             pubsub_partners: Vec::new(),
             owners_chain: true,
             admins: Vec::new(),

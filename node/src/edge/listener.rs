@@ -82,10 +82,8 @@ impl Reserved {
     }
 
     /// Opens the listener with the options of its connections, which inherit them.
-    pub(super) fn open_for(self, edge: &Edge, begins: Begins) -> io::Result<Listener> {
+    pub(super) fn open_for(self, edge: &Edge) -> io::Result<Listener> {
         prepare(&self.0, &edge.limits)?;
-        // MQTT has no packet with which a server could probe a client whose keep-alive is 0.
-        self.0.set_keepalive(edge.mqtt_at(begins).is_some())?;
         self.open()
     }
 
@@ -141,7 +139,7 @@ pub(super) async fn accept(edge: Arc<Edge>, listener: Listener, address: SocketA
         if leaving.wait_for(Option::is_none).await.is_err() {
             return;
         }
-        match Reserved::take(address).and_then(|reserved| reserved.open_for(&edge, begins)) {
+        match Reserved::take(address).and_then(|reserved| reserved.open_for(&edge)) {
             Ok(bound) => listener = Some(bound),
             Err(error) => {
                 tracing::warn!(%address, %error, "connections cannot be accepted again");

@@ -296,7 +296,7 @@ impl Listeners {
         if edge.workers.get().is_none() {
             let _ = edge.workers.set(Workers::start()?);
         }
-        let listener = address.open_for(edge, begins)?;
+        let listener = address.open_for(edge)?;
         let address = listener.local_addr()?;
         self.addresses.push((begins, address));
         self.accepting

@@ -56,7 +56,10 @@ impl Edge {
         let _ = self.mqtt.set(Mqtt {
             config: Arc::new(mqtt::Config {
                 edge: Arc::clone(&self.config),
-                limits: settings.limits(config.limits.stanza_bytes_max),
+                limits: mqtt::Limits {
+                    idle_orphan_timeout: config.limits.shard.resume_timeout_max / 2,
+                    ..settings.limits(config.limits.stanza_bytes_max)
+                },
             }),
             connections: gauge!("heronry_mqtt_connections"),
             received: messages("received"),

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::net::{SendFlags, send};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A non-blocking TCP socket.
@@ -86,6 +87,22 @@ impl Tcp {
     pub(super) fn expect_shutdown(&mut self) {
         if let Self::Worker(.., output) = self {
             *output = Output::WithShutdown;
+        }
+    }
+
+    /// Has the operating system probe a silent peer, by its own settings (RFC 9293 §3.8.4). The user timeout goes, for with it Linux gives up at
+    /// the first probe that is lost.
+    pub(super) fn keep_alive(&self) {
+        let socket = match self {
+            Self::Tokio(stream) => SockRef::from(&**stream),
+            Self::Worker(stream, ..) => SockRef::from(stream),
+            Self::Closed => return,
+        };
+        if let Err(error) = socket
+            .set_tcp_user_timeout(None)
+            .and_then(|()| socket.set_keepalive(true))
+        {
+            tracing::debug!(%error, "TCP keep-alive cannot be switched on");
         }
     }
 

@@ -42,6 +42,7 @@ impl CorePart {
             pubsub_partners: config.pubsub_partners(),
             owners_chain: config.pubsub.owners_chain,
             topics_are_open: config.pubsub.open_topics,
+            will_grace: config.gateway.mqtt.will_grace,
             map: routing.map.clone(),
             node: routing.registry.id().node,
             alone: routing.router.is_alone(),

@@ -58,7 +58,7 @@ impl Login {
         let Packet::Connect(connect) = Packet::decode(frame, cx.writer.version)? else {
             return Err(Error::protocol("the first packet is not CONNECT"));
         };
-        let terms = Terms::of(&connect, &cx.config.limits, cx.io.random)?;
+        let terms = Terms::of(&connect, &cx.config.limits, cx.io)?;
         cx.writer.bytes_max = terms.packet_bytes_max;
         let responder = &cx.config.edge.responder;
         if responder.feature_level.load(Ordering::Relaxed) < FEATURE_LEVEL {

@@ -46,6 +46,8 @@ pub struct Limits {
     pub topic_aliases_max: u16,
     /// Seconds of keep-alive that an MQTT 5 client gets when it asks for more or for none; 0: what it asks for.
     pub keep_alive_max: u16,
+    /// How long a client that waits for nothing keeps its socket while its shard has no leader. Then it is to try another edge.
+    pub idle_orphan_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -55,6 +57,7 @@ impl Default for Limits {
             backlog_bytes_max: 4 << 20,
             topic_aliases_max: 32,
             keep_alive_max: 0,
+            idle_orphan_timeout: Duration::from_secs(300),
         }
     }
 }
@@ -145,6 +148,28 @@ impl Connection {
             State::Mqtt(client) => client.input(input, io),
             _ => None,
         }
+    }
+
+    /// Whether an MQTT client waits for CONNACK. The caller then looks out for the end of its input, and calls [`Self::mqtt_hung_up`].
+    pub fn awaits_connack(&self) -> bool {
+        matches!(&self.state, State::Mqtt(client) if client.writer.is_connecting())
+    }
+
+    /// The client has closed its side of the socket before CONNACK. What it has sent after CONNECT is still carried out, unless that would
+    /// replace another connection or session. Says whether the client is authenticated; until then the call is to be repeated.
+    pub fn mqtt_hung_up(&mut self) -> bool {
+        if let State::Mqtt(client) = &mut self.state
+            && let Phase::Session(session) = &mut client.phase
+        {
+            session.hung_up();
+            return true;
+        }
+        false
+    }
+
+    /// Whether it is an MQTT connection without a keep-alive, which only TCP can find dead.
+    pub fn needs_tcp_keepalive(&self) -> bool {
+        matches!(&self.state, State::Mqtt(client) if client.session().is_some_and(|session| !session.has_keep_alive()))
     }
 }
 
@@ -246,8 +271,11 @@ impl Client {
         self.end(reason, error.text.as_deref(), io);
     }
 
-    pub(super) fn orphaned(&mut self, io: &mut Io<'_>) {
-        self.end(UNREACHABLE.reason, Some(UNREACHABLE.text), io);
+    /// The shard has had no leader for `time`. A client that waits for an answer has a deadline of its own.
+    pub(super) fn orphaned(&mut self, time: Duration, io: &mut Io<'_>) {
+        if time >= self.config.limits.idle_orphan_timeout {
+            self.end(UNREACHABLE.reason, Some(UNREACHABLE.text), io);
+        }
     }
 
     pub(super) fn written(&mut self, bytes: u64, io: &mut Io<'_>) {
@@ -262,11 +290,15 @@ impl Client {
 
     /// The socket is gone, or nothing more is read from it.
     pub(super) fn closed(&mut self, io: &mut Io<'_>) {
+        self.lose(false, io);
+    }
+
+    fn lose(&mut self, is_outage: bool, io: &mut Io<'_>) {
         self.writer.close(None, io);
         self.framer = Framer::default();
         match self.parts(io) {
             (Phase::Login(_), _) => self.forget(io),
-            (Phase::Session(session), mut cx) => session.lost(&mut cx),
+            (Phase::Session(session), mut cx) => session.lost(is_outage, &mut cx),
             (Phase::Over, _) => {}
         }
     }
@@ -309,7 +341,11 @@ impl Client {
 
     fn end(&mut self, reason: Reason, text: Option<&str>, io: &mut Io<'_>) {
         self.writer.fail(reason, text, io);
-        self.closed(io);
+        let is_outage = matches!(
+            reason,
+            Reason::SERVER_SHUTTING_DOWN | Reason::SERVER_UNAVAILABLE | Reason::UNSPECIFIED_ERROR
+        );
+        self.lose(is_outage, io);
     }
 
     fn forget(&mut self, io: &mut Io<'_>) {

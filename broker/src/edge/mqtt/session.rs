@@ -24,6 +24,11 @@ const UNDROPPABLE_BYTES: usize = 32 << 20;
 /// Filters in one SUBSCRIBE or UNSUBSCRIBE, each of which is work for a shard. More: the connection ends.
 const FILTERS_MAX: usize = 1024;
 
+const ABANDONED: Error = Error::new(
+    Reason::SERVER_BUSY,
+    "the client has closed its socket before CONNACK, and its identifier is in use",
+);
+
 /// The unit of [`Session::heard`].
 const TENTH: Duration = Duration::from_millis(100);
 
@@ -38,6 +43,9 @@ pub(super) struct Session {
     heard: u32,
     /// CONNECT has asked for a session that outlives the connection.
     is_persistent: bool,
+    has_will: bool,
+    /// The shard waits for [`Action::Checked`].
+    is_checked: bool,
     /// How many aliases the client may be sent.
     aliases_max: u16,
     aliases: Option<Box<Aliases>>,
@@ -52,6 +60,10 @@ pub(super) struct Session {
 #[derive(Default)]
 struct Transition {
     connect: Option<Terms>,
+    /// The shard has answered [`Notice::InUse`].
+    is_in_use: bool,
+    /// The client has closed its socket before CONNACK.
+    has_hung_up: bool,
     disconnect: Option<Disconnect>,
     since: Duration,
 }
@@ -60,13 +72,15 @@ impl Session {
     /// Asks the account's shard for a session.
     pub(super) fn open(account: &BareJid, terms: Terms, cx: &mut Context<'_, '_>) -> Result<Self, Error> {
         let client = translate::client(account, &terms.client_id)?;
-        let connect = Action::Connect(Box::new(terms.request.clone()));
+        let connect = terms.action(true, cx.io.elapsed);
         let session = Self {
             client,
             shard: cx.io.shards.shard_of(account.as_str()),
             keep_alive: terms.keep_alive,
             heard: 0,
             is_persistent: terms.request.session_expiry > 0,
+            has_will: terms.request.will.is_some(),
+            is_checked: false,
             aliases_max: terms.aliases_max,
             aliases: None,
             requests: Requests::default(),
@@ -74,8 +88,8 @@ impl Session {
             flush_at: None,
             transition: Some(Box::new(Transition {
                 connect: Some(terms),
-                disconnect: None,
                 since: cx.io.elapsed,
+                ..Transition::default()
             })),
         };
         session.tell(connect, cx);
@@ -92,6 +106,17 @@ impl Session {
 
     pub(super) fn has_room(&self) -> bool {
         self.requests.has_room()
+    }
+
+    pub(super) fn has_keep_alive(&self) -> bool {
+        self.keep_alive > 0
+    }
+
+    /// The client has closed its socket while it waits for CONNACK.
+    pub(super) fn hung_up(&mut self) {
+        if let Some(transition) = &mut self.transition {
+            transition.has_hung_up = true;
+        }
     }
 
     /// Takes a packet of the client.
@@ -154,10 +179,11 @@ impl Session {
     }
 
     /// The connection ends without the client's DISCONNECT. One that never got its CONNACK has no will.
-    pub(super) fn lost(&mut self, cx: &mut Context<'_, '_>) {
+    pub(super) fn lost(&mut self, is_outage: bool, cx: &mut Context<'_, '_>) {
         let disconnect = Disconnect {
             discard_will: self.unconfirmed_terms().is_some(),
             session_expiry: None,
+            is_outage,
         };
         self.end(disconnect, cx);
     }
@@ -177,6 +203,12 @@ impl Session {
             Notice::Connected(granted) => self.connected(granted, cx),
             Notice::Done(done) => self.done(&done, cx)?,
             Notice::Probe(probe) => self.tell(Action::Echo(probe), cx),
+            // Both are answered when the socket has been read.
+            Notice::Check(()) => self.is_checked = true,
+            Notice::InUse(()) => self
+                .transition
+                .iter_mut()
+                .for_each(|transition| transition.is_in_use = true),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),
             Notice::Flush(()) if cx.io.bytes.is_empty() => self.tell(Action::Flushed(()), cx),
@@ -263,16 +295,40 @@ impl Session {
 
     pub(super) fn flush(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         self.tell_completed(cx);
+        if !cx.writer.is_closed() {
+            self.answer_for_takeover(cx)?;
+        }
         if cx.io.bytes.len().saturating_sub(UNDROPPABLE_BYTES) > cx.config.limits.backlog_bytes_max {
             return Err(Error::new(Reason::QUOTA_EXCEEDED, "the client does not read"));
         }
         Ok(())
     }
 
+    /// Says that the connection lasts, whether it is to be replaced or to replace another.
+    fn answer_for_takeover(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        if std::mem::take(&mut self.is_checked) {
+            self.tell(Action::Checked(()), cx);
+        }
+        if let Some(transition) = &mut self.transition
+            && std::mem::take(&mut transition.is_in_use)
+            && let Some(terms) = &transition.connect
+        {
+            if transition.has_hung_up {
+                return Err(ABANDONED);
+            }
+            let connect = terms.action(false, cx.io.elapsed);
+            self.tell(connect, cx);
+        }
+        Ok(())
+    }
+
     /// The shard has a new leader.
     pub(super) fn repeat(&mut self, cx: &mut Context<'_, '_>) {
+        self.transition
+            .iter_mut()
+            .for_each(|transition| transition.is_in_use = false);
         match self.unconfirmed_terms() {
-            Some(terms) => self.send(0, true, Action::Connect(Box::new(terms.request.clone())), cx),
+            Some(terms) => self.send(0, true, terms.action(true, cx.io.elapsed), cx),
             None => self.tell(Action::Resume(self.deliveries.last_seq), cx),
         }
         self.excuse_silence(cx.io.elapsed);
@@ -309,6 +365,14 @@ impl Session {
     }
 
     pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
+        let has_ended = self
+            .transition
+            .as_ref()
+            .is_some_and(|transition| transition.disconnect.is_some());
+        if has_ended && self.has_will {
+            // However long there is no leader: only this edge knows whether the will is to be published.
+            return None;
+        }
         let transition = self.transition.as_ref().map(|transition| transition.since);
         let waiting = transition.max(self.requests.waiting_since());
         waiting

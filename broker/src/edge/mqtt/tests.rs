@@ -247,6 +247,26 @@ fn a_session_that_comes_too_late_is_given_back_without_a_will() {
 }
 
 #[test]
+fn only_a_client_that_still_waits_takes_a_session_over() {
+    let mut rig = Rig::authenticated(Version::V5, &[]);
+    rig.shard_sends(Notice::InUse(()));
+    assert_eq!(rig.shard_gets(), ["connect"]);
+
+    let mut rig = Rig::authenticated(Version::V5, &[]);
+    rig.connection.mqtt_hung_up();
+    rig.shard_sends(Notice::InUse(()));
+    assert_eq!(rig.shard_gets(), ["disconnect, will: false"]);
+    assert_eq!(rig.ending(), Some(Reason::SERVER_BUSY));
+}
+
+#[test]
+fn only_a_client_without_keep_alive_is_probed_by_tcp() {
+    // The rig gives clients of MQTT 5 a keep-alive.
+    assert!(!Rig::connected(Version::V5, &[]).connection.needs_tcp_keepalive());
+    assert!(Rig::connected(Version::V3_1_1, &[]).connection.needs_tcp_keepalive());
+}
+
+#[test]
 fn a_new_leader_gets_what_is_unanswered_but_no_qos_0_twice() {
     let mut rig = Rig::connected(Version::V5, &[]);
     rig.client_sends(&publish(QoS::AtLeastOnce, 7));

@@ -1,15 +1,18 @@
 //! Translation between packets and the messages of the link protocol.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use heronry_mqtt::{
     ConnAck, Connect, Dialect, Error, Outcome, Properties, Property, Publish, QoS, Reason, Subscribe, Text,
     Unsubscribe, Version, topic,
 };
 use heronry_xmpp::jid::{BareJid, FullJid};
-use heronry_xmpp::random::{Random, token};
+use heronry_xmpp::random::token;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::Limits;
+use crate::edge::Io;
 use crate::mqtt::link::{self, Connected, Delivery, Disconnect, Filter, Filters, Message, Options, RECEIVE_MAX};
 
 /// What CONNECT asks for, within the edge's limits.
@@ -23,18 +26,21 @@ pub(super) struct Terms {
     pub(super) aliases_max: u16,
     /// The shard's part.
     pub(super) request: link::Connect,
+    /// When CONNECT was read.
+    since: Duration,
     /// What the edge has decided otherwise than the client, for CONNACK.
     overridden: Vec<Property>,
 }
 
 impl Terms {
-    pub(super) fn of(connect: &Connect, limits: &Limits, random: &mut dyn Random) -> Result<Self, Error> {
+    pub(super) fn of(connect: &Connect, limits: &Limits, io: &mut Io<'_>) -> Result<Self, Error> {
         let mut terms = Self {
             client_id: connect.client_id.as_str().to_owned(),
             keep_alive: connect.keep_alive,
             packet_bytes_max: u32::MAX,
             aliases_max: 0,
             request: session_request(connect)?,
+            since: io.elapsed,
             overridden: Vec::new(),
         };
         for property in connect.properties.iter() {
@@ -53,7 +59,7 @@ impl Terms {
             }
         }
         if terms.client_id.is_empty() {
-            terms.client_id = format!("auto-{}", token(random));
+            terms.client_id = format!("auto-{}", token(io.random));
             terms
                 .overridden
                 .push(Property::AssignedClientId(terms.client_id.as_str().into()));
@@ -64,6 +70,20 @@ impl Terms {
             terms.overridden.push(Property::ServerKeepAlive(longest));
         }
         Ok(terms)
+    }
+
+    /// The request to the shard at this time.
+    pub(super) fn action(&self, yields: bool, now: Duration) -> link::Action {
+        let age = now
+            .saturating_sub(self.since)
+            .as_micros()
+            .try_into()
+            .unwrap_or(u64::MAX);
+        link::Action::Connect(Box::new(link::Connect {
+            yields,
+            age,
+            ..self.request.clone()
+        }))
     }
 
     /// The answer, once the shard has granted the session.
@@ -219,5 +239,6 @@ pub(super) fn disconnect(packet: &Outcome) -> Disconnect {
             Property::SessionExpiry(seconds) => Some(seconds),
             _ => None,
         }),
+        is_outage: false,
     }
 }

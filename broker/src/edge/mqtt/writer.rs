@@ -40,6 +40,10 @@ impl Writer {
         self.stage == Stage::Connected
     }
 
+    pub(super) fn is_connecting(&self) -> bool {
+        self.stage == Stage::Connecting
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.stage == Stage::Closed
     }

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use super::lifecycle::Ending;
 use super::subscribing::Granted;
 use super::{Ticket, notice_to, transaction_of};
-use crate::link::{Conn, EdgeId};
+use crate::link::{Conn, EdgeId, ShardId};
+use crate::mqtt::calls::Call;
 use crate::mqtt::link::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
 use crate::shard::{Io, Shard};
 use heronry_mqtt::Reason;
@@ -45,7 +46,7 @@ enum Lane {
     ExactlyOnce,
     Subscribe,
     Unsubscribe,
-    /// Waits for everything.
+    /// Waits for everything, and nothing begins while it runs.
     Last,
 }
 
@@ -136,6 +137,7 @@ impl Shard {
             (Action::Resume(received), _) => self.resume_client(&name, received, io),
             (Action::Received(seq), _) => self.delivery_received(&name, seq, io),
             (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete.seqs, io),
+            (Action::Checked(()), _) => self.end_check(&name, false),
             (Action::Flushed(()), _) => self.retained_flushed(&name, io),
             (Action::Publish(publish), Some(client)) if frame == 0 && client.frames.is_none() => {
                 let ticket = client.ticket(name, 0);
@@ -154,6 +156,35 @@ impl Shard {
                 frames.waiting.push_back(Waiting { frame, repeat, action });
                 self.advance_frames(&name, io);
             }
+        }
+    }
+
+    /// Lets no request of a connection begin until these shards have done the durable effects that they have been sent.
+    pub(super) fn hold_frames(&mut self, name: &str, shards: Vec<ShardId>, io: &mut Io<'_>) {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name).filter(|_| !shards.is_empty()) else {
+            return;
+        };
+        let running = Running {
+            steps: shards.len(),
+            ..Running::of(Ok(()))
+        };
+        client
+            .frames
+            .get_or_insert_default()
+            .running
+            .push_back((0, Lane::Last, running));
+        let ticket = client.ticket(name, 0);
+        for to in shards {
+            let (query, ticket, part) = (None, ticket.clone(), 0);
+            self.call_topic_after_routes(
+                Call {
+                    to,
+                    query,
+                    ticket,
+                    part,
+                },
+                io,
+            );
         }
     }
 
@@ -183,8 +214,8 @@ impl Shard {
         {
             if let Some((frame, _, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
                 let reasons = done.reasons.clone();
-                self.ready
-                    .push_back(client.notice(Notice::Done(Done { frame, reasons })));
+                let answer = client.notice(Notice::Done(Done { frame, reasons }));
+                self.ready.extend((frame != 0).then_some(answer));
                 self.subscriptions_answered(name, done, io);
             } else if let Some(next) = frames.next_to_begin() {
                 let ticket = client.ticket(name, next.frame);

@@ -1,8 +1,8 @@
-//! The life of a session (§4.1): connect, take-over, disconnect, will and expiry.
+//! The life of a session (§4.1): connect, disconnect and expiry.
 
 use std::collections::BTreeSet;
 
-use super::{Client, State, Ticket, notice_to, transaction_of};
+use super::{Client, State, TICK_MAX, Ticket, notice_to, transaction_of};
 use crate::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::link::{Conn, EdgeId};
 use crate::mqtt::link::{Connect, Connected, Disconnect, Notice};
@@ -13,9 +13,6 @@ use crate::tables::Table;
 use heronry_mqtt::Reason;
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
-
-/// Deadlines that are acted on in one tick.
-const DEADLINES: usize = 256;
 
 /// Rows of a session that are deleted one by one; more are deleted as a range.
 const FEW_ROWS: usize = 16;
@@ -36,6 +33,12 @@ impl Ending {
         let wish = Disconnect::default();
         Self { wish, reason, why }
     }
+
+    /// The same, with the grace period for its will if the cause is an outage of the broker.
+    fn in_outage(mut self, is_outage: bool) -> Self {
+        self.wish.is_outage = is_outage;
+        self
+    }
 }
 
 impl Shard {
@@ -48,6 +51,9 @@ impl Shard {
             .clients
             .get(name)
             .is_some_and(|client| client.is_at(edge, conn));
+        if !is_repeat && self.yield_connect((edge, conn), name, &connect, io) {
+            return;
+        }
         let row = match is_repeat {
             true => self.mqtt_row(&session_key(name), io).ok_or(Reason::SERVER_UNAVAILABLE),
             false => self.admit_client(name, &connect, io).map(|account| {
@@ -75,6 +81,8 @@ impl Shard {
         transaction
             .effects
             .push(Effect::Mqtt(Task::Connected(client.ticket(name, 0), connected)));
+        self.note_arrival(name, &row);
+        self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
         self.finish(transaction, io);
@@ -109,9 +117,19 @@ impl Shard {
 
     /// Ends the former connection, and the former session unless it continues. Returns the row for the new connection.
     fn open_session(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) -> SessionRow {
-        self.disconnect_client(name, Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced"), io);
-        let mut former = self.take_disconnected(name, io);
-        if let Some(row) = former.take_if(|row| connect.clean_start || row.deadline() <= io.now.0) {
+        let is_silent = self
+            .mqtt
+            .sessions
+            .clients
+            .get(name)
+            .is_some_and(|client| client.is_silent);
+        let ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
+        self.disconnect_client(name, ending.in_outage(is_silent), io);
+        let (mut former, now) = (self.take_disconnected(name, io), self.stamp(io).0);
+        if let Some(row) = former.as_mut().filter(|row| row.is_in_grace(now)) {
+            row.will = None;
+        }
+        if let Some(row) = former.take_if(|row| connect.clean_start || row.deadline() <= now) {
             let expiry = if connect.clean_start { 0 } else { row.expiry };
             self.settle_session(name, SessionRow { expiry, ..row }, transaction_of(name), io);
             former = self.take_disconnected(name, io);
@@ -134,6 +152,8 @@ impl Shard {
             will_delay: connect.will_delay,
             sent: former.as_ref().map_or(0, |row| row.sent),
             was_present: former.is_some(),
+            will_grace: 0,
+            asked_at: io.now.0.saturating_sub(connect.age),
         }
     }
 
@@ -144,8 +164,9 @@ impl Shard {
             .clients
             .get(name)
             .filter(|client| !client.has_connection())?;
-        let row: SessionRow = self.mqtt_row(&session_key(name), io)?;
+        let mut row: SessionRow = self.mqtt_row(&session_key(name), io)?;
         self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
+        self.extend_grace(&mut row);
         Some(row)
     }
 
@@ -183,6 +204,7 @@ impl Shard {
         {
             client.state = State::Connected;
             client.rewind(received.max(row.map_or(0, |row| row.sent)));
+            self.await_will(name, io);
             self.send_queue(name, io);
             self.restart_retrieval(name, io);
         }
@@ -219,6 +241,9 @@ impl Shard {
         let mut row: SessionRow = self.mqtt_row(&session_key(name), io).unwrap_or_default();
         (row.left_at, row.sent) = (now, sent);
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
+        if wish.is_outage && row.will.is_some() {
+            row.will_grace = self.will_grace();
+        }
         if let Some(expiry) = wish.session_expiry.filter(|_| row.expiry > 0) {
             row.expiry = expiry.min(self.config.limits.mqtt.session_expiry_max);
         }
@@ -228,6 +253,7 @@ impl Shard {
         }
         io.out.push(Output::Count(Event::SessionEnded(ending.why)));
         self.announce_client(&mut transaction, name, Some(row.connection), io);
+        self.end_check(name, false);
         self.settle_session(name, row, transaction, io);
     }
 
@@ -238,15 +264,11 @@ impl Shard {
         if has_expired {
             self.unsubscribe_all(name, io);
         }
-        if row.deadline() <= now
-            && let Some(will) = row.will.take()
-        {
-            self.publish_will(&mut transaction, name, will, io);
+        if row.will_at() <= now {
+            self.publish_will(&mut transaction, name, &mut row, io);
         }
-        if !has_expired {
-            transaction.put(session_key(name), &row);
-            self.mqtt.sessions.update(name, &row, State::Disconnected);
-        } else if let Some(client) = self.mqtt.sessions.remove(name) {
+        if has_expired && let Some(client) = self.mqtt.sessions.remove(name) {
+            row.expiry = 0;
             transaction.delete(session_key(name));
             let tables = [
                 client.queue.map(|_| Table::MqttQueue),
@@ -261,14 +283,20 @@ impl Shard {
                 }
             }
         }
+        if !has_expired || row.will.is_some() {
+            transaction.put(session_key(name), &row);
+            self.mqtt.sessions.update(name, &row, State::Disconnected);
+        }
         self.finish(transaction, io);
     }
 
     pub(in crate::mqtt) fn expire_clients(&mut self, io: &mut Io<'_>) {
+        self.expire_checks(io);
+        self.tick_wills(io);
         if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
             self.lose_clients(|client| client.state == State::Inherited, io);
         }
-        for _ in 0..DEADLINES {
+        for _ in 0..TICK_MAX {
             let deadlines = &mut self.mqtt.sessions.deadlines;
             if self.restoring || deadlines.first().is_none_or(|(at, _)| *at > io.now.0) {
                 return;
@@ -283,6 +311,7 @@ impl Shard {
 
     /// A term begins: connections that their edge has not named are gone.
     pub(crate) fn attach_mqtt_clients(&mut self, attached: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.begin_term_of_wills(io);
         self.mqtt.sessions.resume_by = Some(io.elapsed + self.config.limits.asking_timeout);
         self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)), io);
     }
@@ -296,7 +325,11 @@ impl Shard {
         let clients = self.mqtt.sessions.clients.iter();
         let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client));
         for name in lost.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.disconnect_client(&name, Ending::forced(Reason::SERVER_BUSY, "edge-lost"), io);
+            self.disconnect_client(
+                &name,
+                Ending::forced(Reason::SERVER_BUSY, "edge-lost").in_outage(true),
+                io,
+            );
         }
     }
 

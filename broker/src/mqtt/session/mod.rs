@@ -1,6 +1,7 @@
 //! Sessions: the side of MQTT in the shard of a client's account. A session is named by the client's full JID, `account/client identifier`.
 //!
-//! `lifecycle` connects and ends them, `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
+//! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills` keeps wills true.
+//! `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
 //! `delivering` finds a message's subscribers, `queue` has what they have not acknowledged, `retained` fetches retained values.
 //! `resources` and `messages` are how XMPP sees clients.
 
@@ -14,6 +15,8 @@ mod resources;
 mod retained;
 mod routine;
 mod subscribing;
+mod takeover;
+mod wills;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,6 +30,9 @@ use super::rows::{SessionRow, account_of};
 use crate::link::{Conn, EdgeId, NodeId, SessionId, ShardId, ToEdge};
 use crate::shard::{Config, Effect, Transaction};
 use heronry_xmpp::jid::BareJid;
+
+/// Deadlines of one kind that are acted on in one tick.
+const TICK_MAX: usize = 256;
 
 /// The sessions of a shard.
 #[derive(Debug, Default)]
@@ -44,11 +50,14 @@ pub(crate) struct Sessions {
     resume_by: Option<Duration>,
     /// Messages to JIDs that wait for their recipient's shard, with their packet identifier if they have QoS 2.
     sent: BTreeMap<(SessionId, u64), (Ticket, Option<u32>)>,
+    /// Connections that are being checked for others that want their session.
+    checks: BTreeMap<Box<str>, takeover::Check>,
+    wills: wills::Wills,
 }
 
 /// A session in memory. An idle one has none of the boxes; its will is only in its row.
 #[derive(Debug, Default)]
-struct Client {
+pub(super) struct Client {
     edge: EdgeId,
     conn: Conn,
     /// As in [`SessionRow`].
@@ -64,6 +73,8 @@ struct Client {
     shares: bool,
     /// Whether it may have rows of messages with QoS 2 that it has not released.
     has_received: bool,
+    /// Whether its edge has not answered a check in time.
+    is_silent: bool,
     frames: Option<Box<frames::Frames>>,
     queue: Option<Box<queue::Queue>>,
     retrieval: Option<Box<retained::Retrieval>>,
@@ -155,7 +166,7 @@ impl Sessions {
         (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
         client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
         client.is_persistent = row.expiry > 0;
-        client.state = state;
+        (client.state, client.is_silent) = (state, false);
         client
     }
 
@@ -178,7 +189,7 @@ impl Sessions {
     }
 
     /// The client of a ticket, while that connection lasts.
-    fn holder(&mut self, ticket: &Ticket) -> Option<&mut Client> {
+    pub(super) fn holder(&mut self, ticket: &Ticket) -> Option<&mut Client> {
         let client = self.clients.get_mut(&*ticket.client)?;
         (client.has_connection() && client.connection == ticket.connection).then_some(client)
     }

@@ -65,6 +65,10 @@ impl Shard {
             Target::Jid(to) => return self.client_sends(ticket, repeat, to, &link::Publish { id, message }, io),
         };
         let to = self.config.shard_of(&topic);
+        if self.would_overtake_will(&ticket.client, to) {
+            io.out.push(Output::Count(Event::Refused("forward-timeout")));
+            return Err(Reason::UNSPECIFIED_ERROR);
+        }
         let awaited = (ticket.frame != 0).then(|| ticket.clone());
         let query = PeerBody::Publish(Publish {
             topic,
@@ -137,34 +141,5 @@ impl Shard {
     ) {
         transaction.effects.push(Effect::Mqtt(Task::Step(ticket, reason)));
         self.finish(transaction, io);
-    }
-
-    /// Publishes a will with the rights that its account has now (§3.1.2.5).
-    pub(super) fn publish_will(
-        &mut self,
-        transaction: &mut Transaction,
-        client: &str,
-        message: Message,
-        io: &mut Io<'_>,
-    ) {
-        match self.target_of(client, &message) {
-            Ok(Target::Topic(topic)) => {
-                let to = self.config.shard_of(&topic);
-                let publish = Publish {
-                    topic,
-                    publisher: client.to_owned(),
-                    message,
-                    ..Publish::default()
-                };
-                self.enqueue_mqtt(transaction, to, EffectBody::Publish(publish), io);
-            }
-            Ok(Target::Jid(to)) => {
-                let forward = self.message_to_jid(client, to, &message, io);
-                transaction
-                    .effects
-                    .extend(forward.map(|(shard, forward)| Effect::Forward(shard, forward)));
-            }
-            Err(_) => io.out.push(Output::Count(Event::Refused("mqtt-publish"))),
-        }
     }
 }

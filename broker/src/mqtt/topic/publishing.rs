@@ -230,6 +230,16 @@ impl Shard {
         let Some(address) = NodeAddress::of_entity(&publish.topic) else {
             return;
         };
+        if let Some(waiting) = self
+            .mqtt
+            .topics
+            .parked
+            .get_mut(&publish.topic)
+            .filter(|_| publish.is_will())
+        {
+            // They are of the connection that has ended, were never acknowledged, and would follow its will.
+            waiting.retain(|parked| parked.publish.publisher != publish.publisher);
+        }
         let waiver = if publish.is_will() { Waiver::Room } else { Waiver::All };
         self.evaluate_message(transaction, &address, publish, Mode::Accepted(waiver), io);
     }

@@ -4,6 +4,7 @@ mod exactly_once;
 mod faults;
 mod sessions;
 mod topics;
+mod wills;
 mod xmpp;
 
 use std::time::Duration;

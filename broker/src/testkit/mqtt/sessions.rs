@@ -87,6 +87,14 @@ fn a_will_is_published_after_its_delay_unless_the_client_returns_or_disconnects(
 }
 
 #[test]
+fn an_identifier_that_is_no_resource_has_a_session_of_its_own() {
+    let mut world = world();
+    let clients = ["bob/c", "bob/c\n", "bob/\u{1}"].map(|name| world.subscriber(name, "t", 1));
+    world.publish(clients[0], message("t", "x", 1));
+    assert_eq!(clients.map(|client| world.got(client)), [["t x"]; 3]);
+}
+
+#[test]
 fn sessions_subscriptions_and_queues_have_limits() {
     let mut world = world();
     world.configure(|config| {

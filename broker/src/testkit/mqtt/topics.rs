@@ -165,6 +165,23 @@ fn a_leading_wildcard_skips_names_with_a_dollar() {
 }
 
 #[test]
+fn the_state_of_a_bridge_is_a_topic() {
+    let (mut world, state) = (world(), "$SYS/broker/connection/site.up/state");
+    let (early, everything) = (
+        world.subscriber("bob/c", "$SYS/#", 1),
+        world.subscriber("bob/all", "#", 1),
+    );
+    let bridge = world.client("ann/site.up");
+    world.publish(bridge, retained(state, "1"));
+    let late = world.subscriber("cy/c", "$SYS/broker/connection/+/state", 1);
+    assert_eq!(
+        [world.got(early), world.got(late)],
+        [[format!("{state} 1")], [format!("{state} 1")]]
+    );
+    assert_eq!(world.got(everything), NOTHING);
+}
+
+#[test]
 fn no_local_and_unsubscribe_stop_deliveries() {
     let mut world = world();
     let (own, other) = (world.client("ann/own"), world.subscriber("ann/other", "t/#", 1));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use self::edges::EdgeHost;
 pub use self::faults::Fault;
+#[cfg(test)]
 pub(super) use self::mqtt::Stall;
 use self::shards::Host;
 use super::Seed;

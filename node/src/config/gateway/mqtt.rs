@@ -11,7 +11,7 @@ use crate::{
     edge::{Begins, http::Site},
 };
 
-/// `[gateway.mqtt]`: MQTT 3.1.1 and 5, served by edges. The largest packet is `limits.stanza_bytes_max`.
+/// `[gateway.mqtt]`: MQTT 3.1, 3.1.1 and 5, served by edges. The largest packet is `limits.stanza_bytes_max`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Mqtt {
@@ -37,6 +37,11 @@ pub struct Mqtt {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub keep_alive_max: Duration,
+    /// How long a will waits when the broker ends a connection: an edge stops, is drained, dies or loses the cluster. A client that is back by then
+    /// causes no will. Rounded up to seconds; read by cores.
+    #[serde(with = "units::duration")]
+    #[schemars(with = "units::Time")]
+    pub will_grace: Duration,
 }
 
 impl Default for Mqtt {
@@ -50,6 +55,7 @@ impl Default for Mqtt {
             backlog_bytes_max: limits.backlog_bytes_max,
             topic_aliases_max: limits.topic_aliases_max,
             keep_alive_max: Duration::from_secs(limits.keep_alive_max.into()),
+            will_grace: Duration::ZERO,
         }
     }
 }
@@ -96,6 +102,7 @@ impl Mqtt {
             backlog_bytes_max: self.backlog_bytes_max,
             topic_aliases_max: self.topic_aliases_max,
             keep_alive_max: keep_alive_max.try_into().unwrap_or(u16::MAX),
+            ..Limits::default()
         }
     }
 }

@@ -28,10 +28,6 @@ impl Task {
         for message in taken.messages {
             self.message(message, scratch);
         }
-        if taken.tick {
-            self.due = Tick::NEVER;
-            self.tick(scratch);
-        }
     }
 
     fn message(&mut self, message: ToConnection, scratch: &mut Scratch) {
@@ -161,6 +157,9 @@ impl Task {
         }
         if let Some(negotiation) = self.negotiation.take() {
             metrics::established(elapsed.saturating_sub(negotiation.since));
+            if let Some(tcp) = self.socket.tcp().filter(|_| self.connection.needs_tcp_keepalive()) {
+                tcp.keep_alive();
+            }
             if let Socket::Bosh(bosh) = &self.socket {
                 bosh.logged_in();
             }
@@ -218,7 +217,8 @@ impl Task {
         Patience::staggered(self.edge.limits.negotiation_timeout, self.mailbox.conn())
     }
 
-    fn tick(&mut self, scratch: &mut Scratch) {
+    pub(super) fn tick(&mut self, scratch: &mut Scratch) {
+        self.due = Tick::NEVER;
         if self.connection.is_mqtt() && (self.waits || self.held) {
             // Its pings are not read now.
             self.connection.record_activity(scratch.elapsed);

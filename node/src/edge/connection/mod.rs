@@ -247,11 +247,18 @@ impl Task {
             scratch.bytes = std::mem::take(&mut self.unsent);
         }
         let taken = self.mailbox.take(context.waker());
+        let (is_due, mut reads) = (taken.tick, READS);
         self.messages(taken, scratch);
+        if is_due {
+            if self.connection.is_mqtt() {
+                // A ping that has waited for a slow edge is in time.
+                self.read(context, scratch, &mut reads);
+            }
+            self.tick(scratch);
+        }
         if let Socket::Bosh(bosh) = &mut self.socket {
             bosh.receive(context);
         }
-        let mut reads = READS;
         loop {
             self.handshake(context, scratch);
             self.read(context, scratch, &mut reads);

@@ -8,7 +8,7 @@ use std::{
 
 use heronry_xmpp::{stream::StreamError, xml::Frame};
 
-use super::{Scratch, Task};
+use super::{READ_BYTES, Scratch, Task};
 use crate::edge::{metrics, socket::Socket, traffic};
 
 /// Reads in one turn, or one that fills the buffer; then other connections have theirs.
@@ -72,6 +72,32 @@ impl Task {
                 }
             }
             scratch.read = buffer;
+        }
+        if self.connection.awaits_connack() {
+            self.read_ahead(context, scratch);
+        }
+    }
+
+    /// Looks whether an MQTT client that waits for CONNACK has given up. What it has sent meanwhile is kept, up to [`READ_BYTES`].
+    fn read_ahead(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) {
+        for _ in 0..READS {
+            let room = READ_BYTES.saturating_sub(self.unread.len());
+            if room == 0 {
+                return;
+            }
+            match self.socket.poll_read(context, &mut scratch.read[..room]) {
+                Poll::Ready(Ok(0) | Err(_)) => {
+                    if self.connection.mqtt_hung_up() && self.unread.is_empty() {
+                        self.gone(scratch);
+                    }
+                    return;
+                }
+                Poll::Ready(Ok(length)) => {
+                    self.edge.stanzas.bytes_read(length);
+                    self.unread = [&self.unread[..], &scratch.read[..length]].concat().into();
+                }
+                Poll::Pending => return,
+            }
         }
     }
 

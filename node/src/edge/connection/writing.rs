@@ -1,5 +1,6 @@
 //! Socket writes: from the connection to the socket, until the stream is over and the socket closed.
 
+use std::io::ErrorKind;
 use std::task::{Context, Poll};
 
 use heronry_broker::edge::Connection;
@@ -23,18 +24,26 @@ impl Task {
             tcp.expect_shutdown();
         }
         let mut written = 0;
-        let mut broken = false;
+        let mut broken = None;
         while written < scratch.bytes.len() {
             match self.socket.poll_write(context, &scratch.bytes[written..]) {
-                Poll::Ready(Ok(0) | Err(_)) => {
-                    broken = true;
+                Poll::Ready(result @ (Ok(0) | Err(_))) => {
+                    broken = Some(result.map_or_else(|error| error.kind(), |_| ErrorKind::WriteZero));
                     break;
                 }
                 Poll::Ready(Ok(length)) => written += length,
                 Poll::Pending => break,
             }
         }
-        if broken {
+        let is_reset = matches!(broken, Some(ErrorKind::BrokenPipe | ErrorKind::ConnectionReset));
+        if is_reset && self.connection.is_mqtt() && self.connection.is_bound() {
+            // The client's DISCONNECT may be among what is not read yet. The end of the input follows it.
+            self.taken += scratch.bytes.len() as u64;
+            scratch.bytes.clear();
+            self.unflushed = false;
+            return self.listens_less(context, false);
+        }
+        if broken.is_some() {
             return self.gone(scratch);
         }
         if written > 0 {

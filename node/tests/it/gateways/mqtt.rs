@@ -1,5 +1,7 @@
 //! MQTT against real processes: mosquitto's clients, paho, MQTT.js and slixmpp, and raw packets for what they would not send.
 
+mod devices;
+
 use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},

@@ -90,7 +90,8 @@ impl WebSocket {
             return Poll::Ready(Ok(0));
         }
         if self.ping.is_some() || !self.unsent.is_empty() {
-            let _ = self.poll_flush(context)?;
+            // What has arrived is read also when nothing can be written.
+            let _ = self.poll_flush(context);
         }
         let length = ready!(self.transport.poll_read(context, buffer))?;
         if self.site != Site::Mqtt || length == 0 {
