@@ -16,11 +16,13 @@ mod history;
 mod jobs;
 mod link;
 mod listener;
+mod losses;
 mod messages;
 pub mod metrics;
 mod payload;
 mod peers;
 mod pool;
+mod refusals;
 pub mod registration;
 mod retry;
 mod secret;
@@ -46,9 +48,11 @@ pub use self::{
     history::History,
     jobs::{Job, Jobs},
     link::Tap,
+    losses::Loss,
     messages::{Connection, Connections, Inbox, Message},
     metrics::Protocol,
     payload::{Payload, Value},
+    refusals::RefusedLogin,
     retry::Backoff,
     secret::{Origin, Secret, random_id},
     server::Peer,

@@ -14,8 +14,8 @@ use heronry_client::{Client, ClientKeys, ConnectError, Events, Mechanism, Passwo
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    Credentials, Error, ErrorKind, Gateway, Grant, Origin, Session, credentials::Form, link::Link, lock, metrics,
-    random_id,
+    Credentials, Error, ErrorKind, Gateway, Grant, Origin, RefusedLogin, Session, credentials::Form, link::Link, lock,
+    metrics, random_id,
 };
 
 /// Logins in progress. Those of one account wait for each other, so a burst of requests opens one connection.
@@ -60,6 +60,22 @@ impl Gateway {
     /// # Errors
     /// `Unauthorized` for wrong credentials, `Busy` at a limit or for a banned address, `Unavailable` without the broker.
     pub async fn login(&self, credentials: &Credentials, peer: Option<IpAddr>) -> Result<Session, Error> {
+        let result = self.check_credentials(credentials, peer).await;
+        if let (Err(error), Some(peer)) = (&result, peer)
+            && error.kind == ErrorKind::Unauthorized
+        {
+            let account = match &credentials.0 {
+                Form::Password { user, .. } => self.account(user).map_or_else(|_| user.clone(), |it| it.to_string()),
+                Form::Token(_) | Form::Grant(_) => String::new(),
+            };
+            let mut login = RefusedLogin::of(peer, "gateway", RefusedLogin::NOT_AUTHORIZED);
+            login.account = account.into();
+            login.log();
+        }
+        result
+    }
+
+    async fn check_credentials(&self, credentials: &Credentials, peer: Option<IpAddr>) -> Result<Session, Error> {
         match &credentials.0 {
             Form::Token(token) => self.login_with_token(token, peer).await,
             Form::Grant(grant) => self.login_with_grant(grant, peer).await,

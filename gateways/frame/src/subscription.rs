@@ -11,7 +11,7 @@ use heronry_client::pubsub::{Change, Following, Missed, SubscribeOptions, Subscr
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Error, ErrorKind, Position, Topic, Value, lock, metrics};
+use crate::{Error, ErrorKind, Loss, Position, Topic, Value, lock, metrics};
 
 /// The broker's subscription to a topic; locked while it is made or ended.
 type Shared = Arc<tokio::sync::Mutex<Option<Subscribed>>>;
@@ -115,6 +115,13 @@ impl Subscription {
         let queued = self.share.topic.session.while_open(self.queue.recv()).await??;
         self.position.clone_from(&queued.value.position);
         self.missed = queued.missed;
+        if self.missed > 0 {
+            let (session, missed) = (&self.share.topic.session, self.missed);
+            let (gateway, account) = (session.gateway.clone(), session.account().clone());
+            session
+                .gateway
+                .spawn(async move { gateway.report_loss(&account, Loss::ItemsEvicted, missed).await });
+        }
         Some(queued.value)
     }
 

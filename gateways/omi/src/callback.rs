@@ -156,6 +156,10 @@ impl Push {
             }
             sent => sent,
         };
+        if sent.is_err() {
+            let (gateway, account) = (&self.pusher.gateway, self.session.account());
+            gateway.report_loss(account, heronry_gateway::Loss::Callback, 1).await;
+        }
         sent.inspect_err(|error| tracing::debug!(%error, id = self.id, "an O-MI callback has failed"))
             .ok()?
     }

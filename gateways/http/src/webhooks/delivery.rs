@@ -7,7 +7,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::future::join_all;
-use heronry_gateway::{Backoff, Error, Job, Outgoing, random_id};
+use heronry_gateway::{Backoff, Error, Job, Loss, Outgoing, random_id};
 use ring::hmac;
 use serde_json::json;
 
@@ -86,6 +86,7 @@ async fn post(job: &Job<Webhook>, id: &str, event: &Event) {
             .body("application/json", body.clone())
     };
     if let Err(error) = job.gateway.http().deliver_with(request).await {
+        job.gateway.report_loss(job.session.account(), Loss::Callback, 1).await;
         report(job, format!("an event was dropped: {error}")).await;
     }
 }

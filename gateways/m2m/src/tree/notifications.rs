@@ -139,7 +139,8 @@ impl Tree {
                     continue;
                 };
                 let requests = self.notifications(&subscription, event, resource).await?;
-                gateway.spawn(deliver(self.service.clone(), requests).map(|()| drop(permit)));
+                gateway
+                    .spawn(deliver(self.service.clone(), subscription.owner.clone(), requests).map(|()| drop(permit)));
             }
         }
         Ok(())
@@ -166,6 +167,7 @@ impl Tree {
             let instance = Resource::instance(feed.next().await?);
             deliver(
                 self.service.clone(),
+                subscription.owner.clone(),
                 self.notifications(subscription, Event::ChildCreated, &instance).await?,
             )
             .await;
@@ -189,10 +191,16 @@ impl Tree {
 }
 
 /// The frame retries, and counts what it gives up on.
-async fn deliver(service: Arc<Service>, requests: Vec<Outgoing>) {
+async fn deliver(service: Arc<Service>, owner: String, requests: Vec<Outgoing>) {
     for request in &requests {
         if let Err(error) = service.gateway.http().deliver(request).await {
             tracing::debug!(%error, "an M2M notification was dropped");
+            if let Ok(owner) = service.gateway.account(&owner) {
+                service
+                    .gateway
+                    .report_loss(&owner, heronry_gateway::Loss::Callback, 1)
+                    .await;
+            }
         }
     }
 }
