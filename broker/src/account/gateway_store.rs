@@ -10,7 +10,7 @@ use heronry_xmpp::xml::Element;
 use prost::Message;
 
 use crate::feature::{Context, Feature, Payload, Target};
-use crate::shard::{Config, Io, Shard, Transaction};
+use crate::shard::{Config, Io, Loss, Shard, Transaction};
 use crate::tables::{Table, account_key};
 
 const FEATURE_LEVEL: u32 = 8;
@@ -18,6 +18,10 @@ const FEATURE_LEVEL: u32 = 8;
 /// Records of an account, and of the service account. Full: `resource-constraint`.
 const RECORDS_MAX: u64 = 10_000;
 const SERVICE_RECORDS_MAX: u64 = 1_000_000;
+
+/// What is put under this prefix and the name of a [`Loss`] is not stored: it is a number of messages that a gateway
+/// has lost.
+const LOST: &[u8] = b"heronry-lost\0";
 
 /// A page ends with the record that reaches one of these.
 const PAGE_ENTRIES_MAX: usize = 100;
@@ -100,6 +104,7 @@ impl Feature for GatewayStore {
         let entry = match operation.ok_or_else(StanzaError::bad_request)? {
             Operation::List { prefix, after } => return Ok(Some(list(context, &prefix, &after)?.to_element())),
             Operation::Get { key } => get(context, &key)?,
+            Operation::Put { key, value, .. } if key.starts_with(LOST) => Some(report_loss(context, key, &value)?),
             Operation::Put { key, version, value } => write(context, key, version, Some(value))?,
             Operation::Delete { key, version } => write(context, key, version, None)?,
         };
@@ -131,6 +136,24 @@ fn list(context: &Context<'_>, prefix: &[u8], after: &[u8]) -> Result<Page, Stan
         page.entries.push(entry(&key[key_start..], row)?);
     }
     Ok(page)
+}
+
+fn report_loss(context: &mut Context<'_>, key: Vec<u8>, value: &[u8]) -> Result<Entry, StanzaError> {
+    let is_named = |loss: &Loss| key.strip_prefix(LOST) == Some(loss.name().as_bytes());
+    let messages = std::str::from_utf8(value)
+        .ok()
+        .and_then(|text| text.parse::<u32>().ok());
+    let (loss, messages) = Loss::ALL
+        .into_iter()
+        .find(is_named)
+        .zip(messages)
+        .ok_or_else(StanzaError::bad_request)?;
+    context.count_loss(loss, messages.into());
+    Ok(Entry {
+        key,
+        version: ABSENT,
+        value: Vec::new(),
+    })
 }
 
 /// Without a value the record is deleted.

@@ -97,6 +97,13 @@ pub enum Output {
     Register(Box<PasswordJob>),
     /// As [`Self::Password`], but nobody waits for it: when there is no room it is not done.
     Complete(Box<PasswordJob>),
+    /// A login begins under these names, which nothing has proved. To be logged if it is refused.
+    Claims {
+        /// The account, or the user name if that names none.
+        account: Box<str>,
+        /// The client identifier of MQTT; empty for XMPP.
+        client: Box<str>,
+    },
     /// Somebody has authenticated. To be counted.
     Authenticated {
         /// How.

@@ -96,6 +96,14 @@ impl Negotiating {
         self.ask_again(shard, io);
     }
 
+    fn claims(&mut self, account: &BareJid, io: &mut Io<'_>) {
+        self.claimed = Some(account.clone());
+        io.out.push(Output::Claims {
+            account: account.as_str().into(),
+            client: Box::default(),
+        });
+    }
+
     /// Whether the answer has been awaited for longer than `timeout`.
     pub(super) fn is_late(&self, timeout: Duration, io: &Io<'_>) -> bool {
         self.late_at(timeout).is_none_or(|at| io.elapsed >= at)
@@ -244,7 +252,7 @@ impl Connection {
                 }
                 stream::Output::AskCredentials(request) => {
                     let account = request.account.clone();
-                    negotiating.claimed = Some(account.clone());
+                    negotiating.claims(&account, io);
                     let ask = ToShard::Credentials {
                         conn: self.conn,
                         account: request.account,
@@ -254,7 +262,7 @@ impl Connection {
                 }
                 stream::Output::Token(request) => {
                     let account = request.account.clone();
-                    negotiating.claimed = Some(account.clone());
+                    negotiating.claims(&account, io);
                     let ask = ToShard::Token {
                         conn: self.conn,
                         request: Box::new(request),

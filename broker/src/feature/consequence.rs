@@ -8,7 +8,7 @@ use crate::account::commands::Gather;
 use crate::account::registration::keys::RegistrationEffect;
 use crate::account::roster::reading::RosterReading;
 use crate::pubsub::RosterRelation;
-use crate::shard::Audit;
+use crate::shard::{Audit, Loss};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xml::Element;
@@ -66,6 +66,8 @@ pub enum Consequence {
     ReadRoster(Box<RosterReading>),
     /// The audit log says this.
     Audit(Audit),
+    /// So many acknowledged messages for the account are lost.
+    Lost(Loss, u64),
     /// One use of a service of the domain is counted.
     CountService(&'static str),
     /// The shard of an invited account does its part, exactly once.

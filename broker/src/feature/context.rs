@@ -132,6 +132,11 @@ impl Context<'_> {
         self.consequences.push(Consequence::Results(messages));
     }
 
+    /// Counts acknowledged messages that the account has lost.
+    pub(crate) fn count_loss(&mut self, loss: crate::shard::Loss, messages: u64) {
+        self.consequences.push(Consequence::Lost(loss, messages));
+    }
+
     /// Counts one use of a service of the domain, by its label in the metric.
     pub(crate) fn count_service(&mut self, what: &'static str) {
         self.consequences.push(Consequence::CountService(what));

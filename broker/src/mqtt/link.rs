@@ -181,6 +181,10 @@ pub struct Acknowledged {
     /// The `seq` of each.
     #[prost(uint64, repeated, tag = "1")]
     pub seqs: Vec<u64>,
+    /// How many deliveries were skipped as too large for the client, since that was said last. Older programs ignore
+    /// it.
+    #[prost(uint32, tag = "60")]
+    pub too_large: u32,
 }
 
 /// The end of a connection.

@@ -55,6 +55,23 @@ impl PeerBody {
     }
 }
 
+impl PeerMessage {
+    /// For traces: the publisher, the qualified topic and the message, if it carries any.
+    pub(crate) fn carried(&self) -> Option<(&str, &str, &Message)> {
+        match self.body.as_ref()? {
+            PeerBody::Publish(publish) => Some(publish.carried()),
+            PeerBody::Deliver(deliver) => deliver.carried(),
+            _ => None,
+        }
+    }
+}
+
+impl Publish {
+    fn carried(&self) -> (&str, &str, &Message) {
+        (&self.publisher, &self.topic, &self.message)
+    }
+}
+
 /// A message on its way to its topic.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Publish {
@@ -148,6 +165,15 @@ pub(crate) struct Deliver {
 }
 
 impl Deliver {
+    fn carried(&self) -> Option<(&str, &str, &Message)> {
+        let publication = &self.publication;
+        Some((
+            &publication.publisher,
+            &publication.topic,
+            publication.messages.first()?,
+        ))
+    }
+
     /// The service, which is the entity whose batches keep deliveries in order.
     pub(super) fn service(&self) -> &str {
         self.publication.topic.split('/').next().unwrap_or_default()
@@ -210,6 +236,15 @@ impl MqttEffect {
             Some(EffectBody::Deliver(deliver)) => deliver.transaction(),
             Some(EffectBody::Publish(publish)) => transaction_of_topic(&publish.topic),
             Some(EffectBody::Route(_)) | None => Transaction::of_shard(),
+        }
+    }
+
+    /// As [`PeerMessage::carried`].
+    pub(crate) fn carried(&self) -> Option<(&str, &str, &Message)> {
+        match self.body.as_ref()? {
+            EffectBody::Publish(publish) => Some(publish.carried()),
+            EffectBody::Deliver(deliver) => deliver.carried(),
+            EffectBody::Route(_) => None,
         }
     }
 

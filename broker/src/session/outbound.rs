@@ -246,6 +246,12 @@ impl Outbound {
         self.unreleased.queue.iter().filter(|queued| !queued.voided)
     }
 
+    /// What is under way and in no row.
+    pub(crate) fn without_rows(&mut self) -> impl Iterator<Item = &mut Queued> {
+        self.queued_mut()
+            .filter(|queued| !queued.voided && queued.row.is_none())
+    }
+
     /// Notes in which rows that is, as far as it is in any.
     pub(crate) fn find_rows(&mut self, mut row_of: impl FnMut(&Delivery) -> Option<Key>) {
         for queued in self.queued_mut() {

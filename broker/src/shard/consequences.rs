@@ -49,6 +49,7 @@ impl Shard {
                             .push(Effect::WelcomeForeign(account.clone(), to.to_bare()));
                     }
                 }
+                Consequence::Lost(loss, messages) => self.count_loss(loss, account.as_str(), messages, io),
                 Consequence::Hide(from) => self.hide(transaction, account, &from, io),
                 Consequence::Withdraw(from) => self.withdraw(transaction, account, &from, io),
                 Consequence::Probe(contact) => {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use super::{Effect, Event, Io, Loss, Output, SessionIndex, Shard, Transaction};
 use crate::account::stored::{is_storable, stored_count_key};
 use crate::link::{Origin, ToEdge};
 use crate::pubsub::NodeAddress;
@@ -76,6 +76,8 @@ impl Shard {
         {
             drain.queued_bytes = drain.queued_bytes.saturating_sub(bytes);
             transaction.delete(former);
+            let full = session.full.clone();
+            self.count_loss(Loss::Superseded, full.as_str(), 1, io);
         }
         self.wake_session(transaction, place, &stanza, io);
         self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
@@ -257,6 +259,8 @@ impl Shard {
         let kept = is_storable(stanza) && self.store(transaction, &account, stanza, at, io);
         if kept {
             self.offer_stored(transaction, &account);
+        } else if owed.is_none() {
+            self.count_lost_stanza(&account, stanza, io);
         }
         let Some((receipt, settled)) = owed else { return };
         if kept {

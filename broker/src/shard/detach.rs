@@ -397,6 +397,7 @@ impl Shard {
                 return true;
             }
         }
+        self.count_lost_stanza(account, stanza, io);
         if self.is_missed(stanza, io)
             && let Some(error) = stanza.error(&StanzaError::service_unavailable())
         {

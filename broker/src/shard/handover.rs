@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::{Io, SessionIndex, Shard, Transaction};
+use super::{Io, Loss, SessionIndex, Shard, Transaction};
 use crate::account::amp::Rules;
 use crate::account::delivery;
 use crate::account::stored::{is_storable, stored_key};
@@ -146,6 +146,7 @@ impl Shard {
             .is_some_and(|to| to.as_str() == session.full.as_str());
         if is_succeeded && is_for_resource {
             // It waited for this device alone. Another one may have had later messages of the same sender (RFC 6120 §10.1).
+            self.count_loss(Loss::SessionEnded, session.full.as_str(), 1, io);
             if let Some(error) = stanza.error(&StanzaError::service_unavailable()) {
                 self.durably(transaction, Arc::new(error), io);
             }

@@ -134,6 +134,8 @@ pub struct Read {
 pub enum Event {
     /// A stanza was refused.
     Refused(&'static str),
+    /// So many acknowledged messages were lost.
+    Lost(super::Loss, u64),
     /// A stanza for another server was given up with this error condition.
     FederationBounce(&'static str),
     /// A stanza went `to` a component, or came `from` one.
@@ -181,6 +183,8 @@ pub struct Stats {
     pub forwards: usize,
     /// A backup is being restored: nobody logs in.
     pub restoring: bool,
+    /// Load is being shed: some stanzas are refused with `resource-constraint`.
+    pub shedding: bool,
     /// Notifications that not all their subscribers in this shard have been given.
     pub notifications: usize,
     /// For how long the oldest of them had waited at the last tick.

@@ -19,6 +19,7 @@
 
 mod attach;
 mod audit;
+mod backlog;
 mod carried_over;
 mod config;
 mod consequences;
@@ -34,7 +35,9 @@ mod gone;
 mod handover;
 mod heard;
 mod inbox;
+mod inspection;
 mod io;
+mod losses;
 mod lost;
 mod negotiation;
 mod operator;
@@ -62,8 +65,11 @@ pub use crate::account::management::{
 pub use crate::account::tokens::HeldToken;
 pub use crate::pubsub::shard::SlowSubscriber;
 pub use audit::{Act, Audit};
+pub use backlog::{HOPS_MAX, Lane};
 pub use config::{Config, Conflict, FEATURE_LEVEL, IqFromStrangers, Limits, SUCCESSION_LEVEL, ShardMap};
+pub use inspection::{Findings, INSPECTION_LEVEL, Inspect, Inspection, SubscribersOf, Subscription, Will};
 pub use io::{Event, Io, Output, Read, Reader, Stats};
+pub use losses::Loss;
 pub use operator::OPERATOR_RESOURCE;
 pub use overload::Relief;
 pub use pipeline::BatchNo;
@@ -129,6 +135,7 @@ pub struct Shard {
     performing: bool,
     /// Operators' live traces.
     traces: Vec<trace::Trace>,
+    losses: losses::Losses,
     pub(crate) sessions: Sessions,
     sessions_bound: u32,
     pub(crate) peers: Peers,
@@ -202,6 +209,7 @@ impl Shard {
             ready: VecDeque::new(),
             performing: false,
             traces: Vec::new(),
+            losses: losses::Losses::default(),
             sessions: Sessions::default(),
             sessions_bound: 0,
             peers: Peers::default(),
@@ -262,6 +270,7 @@ impl Shard {
             components_disconnected: self.component_connections().filter(|count| *count == 0).count(),
             forwards: self.peers.forwards(),
             restoring: self.restoring && self.is_leading(),
+            shedding: self.overload.is_shedding && self.is_leading(),
             notifications: self.notifications(),
             behind: self.pubsub.behind,
         }
@@ -564,6 +573,8 @@ impl Shard {
                 self.run_mqtt(mqtt::Task::Tick, io);
                 self.tick_commands(io);
                 self.answer_late(io);
+                self.write_losses(io);
+                self.overload.tick(io.elapsed);
             }
         }
     }

@@ -16,6 +16,7 @@ use prost::Message;
 use super::{Administered, Effect, Io, Shard, ShardMap, Transaction};
 use crate::account::management::AccountRow;
 use crate::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
+use crate::account::subscription::states::Verb;
 use crate::link::{Durable, ShardId};
 use crate::mqtt;
 use crate::muc::shard::{is_of_room, is_room_effect};
@@ -26,6 +27,7 @@ use crate::tables::{Afterwards, OnRestore, SHARD_SLOTS, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random;
+use heronry_xmpp::stanza::Stanza;
 
 /// A step of a restore, of one shard.
 #[derive(Clone, PartialEq, Eq)]
@@ -117,6 +119,9 @@ struct RestoredRow {
     /// [`Phase`].
     #[prost(uint32, tag = "2")]
     phase: u32,
+    /// The key of the last effect that has been sent again. Effects come in the order of their keys.
+    #[prost(bytes = "bytes", tag = "60")]
+    last_effect: Key,
 }
 
 /// When a row of a backup comes back, and where.
@@ -171,6 +176,14 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                 }
                 Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
+                Afterwards::Effects if table == Table::FederationQueue => {
+                    match queued_stanza(value).ok_or_else(damaged)? {
+                        stanza if stanza.kind.is_message() || Verb::of(stanza.kind).is_some() => {
+                            of(stanza.from.as_ref().ok_or_else(damaged)?.bare_str())
+                        }
+                        _ => return Ok(None),
+                    }
+                }
                 Afterwards::Effects if is_room_effect(value) => return Ok(None),
                 Afterwards::Effects => match Durable::pubsub_in(value) {
                     Some(effect) => match PubsubEffect::decode(effect).filter(PubsubEffect::is_lasting) {
@@ -181,7 +194,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                     },
                     None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
                         Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
-                        // Routes are made anew, and messages between shards are left out as notifications are.
+                        // Routes are made anew. Messages are later than the backup's beginning (`backlog.rs`), and may
+                        // be in both shards.
                         Durable::Mqtt(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
@@ -272,6 +286,7 @@ impl Shard {
         let row = RestoredRow {
             backup: backup.to_be_bytes().to_vec(),
             phase: phase as u32,
+            last_effect: Key::new(),
         };
         transaction.put(self.restored_key(), &row);
     }
@@ -289,6 +304,7 @@ impl Shard {
             Some((known, now)) if known == backup && now > phase => return Ok(Administered::Restoring(now)),
             _ => return Ok(Administered::OtherRestore),
         }
+        let sent_through = self.note_effects(transaction, rows, io)?;
         let mut seen = HashSet::new();
         let mut stored = BTreeMap::new();
         let mut nodes = RestoredNodes::default();
@@ -298,6 +314,7 @@ impl Shard {
             let is_ours =
                 |place: RestorePlace| place.phase == phase && place.shard.is_none_or(|shard| shard == self.id);
             if !matches!(place_of(key, value, &self.config.map), Ok(Some(place)) if is_ours(place)) {
+                transaction.take_back(&self.restored_key());
                 return Ok(Administered::NotRows);
             }
             let came = match phase {
@@ -308,10 +325,12 @@ impl Shard {
                 Phase::Belongings if is_queued_for_component(key) => Some(()),
                 Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
                 Phase::Accounts => self.restore_account(transaction, key, value, io)?,
+                Phase::Effects if is_effect(key) && *key <= sent_through => Some(()),
                 Phase::Effects => self.restore_afterwards(transaction, key, value, io),
                 Phase::Done => None,
             };
             if came.is_none() {
+                transaction.take_back(&self.restored_key());
                 return Ok(Administered::NotRows);
             }
         }
@@ -327,6 +346,25 @@ impl Shard {
             transaction.put(key, &StoredCountRow { messages, bytes });
         }
         Ok(Administered::Restoring(phase))
+    }
+
+    /// Notes the effects among these rows as sent, so that a step that is repeated sends no message twice. Returns the
+    /// key of the last effect of the steps before.
+    fn note_effects(
+        &self,
+        transaction: &mut Transaction,
+        rows: &[(Key, Value)],
+        io: &Io<'_>,
+    ) -> Result<Key, RowsError> {
+        let row = self.overlay.over(io.rows).row(&self.restored_key())?;
+        let mut row = row.and_then(|row| RestoredRow::decode(row).ok()).unwrap_or_default();
+        let before = row.last_effect.clone();
+        let effects = rows.iter().map(|(key, _)| key).filter(|key| is_effect(key));
+        if let Some(last) = effects.max().filter(|last| **last > before) {
+            row.last_effect = last.clone();
+            transaction.put(self.restored_key(), &row);
+        }
+        Ok(before)
     }
 
     /// `None`: it is not a row of ours.
@@ -424,6 +462,7 @@ impl Shard {
                 Durable::Pubsub(effect) => self.restore_pubsub_effect(transaction, &effect, io),
                 Durable::Gone(account) => self.departs(transaction, account),
             },
+            Table::FederationQueue => self.durably(transaction, Arc::new(queued_stanza(value)?), io),
             Table::MqttRetained => self.restore_retained(transaction, key, value)?,
             Table::AccessList => self.restore_access_list(transaction, key, value)?,
             Table::Notice => self.restore_notice(transaction, key, value)?,
@@ -474,6 +513,15 @@ impl Shard {
     fn restored_key(&self) -> Key {
         shard_key(Table::Restored, self.id.0, &[])
     }
+}
+
+/// Whether a row is sent again, and not put.
+fn is_effect(key: &[u8]) -> bool {
+    Table::of_key(key).is_some_and(|table| table.on_restore() == OnRestore::Afterwards(Afterwards::Effects))
+}
+
+fn queued_stanza(row: &Value) -> Option<Stanza> {
+    QueueRow::decode(row.clone()).ok()?.stanza()
 }
 
 /// Whose row it is.

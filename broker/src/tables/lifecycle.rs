@@ -44,9 +44,9 @@ pub enum LeftOut {
     Sessions,
     /// A token (XEP-0484) that was void, or used, when the cluster was lost would be good again.
     Tokens,
-    /// Notifications on their way to devices; the items are there.
+    /// Notifications of what was published while the backup was made; the items are there.
     Notifications,
-    /// Stanzas for other servers: they were delivered or returned seconds after the backup.
+    /// Requests and presence for other servers, whose senders are gone. Messages in the same queues come back.
     Federation,
 }
 
@@ -68,7 +68,7 @@ impl LeftOut {
             Self::Sessions => "sessions of devices",
             Self::Tokens => "tokens for logging in without a password",
             Self::Notifications => "notifications that were being delivered",
-            Self::Federation => "stanzas on their way to other servers",
+            Self::Federation => "requests and presence on their way to other servers",
         }
     }
 }
@@ -102,6 +102,7 @@ impl Table {
             | Self::Stored
             | Self::UploadQuota
             | Self::PrivateXml
+            | Self::Losses
             | Self::GatewayRecord
             | Self::Vcard
             | Self::RegistrationKey
@@ -135,7 +136,7 @@ impl Table {
                 OnRestore::LeftOut(LeftOut::Sessions)
             }
             Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRestore::LeftOut(LeftOut::Notifications),
-            Self::Outbox => OnRestore::Afterwards(Afterwards::Effects),
+            Self::Outbox | Self::FederationQueue => OnRestore::Afterwards(Afterwards::Effects),
             Self::AccessList => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubDeparting | Self::PubsubRooted | Self::Notice => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubLeftover => OnRestore::Afterwards(Afterwards::WithNode),
@@ -175,7 +176,6 @@ impl Table {
             | Self::Command
             | Self::PubsubDirectedPresence => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Tokens => OnRestore::LeftOut(LeftOut::Tokens),
-            Self::FederationQueue => OnRestore::LeftOut(LeftOut::Federation),
             Self::PubsubNotifying | Self::PubsubEvent => OnRestore::LeftOut(LeftOut::Notifications),
         }
     }
@@ -197,6 +197,7 @@ impl Table {
             | Self::PubsubGrant
             | Self::UploadQuota
             | Self::Tokens
+            | Self::Losses
             | Self::Vcard
             | Self::RegistrationKey
             | Self::Reservation

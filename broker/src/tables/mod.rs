@@ -139,6 +139,8 @@ pub enum Table {
     RegistrationKey = 60,
     /// (account): until when an invitation reserves this address. Written by the account.
     Reservation = 61,
+    /// (account, client identifier or nothing): how many acknowledged messages were lost. Written by the shard.
+    Losses = 62,
     /// (thing): how the service speaks to it. Written by the things service.
     ThingDevice = 80,
     /// (thing, node): its tags and its owner. Written by the things service.

@@ -577,6 +577,7 @@ impl Lone {
                 } => self.authentications.push(Ok((mechanism, failed_before))),
                 edge::Output::NotAuthenticated(condition) => self.authentications.push(Err(condition)),
                 edge::Output::Silent
+                | edge::Output::Claims { .. }
                 | edge::Output::Mqtt(_)
                 | edge::Output::AtFault(_)
                 | edge::Output::Forget

@@ -232,11 +232,6 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
             .entry(Table::Tokens as u8)
             .or_default()
             .insert(token, Value::new());
-        // Nor do they have other servers.
-        let queue = Table::FederationQueue as u8;
-        let queued = crate::tables::shard_key(Table::FederationQueue, 0, &[7; 8]);
-        before.entry(queue).or_default().insert(queued, Value::new());
-        seen.insert(queue);
         // Their domain has no upload service.
         for account in &conversation.accounts {
             let quota = account_key(Table::UploadQuota, account.as_str(), &[]);
@@ -249,7 +244,6 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
             }
         }
         let after = rows(&restore(&before));
-        assert!(!after.contains_key(&queue), "{name}");
         seen.extend(before.keys().chain(after.keys()));
         assert!(!after.contains_key(&(Table::Tokens as u8)), "{name}");
         let (before, after) = (lasting(&before), lasting(&after));
@@ -261,6 +255,9 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     }
     // Conversations have no MQTT clients: `mqtt::sessions` restores a backup with rows of all these.
     seen.extend(super::mqtt::TABLES.map(|table| table as u8));
+    // Nor do they have other servers: `shard::tests::restore` has their queues, and `mqtt::operators` the counts of
+    // losses.
+    seen.extend([Table::FederationQueue as u8, Table::Losses as u8]);
     let unseen = Table::ALL.iter().filter(|table| !seen.contains(&(**table as u8)));
     let unseen: Vec<_> = unseen.collect();
     assert!(wrong.is_empty(), "{}\nunseen {unseen:?}", wrong.join("\n"));

@@ -5,7 +5,7 @@ use std::{future::Future, sync::Arc};
 use futures::stream::BoxStream;
 use heronry_broker::federation::Pair;
 use heronry_broker::{
-    link::ShardId,
+    link::{Conn, NodeId, ShardId},
     shard::{Account, Administer, Administered, Existing, HeldToken, Imported, Listed, SessionInfo, ShardMap},
 };
 use heronry_cluster::bans::{Change as BanChange, Network};
@@ -14,6 +14,7 @@ use heronry_proto::admin::{
     ClusterUpgradeReply, Fanout, Resources, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase,
     RestoreRowsRequest, ShardStatus, Totals,
 };
+use heronry_proto::administer::Connection;
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
     jid::{BareJid, FullJid},
@@ -111,6 +112,11 @@ pub trait Broker: Send + Sync + 'static {
     /// Ends a session; says whether there was one.
     fn session_end(&self, _session: FullJid) -> impl Future<Output = Result<bool, BrokerError>> + Send {
         async { Err(not_here()) }
+    }
+
+    /// What the edge of a node knows of one of its connections; `None` when that is gone, or the node does not answer.
+    fn connection(&self, _edge: NodeId, _conn: Conn) -> impl Future<Output = Option<Connection>> + Send {
+        async { None }
     }
 
     /// Which shard has which slot.

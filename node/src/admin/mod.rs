@@ -8,10 +8,12 @@ pub(crate) mod credentials;
 mod guard;
 mod http;
 mod import;
+mod inspection;
 mod keys;
 mod metrics;
 mod server;
 mod service;
+mod settling;
 mod stanzas;
 pub mod token;
 

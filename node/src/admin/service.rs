@@ -7,27 +7,28 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use heronry_broker::shard::{HeldToken, Listed, SessionInfo};
+use heronry_broker::shard::{HeldToken, Inspect, Listed};
 use heronry_proto::admin::{
-    BackupReply, BackupRequest, BackupShardReply, BackupShardRequest, BanChangeManyReply, BanChangeManyRequest,
-    BanChangeReply, BanChangeRequest, BanExportReply, BanListReply, BanListRequest, BannedNetwork, ClusterDrainReply,
-    ClusterDrainRequest, ClusterEvictReply, ClusterEvictRequest, ClusterInitReply, ClusterInitRequest,
-    ClusterRebalanceReply, ClusterRebalanceRequest, ClusterSettingsReply, ClusterSettingsRequest, ClusterStatusReply,
-    ClusterStatusRequest, ClusterUpgradeReply, ClusterUpgradeRequest, ConfigurationReply, ConfigurationRequest,
-    ExportedUser, Health, HeldToken as WireToken, ListedUser, LogFilterReply, LogFilterRequest, PubsubListReply,
-    PubsubListRequest, PubsubQueryReply, PubsubQueryRequest, RestoreAdvanceReply, RestoreAdvanceRequest,
-    RestoreBeginReply, RestoreBeginRequest, RestoreRowsReply, RestoreRowsRequest, ScramHash as WireHash, ScramKeySet,
-    ScramKeys as WireKeys, SendMessageReply, SendMessageRequest, Session, SessionEndReply, SessionEndRequest,
-    SessionListReply, SessionListRequest, StatusReply, StatusRequest, StopReply, StopRequest, TraceReply, TraceRequest,
-    UserAddReply, UserAddRequest, UserCountReply, UserDeleteReply, UserDeleteRequest, UserDisableReply,
-    UserDisableRequest, UserExportReply, UserImportReply, UserImportRequest, UserListReply, UserListRequest,
-    UserMessagesReply, UserMessagesRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest, UserTokensReply,
-    UserTokensRequest, admin_server, user_add_request, user_passwd_request,
+    BackupReply, BackupRequest, BackupSettleReply, BackupSettleRequest, BackupShardReply, BackupShardRequest,
+    BanChangeManyReply, BanChangeManyRequest, BanChangeReply, BanChangeRequest, BanExportReply, BanListReply,
+    BanListRequest, BannedNetwork, ClusterDrainReply, ClusterDrainRequest, ClusterEvictReply, ClusterEvictRequest,
+    ClusterInitReply, ClusterInitRequest, ClusterRebalanceReply, ClusterRebalanceRequest, ClusterSettingsReply,
+    ClusterSettingsRequest, ClusterStatusReply, ClusterStatusRequest, ClusterUpgradeReply, ClusterUpgradeRequest,
+    ConfigurationReply, ConfigurationRequest, ExportedUser, Health, HeldToken as WireToken, ListedUser, LogFilterReply,
+    LogFilterRequest, PubsubListReply, PubsubListRequest, PubsubQueryReply, PubsubQueryRequest, PubsubSubscribersReply,
+    PubsubSubscribersRequest, RestoreAdvanceReply, RestoreAdvanceRequest, RestoreBeginReply, RestoreBeginRequest,
+    RestoreRowsReply, RestoreRowsRequest, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys, SendMessageReply,
+    SendMessageRequest, SessionEndReply, SessionEndRequest, SessionListReply, SessionListRequest, StatusReply,
+    StatusRequest, StopReply, StopRequest, TraceReply, TraceRequest, UserAddReply, UserAddRequest, UserCountReply,
+    UserDeleteReply, UserDeleteRequest, UserDisableReply, UserDisableRequest, UserExportReply, UserImportReply,
+    UserImportRequest, UserListReply, UserListRequest, UserMessagesReply, UserMessagesRequest, UserPasswdReply,
+    UserPasswdRequest, UserRevokeRequest, UserTokensReply, UserTokensRequest, admin_server, user_add_request,
+    user_passwd_request,
 };
 use heronry_proto::federation;
 use heronry_proto::keys::{KeyCommand, KeyList};
 use heronry_xmpp::{
-    jid::{BareJid, FullJid, Jid},
+    jid::BareJid,
     sasl::{Password, ScramHash, ScramKeys},
 };
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -35,7 +36,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{
-    BanChange, Broker, BrokerError, Cursor, NoNetwork, SessionCursor, Until, UserFilter, credentials,
+    BanChange, Broker, BrokerError, Cursor, NoNetwork, Until, UserFilter, credentials,
     import::{Import, ImportLimits},
     metrics,
 };
@@ -46,6 +47,9 @@ use crate::{
 
 /// Accounts asked of the broker at a time.
 const PAGE: usize = 256;
+
+/// Sessions that are ended at the same time, and so share commits.
+const ENDED_AT_ONCE: usize = 64;
 
 /// Networks that one request bans, at most.
 const BANS_AT_ONCE_MAX: usize = 8192;
@@ -112,8 +116,7 @@ impl<B: Broker> AdminService<B> {
     /// The bare JID of an account in one of our domains. When there is only one, a name is enough.
     pub(super) fn account(&self, text: &str) -> Result<BareJid, Status> {
         let domains = &self.0.config.domains;
-        let is_name =
-            !text.is_empty() && !text.contains(['@', '/', '.', ':']) && !domains.iter().any(|domain| domain == text);
+        let is_name = self.is_name(text);
         let account = match &domains[..] {
             [domain] if is_name => credentials::address(&format!("{text}@{domain}")),
             several if is_name => {
@@ -125,6 +128,12 @@ impl<B: Broker> AdminService<B> {
         let account = account.map_err(Status::invalid_argument)?;
         credentials::served(&account, domains).map_err(Status::invalid_argument)?;
         Ok(account)
+    }
+
+    /// Whether a text can only be a localpart.
+    pub(super) fn is_name(&self, text: &str) -> bool {
+        let is_domain = |domain: &String| domain.eq_ignore_ascii_case(text);
+        !text.is_empty() && !text.contains(['@', '/', '.', ':']) && !self.0.config.domains.iter().any(is_domain)
     }
 
     async fn keys(&self, credentials: Option<Credentials>) -> Result<Vec<ScramKeys>, Status> {
@@ -219,7 +228,11 @@ impl<B: Broker> AdminService<B> {
 
 fn filter(request: UserListRequest) -> UserFilter {
     let UserListRequest { domain, prefix } = request;
-    UserFilter { domain, prefix }
+    // Addresses are stored in lower case (RFC 7622 §3.2.2, §3.3.2).
+    UserFilter {
+        domain: domain.to_lowercase(),
+        prefix: prefix.to_lowercase(),
+    }
 }
 
 fn listed(account: Listed) -> ListedUser {
@@ -252,11 +265,6 @@ fn wire_hash(hash: ScramHash) -> WireHash {
     }
 }
 
-/// The address of an account, also of one without a row (XEP-0175).
-fn bare_jid(jid: &str) -> Result<BareJid, Status> {
-    BareJid::parse(jid).map_err(|_| Status::invalid_argument(format!("{jid} is not the address of an account")))
-}
-
 fn prepared(password: &str) -> Result<Password, Status> {
     credentials::password(password).map_err(Status::invalid_argument)
 }
@@ -284,19 +292,6 @@ fn told(tokens: &[HeldToken]) -> UserTokensReply {
     };
     UserTokensReply {
         tokens: tokens.iter().map(told).collect(),
-    }
-}
-
-fn session(info: &SessionInfo) -> Session {
-    Session {
-        jid: info.full.as_str().to_owned(),
-        node_id: info.edge.0,
-        detached_since: info.detached_since,
-        resumable: info.resumable,
-        priority: info.priority.map(i32::from),
-        unconfirmed: info.unconfirmed,
-        bound_at: info.bound_at,
-        queued_bytes: info.queued_bytes,
     }
 }
 
@@ -376,7 +371,7 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
     }
 
     async fn user_delete(&self, request: Request<UserDeleteRequest>) -> Result<Response<UserDeleteReply>, Status> {
-        let account = self.account(&request.into_inner().jid)?;
+        let account = self.known_account(&request.into_inner().jid).await?;
         audit(OPERATOR, "delete-account", account.as_str());
         self.broker().user_delete(account).await.map_err(status)?;
         Ok(Response::new(UserDeleteReply {}))
@@ -384,7 +379,7 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     async fn user_passwd(&self, request: Request<UserPasswdRequest>) -> Result<Response<UserPasswdReply>, Status> {
         let request = request.into_inner();
-        let account = self.account(&request.jid)?;
+        let account = self.known_account(&request.jid).await?;
         let credentials = request.credentials.map(|credentials| match credentials {
             user_passwd_request::Credentials::Password(password) => Credentials::Password(password),
             user_passwd_request::Credentials::Keys(keys) => Credentials::Keys(keys),
@@ -397,7 +392,7 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     async fn user_disable(&self, request: Request<UserDisableRequest>) -> Result<Response<UserDisableReply>, Status> {
         let UserDisableRequest { jid, disabled } = request.into_inner();
-        let account = self.account(&jid)?;
+        let account = self.known_account(&jid).await?;
         let act = if disabled { "disable-account" } else { "enable-account" };
         audit(OPERATOR, act, account.as_str());
         self.broker().user_disable(account, disabled).await.map_err(status)?;
@@ -405,14 +400,14 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
     }
 
     async fn user_tokens(&self, request: Request<UserTokensRequest>) -> Result<Response<UserTokensReply>, Status> {
-        let account = self.account(&request.into_inner().jid)?;
+        let account = self.known_account(&request.into_inner().jid).await?;
         let tokens = self.broker().user_tokens(account).await.map_err(status)?;
         Ok(Response::new(told(&tokens)))
     }
 
     async fn user_revoke(&self, request: Request<UserRevokeRequest>) -> Result<Response<UserTokensReply>, Status> {
         let UserRevokeRequest { jid, client } = request.into_inner();
-        let account = self.account(&jid)?;
+        let account = self.known_account(&jid).await?;
         let named = |_| Status::invalid_argument(format!("no client is named `{client}`"));
         let client = (!client.is_empty())
             .then(|| client.parse().map_err(named))
@@ -433,12 +428,20 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         request: Request<UserMessagesRequest>,
     ) -> Result<Response<UserMessagesReply>, Status> {
         let UserMessagesRequest { jid, drop } = request.into_inner();
-        let account = self.account(&jid)?;
+        let account = self.known_account(&jid).await?;
         if drop {
             audit(OPERATOR, "drop-messages", account.as_str());
         }
-        let (messages, bytes) = self.broker().user_messages(account, drop).await.map_err(status)?;
-        Ok(Response::new(UserMessagesReply { messages, bytes }))
+        let (messages, bytes) = self
+            .broker()
+            .user_messages(account.clone(), drop)
+            .await
+            .map_err(status)?;
+        let found = self
+            .inspect_account(account.as_str(), Inspect::Account(account.to_string()))
+            .await?;
+        let lost = found.unwrap_or_default().lost_by_account;
+        Ok(Response::new(UserMessagesReply { messages, bytes, lost }))
     }
 
     type SessionListStream = Pin<Box<dyn Stream<Item = Result<SessionListReply, Status>> + Send>>;
@@ -447,42 +450,33 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         &self,
         request: Request<SessionListRequest>,
     ) -> Result<Response<Self::SessionListStream>, Status> {
-        let jid = request.into_inner().jid;
-        let account = (!jid.is_empty()).then(|| bare_jid(&jid)).transpose()?;
-        let broker = Arc::clone(&self.0.broker);
-        let first = Some(None::<SessionCursor>);
-        let pages = stream::try_unfold(first, move |after| {
-            let (broker, account) = (Arc::clone(&broker), account.clone());
+        let SessionListRequest { jid, details } = request.into_inner();
+        let at = match jid.is_empty() {
+            true => None,
+            false => Some(self.address(&jid).await?),
+        };
+        let admin = self.clone();
+        let pages = self.session_pages(at).and_then(move |sessions| {
+            let admin = admin.clone();
             async move {
-                let Some(after) = after else { return Ok(None) };
-                let (sessions, next) = broker.session_list(account, after).await.map_err(status)?;
-                let sessions = sessions.iter().map(session).collect();
-                Ok(Some((SessionListReply { sessions }, next.map(Some))))
+                Ok(SessionListReply {
+                    sessions: admin.described(sessions, details).await?,
+                })
             }
         });
         Ok(Response::new(Box::pin(pages)))
     }
 
     async fn session_end(&self, request: Request<SessionEndRequest>) -> Result<Response<SessionEndReply>, Status> {
-        let jid = request.into_inner().jid;
-        let address = Jid::parse(&jid).map_err(|_| Status::invalid_argument(format!("{jid} is not an address")))?;
-        audit(OPERATOR, "end-sessions", address.as_str());
-        let sessions: Vec<FullJid> = match FullJid::parse(&jid) {
-            Ok(full) => vec![full],
-            Err(_) => {
-                let of_account = self.broker().session_list(Some(address.to_bare()), None).await;
-                of_account
-                    .map_err(status)?
-                    .0
-                    .into_iter()
-                    .map(|session| session.full)
-                    .collect()
-            }
-        };
-        let mut ended = 0;
-        for session in sessions {
-            ended += u32::from(self.broker().session_end(session).await.map_err(status)?);
-        }
+        let jid = self.address(&request.into_inner().jid).await?;
+        audit(OPERATOR, "end-sessions", jid.as_str());
+        let sessions: Vec<_> = self.session_pages(Some(jid.clone())).try_concat().await?;
+        let ends = stream::iter(sessions).map(|session| {
+            let admin = self.clone();
+            async move { admin.broker().session_end(session.full).await.map_err(status) }
+        });
+        let ends: Vec<bool> = ends.buffer_unordered(ENDED_AT_ONCE).try_collect().await?;
+        let ended: u32 = ends.into_iter().map(u32::from).sum();
         match ended {
             0 => Err(Status::not_found(format!("there is no session {jid}"))),
             sessions => Ok(Response::new(SessionEndReply { sessions })),
@@ -511,10 +505,20 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         Ok(Response::new(PubsubQueryReply { xml }))
     }
 
+    type PubsubSubscribersStream = stream::BoxStream<'static, Result<PubsubSubscribersReply, Status>>;
+
+    async fn pubsub_subscribers(
+        &self,
+        request: Request<PubsubSubscribersRequest>,
+    ) -> Result<Response<Self::PubsubSubscribersStream>, Status> {
+        self.subscriber_pages(request.get_ref()).map(Response::new)
+    }
+
     type TraceStream = stream::BoxStream<'static, Result<TraceReply, Status>>;
 
     async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<Self::TraceStream>, Status> {
-        self.trace_steps(&request.get_ref().jid).map(Response::new)
+        self.trace_steps(self.address(&request.get_ref().jid).await?)
+            .map(Response::new)
     }
 
     async fn configuration(&self, _: Request<ConfigurationRequest>) -> Result<Response<ConfigurationReply>, Status> {
@@ -658,6 +662,10 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         audit(OPERATOR, "backup", "*");
         let reply = self.broker().backup().await.map_err(status)?;
         Ok(Response::new(reply))
+    }
+
+    async fn backup_settle(&self, _: Request<BackupSettleRequest>) -> Result<Response<BackupSettleReply>, Status> {
+        self.settle().await.map(|()| Response::new(BackupSettleReply {}))
     }
 
     type BackupShardStream = Pin<Box<dyn Stream<Item = Result<BackupShardReply, Status>> + Send>>;

@@ -40,10 +40,13 @@ impl<B: Broker> AdminService<B> {
     /// Sends a chat message from the domain of its recipient, and gives its id.
     pub(super) async fn send(&self, request: SendMessageRequest) -> Result<String, Status> {
         let (account, resource) = request.to.split_at(request.to.find('/').unwrap_or(request.to.len()));
-        let account = self.account(account)?;
+        let account = self.known_account(account).await?;
         let to = address(&format!("{account}{resource}"))?;
         // Read again, so that the limits of a device's stanza hold.
-        let body = element(&Element::new("body", CLIENT).with_text(request.text).to_bytes())?;
+        let body = element(
+            &Element::new("body", CLIENT).with_text(request.text).to_bytes(),
+            &Limits::default(),
+        )?;
         let id = format!("{:016x}", random()?);
         let message = Stanza::message(MessageType::Chat, [&body])
             .with_id(id.as_str())
@@ -63,7 +66,12 @@ impl<B: Broker> AdminService<B> {
     /// Has a pubsub node answer a request as it would its owner's; gives the content of the result.
     pub(super) async fn query_node(&self, request: PubsubQueryRequest) -> Result<Option<Element>, Status> {
         let service = self.pubsub_service(&request.service)?;
-        let query = element(request.xml.as_bytes())?;
+        // The node judges the size of a payload, and names its bound.
+        let limits = Limits {
+            stanza_bytes_max: request.xml.len(),
+            ..Limits::default()
+        };
+        let query = element(request.xml.as_bytes(), &limits)?;
         let node = heronry_broker::pubsub::node_of(&query).and_then(NodeId::new);
         let node = node.ok_or_else(|| Status::invalid_argument("the id of a pubsub node has 1 to 1023 bytes"))?;
         let node = NodeAddress::new(service.clone(), node);
@@ -100,8 +108,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// The steps of stanzas from and to an address, until the stream is dropped. With the first reply the trace has begun.
-    pub(super) fn trace_steps(&self, jid: &str) -> Result<BoxStream<'static, Result<TraceReply, Status>>, Status> {
-        let jid = self.account(jid).map(Jid::from).or_else(|_| address(jid))?;
+    pub(super) fn trace_steps(&self, jid: Jid) -> Result<BoxStream<'static, Result<TraceReply, Status>>, Status> {
         audit(OPERATOR, "trace", jid.as_str());
         let (admin, request) = (self.clone(), Administer::Trace { id: random()?, jid });
         let replies = stream::try_unfold(Duration::ZERO, move |pause| {
@@ -184,7 +191,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// The service at an address; the first one when that is empty.
-    fn pubsub_service(&self, named: &str) -> Result<BareJid, Status> {
+    pub(super) fn pubsub_service(&self, named: &str) -> Result<BareJid, Status> {
         let services = self.config().pubsub_services();
         let found = services
             .iter()
@@ -201,15 +208,15 @@ impl<B: Broker> AdminService<B> {
         }
     }
 
-    async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, Status> {
+    pub(super) async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, Status> {
         self.broker().ask_shard(shard, request).await.map_err(status)
     }
 
-    fn shard_of(&self, slot: u16) -> Result<ShardId, Status> {
+    pub(super) fn shard_of(&self, slot: u16) -> Result<ShardId, Status> {
         Ok(self.broker().shard_map().map_err(status)?.shard_of(slot))
     }
 
-    fn shards(&self) -> Result<u16, Status> {
+    pub(super) fn shards(&self) -> Result<u16, Status> {
         Ok(self.broker().shard_map().map_err(status)?.shards())
     }
 }
@@ -218,9 +225,8 @@ fn address(text: &str) -> Result<Jid, Status> {
     Jid::parse(text).map_err(|_| Status::invalid_argument(format!("{text:?} is not an address")))
 }
 
-fn element(xml: &[u8]) -> Result<Element, Status> {
-    Element::parse(xml, &Limits::default())
-        .map_err(|error| Status::invalid_argument(format!("no stanza can carry that: {error}")))
+fn element(xml: &[u8], limits: &Limits) -> Result<Element, Status> {
+    Element::parse(xml, limits).map_err(|error| Status::invalid_argument(format!("no stanza can carry that: {error}")))
 }
 
 fn random() -> Result<u64, Status> {

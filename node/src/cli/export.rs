@@ -16,7 +16,8 @@ use crate::config::Config;
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
-    /// The file to write, for its owner alone (mode 0600); - is standard output
+    /// The file to write, for its owner alone (mode 0600); - is standard output. It is for `heronry user import`: a
+    /// spreadsheet would evaluate a name such as =1+1
     file: PathBuf,
     #[command(flatten)]
     filter: FilterArgs,

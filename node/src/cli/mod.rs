@@ -94,7 +94,7 @@ enum Command {
     /// Labels of things
     #[command(subcommand)]
     Thing(thing::ThingCommand),
-    /// Print each step of the stanzas from and to an address, as they happen
+    /// Print each step of the stanzas and MQTT packets from and to an address, as they happen
     Trace(watch::TraceArgs),
     /// Show a node's rates, its busiest shards and the cluster's members, again and again
     Top(watch::TopArgs),
@@ -263,6 +263,12 @@ fn manual() -> Result<(), Failure> {
 /// One line on standard output; a reader that has gone away is not our failure.
 fn say(line: impl std::fmt::Display) {
     let _ = write_line(line);
+}
+
+/// A remark on standard error, beside what was asked for.
+fn note(remark: impl std::fmt::Display) {
+    use std::io::Write as _;
+    let _ = writeln!(std::io::stderr(), "heronry: {remark}");
 }
 
 /// As [`say`], for commands that end when their reader has gone.

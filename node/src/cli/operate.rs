@@ -4,28 +4,29 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use heronry_proto::admin::{
-    LogFilterRequest, SendMessageRequest, Session, SessionEndRequest, SessionListRequest, StopRequest,
+    LogFilterRequest, SendMessageRequest, Session, SessionDetails, SessionEndRequest, SessionListRequest, StopRequest,
     UserMessagesRequest,
 };
-use heronry_xmpp::jid::Jid;
 use serde_json::{Value, json};
 
-use super::{Failure, client, failure, say};
+use super::{Failure, client, failure, note, printable, say};
 use crate::config::Config;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SessionCommand {
     /// Print sessions, one a line: address, connected or for how long not, cluster node, stanzas that its device has not confirmed
     List(ListArgs),
-    /// Print all that is known of a session, or of each session of an account
+    /// Print all that is known of a session, or of each session of an account: protocol, address, queue and losses; for
+    /// MQTT filters and will
     Show {
         /// For example juliet@localhost/balcony or juliet@localhost
         jid: String,
-        /// Print JSON, as `list` does
+        /// Print JSON, as `list` does, with address, transport, queued_messages, expiry, filters, will, lost and
+        /// lost_by_account
         #[arg(long)]
         json: bool,
     },
-    /// End sessions; their devices may log in again
+    /// End sessions, those of MQTT with their subscriptions and queues; their devices may log in again
     End {
         /// Sessions or accounts, for example juliet@localhost/balcony or juliet@localhost
         #[arg(required = true, value_name = "JID")]
@@ -37,7 +38,8 @@ pub(super) enum SessionCommand {
 pub(super) struct ListArgs {
     /// Only those of this account; without it, all of the cluster
     jid: Option<String>,
-    /// Print a JSON array of objects: jid, node, since (UTC), detached_since (UTC, null: connected), resumable, priority (null: not available), unconfirmed, queued_bytes
+    /// Print a JSON array of objects: jid, node, since (UTC), detached_since (UTC, null: connected), resumable,
+    /// priority (null: not available), unconfirmed, queued_bytes, protocol
     #[arg(long)]
     json: bool,
 }
@@ -46,10 +48,10 @@ pub(super) struct ListArgs {
 pub(super) struct MessagesArgs {
     /// The account, for example juliet@localhost
     jid: String,
-    /// Drop them: nobody gets them any more
+    /// Drop the stored ones: nobody gets them any more. `heronry session end` drops the queue of an MQTT session
     #[arg(long)]
     drop: bool,
-    /// Print a JSON object: messages, bytes
+    /// Print a JSON object: messages, bytes, queued (in MQTT sessions), lost (by cause)
     #[arg(long)]
     json: bool,
 }
@@ -75,7 +77,7 @@ pub(super) fn session(command: SessionCommand, config: &Config) -> Result<(), Fa
         SessionCommand::Show { jid, json } => show(&jid, json, config),
         SessionCommand::End { jids } => jids.into_iter().try_for_each(|jid| {
             let request = SessionEndRequest { jid: jid.clone() };
-            let ended = client::ask(config, async |admin| admin.session_end(request).await)?;
+            let ended = client::ask_for_long(config, async |admin| admin.session_end(request).await)?;
             say(format_args!("{jid}: {} ended", ended.into_inner().sessions));
             Ok(())
         }),
@@ -84,7 +86,7 @@ pub(super) fn session(command: SessionCommand, config: &Config) -> Result<(), Fa
 
 fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
     let mut all = Vec::new();
-    each_session(args.jid.unwrap_or_default(), config, |session| match args.json {
+    each_session(args.jid.unwrap_or_default(), false, config, |session| match args.json {
         true => all.push(Value::from_iter(fields(&session))),
         false => say(line(&session)),
     })?;
@@ -95,10 +97,18 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
 }
 
 fn show(jid: &str, json: bool, config: &Config) -> Result<(), Failure> {
-    let jid = Jid::parse(jid).map_err(|_| Failure::new(failure::REFUSED, format!("{jid:?} is not an address")))?;
-    let mut found = Vec::new();
-    each_session(jid.bare_str().to_owned(), config, |session| {
-        found.extend((jid.is_bare() || session.jid == jid.as_str()).then(|| fields(&session)));
+    if jid.is_empty() {
+        return Err(Failure::new(failure::REFUSED, "\"\" is not an address"));
+    }
+    let mut found: Vec<Vec<_>> = Vec::new();
+    each_session(jid.to_owned(), true, config, |session| {
+        let details = session.details.as_ref().map(details);
+        found.push(
+            fields(&session)
+                .into_iter()
+                .chain(details.into_iter().flatten())
+                .collect(),
+        );
     })?;
     if found.is_empty() {
         return Err(Failure::new(failure::REFUSED, format!("there is no session {jid}")));
@@ -107,20 +117,33 @@ fn show(jid: &str, json: bool, config: &Config) -> Result<(), Failure> {
         say(found.into_iter().map(Value::from_iter).collect::<Value>());
         return Ok(());
     }
-    let row = |(name, value): (&str, Value)| match value {
-        Value::String(text) => format!("{name:<16}{text}"),
-        Value::Null => format!("{name:<16}-"),
-        other => format!("{name:<16}{other}"),
-    };
-    let blocks: Vec<_> = found.into_iter().map(|fields| fields.map(row).join("\n")).collect();
-    say(blocks.join("\n\n"));
+    let row = |(name, value): (&str, Value)| format!("{name:<16}{}", in_lines(&value).join(&format!("\n{:16}", "")));
+    let block = |fields: Vec<_>| fields.into_iter().map(row).collect::<Vec<_>>().join("\n");
+    say(found.into_iter().map(block).collect::<Vec<_>>().join("\n\n"));
     Ok(())
 }
 
-/// The sessions of an account; of all when that is empty.
-fn each_session(jid: String, config: &Config, mut each: impl FnMut(Session)) -> Result<(), Failure> {
+/// A value for people: a line for each entry of a list, `name=value` for each member of an object.
+fn in_lines(value: &Value) -> Vec<String> {
+    match value {
+        Value::String(text) => vec![printable(text)],
+        Value::Array(entries) if !entries.is_empty() => entries.iter().flat_map(in_lines).collect(),
+        Value::Object(members) if !members.is_empty() => {
+            let member = |(name, value)| format!("{name}={}", in_lines(value).concat());
+            vec![members.iter().map(member).collect::<Vec<_>>().join(" ")]
+        }
+        Value::Null | Value::Array(_) | Value::Object(_) => vec!["-".to_owned()],
+        other => vec![other.to_string()],
+    }
+}
+
+/// The sessions at an address; all when that is empty.
+fn each_session(jid: String, details: bool, config: &Config, mut each: impl FnMut(Session)) -> Result<(), Failure> {
     client::ask_for_long(config, async |admin| {
-        let mut pages = admin.session_list(SessionListRequest { jid }).await?.into_inner();
+        let mut pages = admin
+            .session_list(SessionListRequest { jid, details })
+            .await?
+            .into_inner();
         while let Some(page) = pages.message().await? {
             page.sessions.into_iter().for_each(&mut each);
         }
@@ -128,7 +151,7 @@ fn each_session(jid: String, config: &Config, mut each: impl FnMut(Session)) -> 
     })
 }
 
-fn fields(session: &Session) -> [(&'static str, Value); 8] {
+fn fields(session: &Session) -> [(&'static str, Value); 9] {
     let utc = |micros| humantime::format_rfc3339_seconds(time(micros)).to_string();
     let since = (session.bound_at > 0).then(|| utc(u64::from(session.bound_at) * 1_000_000));
     [
@@ -140,6 +163,25 @@ fn fields(session: &Session) -> [(&'static str, Value); 8] {
         ("priority", json!(session.priority)),
         ("unconfirmed", json!(session.unconfirmed)),
         ("queued_bytes", json!(session.queued_bytes)),
+        ("protocol", json!(session.protocol)),
+    ]
+}
+
+fn details(details: &SessionDetails) -> [(&'static str, Value); 8] {
+    let filters = details.subscriptions.iter();
+    let filters = filters.map(|one| json!({ "filter": one.filter, "qos": one.qos }));
+    let will = details.will.as_ref().map(|will| {
+        json!({ "topic": will.topic, "qos": will.qos, "retain": will.retain, "bytes": will.bytes, "delay": will.delay })
+    });
+    [
+        ("address", json!(details.address)),
+        ("transport", json!(details.transport)),
+        ("queued_messages", json!(details.queued_messages)),
+        ("expiry", json!(details.expiry)),
+        ("filters", filters.collect()),
+        ("will", json!(will)),
+        ("lost", json!(details.lost)),
+        ("lost_by_account", json!(details.lost_by_account)),
     ]
 }
 
@@ -167,21 +209,36 @@ fn line(session: &Session) -> String {
 pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failure> {
     let MessagesArgs { jid, drop, json } = args;
     let (mut messages, mut bytes) = (0, 0);
-    loop {
+    let lost = loop {
         let request = UserMessagesRequest { jid: jid.clone(), drop };
         let reply = client::ask(config, async |admin| admin.user_messages(request).await)?.into_inner();
         messages += reply.messages;
         bytes += reply.bytes;
         // Many are dropped in several steps.
         if !drop || reply.messages == 0 {
-            break;
+            break json!(reply.lost);
         }
-    }
+    };
+    let mut queued = 0;
+    each_session(jid.clone(), true, config, |session| {
+        queued += session
+            .details
+            .and_then(|details| details.queued_messages)
+            .unwrap_or_default();
+    })?;
     if json {
-        say(json!({ "messages": messages, "bytes": bytes }));
-    } else {
-        let what = if drop { "dropped" } else { "stored" };
-        say(format_args!("{jid}: {messages} messages {what}, {bytes} bytes"));
+        say(json!({ "messages": messages, "bytes": bytes, "queued": queued, "lost": lost }));
+        return Ok(());
+    }
+    let what = if drop { "dropped" } else { "stored" };
+    say(format_args!("{jid}: {messages} messages {what}, {bytes} bytes"));
+    if queued > 0 {
+        say(format_args!(
+            "{jid}: {queued} messages queued in MQTT sessions, which `heronry session end` drops"
+        ));
+    }
+    if lost != json!({}) {
+        note(format_args!("{jid} has lost messages: {}", in_lines(&lost).concat()));
     }
     Ok(())
 }

@@ -1,37 +1,44 @@
 //! `heronry pubsub list|show|items|delete` and `heronry publish`: requests of XEP-0060 with an owner's rights.
 
+use std::{
+    ffi::OsString,
+    fs::File,
+    io::{self, Read, Write as _},
+    os::unix::ffi::OsStringExt as _,
+    path::{Path, PathBuf},
+};
+
 use clap::{Args, Subcommand};
-use heronry_proto::admin::{PubsubListRequest, PubsubQueryRequest};
+use heronry_proto::admin::{MqttSubscription, PubsubListRequest, PubsubQueryRequest, PubsubSubscribersRequest};
 use heronry_xmpp::{
     xep::{
         data_forms,
+        payload::{Payload, RETAINED_ITEM},
         pubsub::{NS, NS_OWNER},
         rsm,
     },
     xml::{Element, Limits},
 };
 use serde_json::{Map, Value, json};
+use tonic::Code;
 
-use super::{Failure, client, failure, printable, say};
+use super::{Failure, client, failure, note, printable, say};
 use crate::config::Config;
 
 /// The namespace of XEP-0335.
 const NS_JSON: &str = "urn:xmpp:json:0";
 
+/// Bytes that are read of a payload's file; far more than a node takes.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
 #[derive(Debug, Subcommand)]
 pub(super) enum PubsubCommand {
     /// Print the nodes of a service, one a line: id, title
     List(ServiceArgs),
-    /// Print a node's configuration, affiliations and subscriptions
+    /// Print a node's configuration, affiliations and subscriptions, and the MQTT sessions whose filters match it
     Show(NodeArgs),
     /// Print a node's newest items, one a line: id, payload
-    Items {
-        #[command(flatten)]
-        node: NodeArgs,
-        /// How many at most
-        #[arg(long, default_value_t = 10, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
-        last: u32,
-    },
+    Items(ItemsArgs),
     /// Delete a node with its items; its subscribers are notified
     Delete(NodeArgs),
 }
@@ -55,12 +62,44 @@ pub(super) struct NodeArgs {
 }
 
 #[derive(Debug, Args)]
+pub(super) struct ItemsArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// How many at most
+    #[arg(long, default_value_t = 10, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    last: u32,
+    /// Print the retained value instead
+    #[arg(long, conflicts_with = "last")]
+    retained: bool,
+    /// Write the bytes of the newest one as an MQTT client gets them, and nothing else
+    #[arg(long, conflicts_with_all = ["last", "json"])]
+    raw: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("bytes").multiple(true))]
 pub(super) struct PublishArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// An XML element; or JSON or any other text, which travels as JSON (XEP-0335)
-    #[arg(allow_negative_numbers = true)]
-    payload: String,
+    /// An XML element; or JSON or any other text, which travels as JSON (XEP-0335): ON arrives as "ON"
+    #[arg(
+        allow_negative_numbers = true,
+        required_unless_present = "file",
+        conflicts_with = "file"
+    )]
+    payload: Option<OsString>,
+    /// Publish the bytes of PAYLOAD as they are: ON arrives as ON, in every protocol
+    #[arg(long, group = "bytes")]
+    raw: bool,
+    /// Publish the bytes of this file as they are; - is standard input
+    #[arg(long, group = "bytes")]
+    file: Option<PathBuf>,
+    /// The media type of the bytes
+    #[arg(long = "type", value_name = "TYPE", requires = "bytes")]
+    media_type: Option<String>,
+    /// Make the bytes the topic's retained value; no bytes delete it
+    #[arg(long, requires = "bytes")]
+    retain: bool,
     /// The id of the item, which replaces one with the same id [default: a new one]
     #[arg(long)]
     id: Option<String>,
@@ -70,7 +109,7 @@ pub(super) fn run(command: PubsubCommand, config: &Config) -> Result<(), Failure
     match command {
         PubsubCommand::List(args) => list(args, config),
         PubsubCommand::Show(node) => show(&node, config),
-        PubsubCommand::Items { node, last } => items(&node, last, config),
+        PubsubCommand::Items(args) => items(&args, config),
         PubsubCommand::Delete(node) => {
             node.ask(true, Element::new("delete", NS_OWNER), None, config)?;
             node.at
@@ -81,8 +120,32 @@ pub(super) fn run(command: PubsubCommand, config: &Config) -> Result<(), Failure
 }
 
 pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure> {
-    let PublishArgs { node, payload, id } = args;
-    let mut item = Element::new("item", NS).with_child(payload_of(&payload)?);
+    let PublishArgs {
+        node,
+        payload,
+        raw,
+        file,
+        media_type,
+        retain,
+        id,
+    } = args;
+    let argument = payload.unwrap_or_default();
+    let as_they_are = |bytes: Vec<u8>| {
+        Payload {
+            retain,
+            ..Payload::new(bytes, media_type.as_deref())
+        }
+        .to_element()
+    };
+    let payload = match file {
+        Some(file) => as_they_are(bytes_of(&file)?),
+        None if raw => as_they_are(argument.into_vec()),
+        None => {
+            let no_text = || Failure::new(failure::USAGE, "the payload is not UTF-8: add --raw");
+            payload_of(argument.to_str().ok_or_else(no_text)?)?
+        }
+    };
+    let mut item = Element::new("item", NS).with_child(payload);
     if let Some(id) = id {
         item.set_attr("id", id);
     }
@@ -91,6 +154,21 @@ pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure>
     let line = format!("item {id} published to {}", node.node);
     node.at.print(&json!({ "node": node.node, "id": id }), [line]);
     Ok(())
+}
+
+fn bytes_of(file: &Path) -> Result<Vec<u8>, Failure> {
+    let read = || {
+        let source: Box<dyn Read> = match file == Path::new("-") {
+            true => Box::new(io::stdin()),
+            false => Box::new(File::open(file)?),
+        };
+        let mut bytes = Vec::new();
+        match source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 {
+            0..=FILE_BYTES_MAX => Ok(bytes),
+            _ => Err(io::Error::from(io::ErrorKind::FileTooLarge)),
+        }
+    };
+    read().map_err(|error| Failure::new(failure::USAGE, format!("{} cannot be read: {error}", file.display())))
 }
 
 fn payload_of(text: &str) -> Result<Element, Failure> {
@@ -122,9 +200,22 @@ fn list(args: ServiceArgs, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn items(node: &NodeArgs, last: u32, config: &Config) -> Result<(), Failure> {
-    let request = Element::new("items", NS).with_attr("max_items", last.to_string());
+fn items(args: &ItemsArgs, config: &Config) -> Result<(), Failure> {
+    let (node, request) = (&args.node, Element::new("items", NS));
+    let request = match (args.retained, args.raw) {
+        (true, _) => request.with_child(Element::new("item", NS).with_attr("id", RETAINED_ITEM)),
+        (false, true) => request.with_attr("max_items", "1"),
+        (false, false) => request.with_attr("max_items", args.last.to_string()),
+    };
     let answer = node.ask(false, request, None, config)?;
+    if args.raw {
+        let none = || Failure::new(failure::REFUSED, format!("node {:?} has no such value", node.node));
+        let payload = entries(&answer).next().ok_or_else(none)?.children().next();
+        let bytes = payload.map(Payload::from_element).unwrap_or_default().bytes;
+        let mut out = io::stdout().lock();
+        let written = out.write_all(&bytes).and_then(|()| out.flush());
+        return written.map_err(|error| Failure::new(1, format!("the value cannot be written: {error}")));
+    }
     let item = |item: &Element| (attribute(item, "id"), item.children().map(xml).collect());
     let items: Vec<_> = entries(&answer).map(item).collect();
     node.at.print_pairs(["id", "payload"], &items);
@@ -132,6 +223,42 @@ fn items(node: &NodeArgs, last: u32, config: &Config) -> Result<(), Failure> {
 }
 
 fn show(node: &NodeArgs, config: &Config) -> Result<(), Failure> {
+    let subscribers = node.mqtt_subscribers(config)?;
+    let (mut object, mut lines) = (Map::new(), Vec::new());
+    let sections = match sections(node, config) {
+        // A topic has subscribers before its first publish creates its node.
+        Err(failure) if !subscribers.is_empty() && failure.sentence.contains("item-not-found") => {
+            note(format_args!(
+                "nothing has been published to {} yet",
+                printable(&node.node)
+            ));
+            Vec::new()
+        }
+        sections => sections?,
+    };
+    for (section, pairs) in sections {
+        lines.push(section.to_owned());
+        lines.extend(pairs.iter().map(|(name, value)| format!("  {name}  {value}")));
+        object.insert(section.to_owned(), Value::from_iter(pairs));
+    }
+    lines.push("mqtt subscribers".to_owned());
+    lines.extend(subscribers.iter().map(|one| {
+        let state = if one.connected { "connected" } else { "away" };
+        format!("  {}  {}  qos {}  {state}", one.jid, one.filter, one.qos)
+    }));
+    let subscribers = subscribers
+        .iter()
+        .map(|one| json!({ "jid": one.jid, "filter": one.filter, "qos": one.qos, "connected": one.connected }));
+    object.insert("mqtt_subscribers".to_owned(), subscribers.collect());
+    node.at.print(&object.into(), lines);
+    Ok(())
+}
+
+/// A heading, and names with their values.
+type Section = (&'static str, Vec<(String, String)>);
+
+/// What the node itself says (XEP-0060 §8.2, §8.8, §8.9).
+fn sections(node: &NodeArgs, config: &Config) -> Result<Vec<Section>, Failure> {
     let form = node.ask(false, Element::new("configure", NS_OWNER), None, config)?;
     let fields = entries(&form).flat_map(Element::children).filter_map(|field| {
         let name = field.attr("var").filter(|name| *name != "FORM_TYPE")?;
@@ -141,22 +268,41 @@ fn show(node: &NodeArgs, config: &Config) -> Result<(), Failure> {
             values.map(Element::text).collect::<Vec<_>>().join(", "),
         ))
     });
-    let sections = [
+    Ok(vec![
         ("configuration", fields.collect()),
         ("affiliations", node.members("affiliations", "affiliation", config)?),
         ("subscriptions", node.members("subscriptions", "subscription", config)?),
-    ];
-    let (mut object, mut lines) = (Map::new(), Vec::new());
-    for (section, pairs) in sections {
-        lines.push(section.to_owned());
-        lines.extend(pairs.iter().map(|(name, value)| format!("  {name}  {value}")));
-        object.insert(section.to_owned(), Value::from_iter(pairs));
-    }
-    node.at.print(&object.into(), lines);
-    Ok(())
+    ])
 }
 
 impl NodeArgs {
+    /// The MQTT subscriptions that match it, by session.
+    fn mqtt_subscribers(&self, config: &Config) -> Result<Vec<MqttSubscription>, Failure> {
+        let request = PubsubSubscribersRequest {
+            service: self.at.service.clone(),
+            node: self.node.clone(),
+        };
+        let mut all = Vec::new();
+        client::ask_for_long(config, async |admin| {
+            let read = async {
+                let mut pages = admin.pubsub_subscribers(request).await?.into_inner();
+                while let Some(page) = pages.message().await? {
+                    all.extend(page.subscriptions);
+                }
+                Ok::<_, tonic::Status>(())
+            };
+            match read.await {
+                Err(status) if matches!(status.code(), Code::Unimplemented | Code::FailedPrecondition) => {
+                    note(format_args!("MQTT subscribers are not shown: {}", status.message()));
+                    Ok(())
+                }
+                read => read,
+            }
+        })?;
+        all.sort_unstable_by(|one, other| (&one.jid, &one.filter).cmp(&(&other.jid, &other.filter)));
+        Ok(all)
+    }
+
     /// Addresses with their affiliation or subscription, of all pages (XEP-0059).
     fn members(&self, list: &'static str, state: &str, config: &Config) -> Result<Vec<(String, String)>, Failure> {
         let (mut members, mut position) = (Vec::new(), rsm::Position::First);

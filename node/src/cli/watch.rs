@@ -1,7 +1,7 @@
 //! `heronry trace` and `heronry top`: commands that watch a running broker until they are interrupted.
 
 use std::{
-    io::{IsTerminal as _, Write as _},
+    io::IsTerminal as _,
     time::{Duration, Instant},
 };
 
@@ -10,7 +10,7 @@ use clap::Args;
 use heronry_proto::admin::{ShardRole, StatusReply, StatusRequest, TraceRequest, TraceStep};
 use serde_json::json;
 
-use super::{Failure, client, cluster, operate::time, status::health, write_line};
+use super::{Failure, client, cluster, note, operate::time, status::health, write_line};
 use crate::config::Config;
 
 /// Shards that `top` lists.
@@ -21,7 +21,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 
 #[derive(Debug, Args)]
 pub(super) struct TraceArgs {
-    /// An account, one of its sessions, or a service
+    /// An account, one of its sessions (for MQTT: account/client identifier), or a service
     jid: String,
     /// End after this time, for example 30s
     #[arg(long = "for", value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -42,7 +42,6 @@ pub(super) struct TopArgs {
 }
 
 pub(super) fn trace(args: &TraceArgs, config: &Config) -> Result<(), Failure> {
-    let note = |line: String| drop(writeln!(std::io::stderr(), "heronry: {line}"));
     client::ask_for_long(config, async |admin| {
         let mut replies = admin.trace(TraceRequest { jid: args.jid.clone() }).await?.into_inner();
         let (mut began, mut silent) = (None, Vec::new());

@@ -47,5 +47,5 @@ pub(super) async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, peer: Soc
         }
     };
     drop(place);
-    listener::take(&edge, stream.into(), (address, peer.port()).into(), Begins::Tls);
+    listener::take(&edge, stream.into(), (address, peer.port()).into(), Begins::Gateway);
 }

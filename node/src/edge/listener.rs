@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use heronry_gateway::RefusedLogin;
 use rustix::net::{SocketFlags, acceptfrom_with, sockopt};
 use rustls::ServerConfig;
 use socket2::SockRef;
@@ -53,11 +54,22 @@ pub(crate) enum Begins {
 }
 
 impl Begins {
+    /// What its clients speak, for operators.
+    pub(super) const fn protocol(self) -> &'static str {
+        match self {
+            Self::Server { .. } => "server",
+            Self::Component { .. } => "component",
+            Self::Mqtt { .. } | Self::Http { site: Site::Mqtt, .. } => "mqtt",
+            Self::Clear | Self::Tls | Self::Http { .. } => "xmpp",
+            Self::Gateway => "gateway",
+        }
+    }
+
     /// Whether an XML stream or MQTT follows a TLS handshake.
     fn is_direct_tls(self) -> bool {
         matches!(
             self,
-            Self::Tls | Self::Component { tls: true } | Self::Mqtt { tls: true }
+            Self::Tls | Self::Gateway | Self::Component { tls: true } | Self::Mqtt { tls: true }
         )
     }
 }
@@ -220,6 +232,7 @@ pub(super) fn take(edge: &Arc<Edge>, stream: Tcp, peer: SocketAddr, begins: Begi
         Ok(admitted) => admitted,
         Err(refusal) => {
             metrics::refused(refusal.name());
+            RefusedLogin::of(peer.ip(), begins.protocol(), refusal.name()).log();
             if let Some(after) = refusal.over_after(edge.admission.behind())
                 && edge.mqtt_at(begins).is_none()
                 && let Some(place) = edge.admission.place()

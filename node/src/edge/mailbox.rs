@@ -6,7 +6,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use heronry_broker::link::{Conn, ShardId, Term, ToEdge};
+use heronry_proto::administer::Connection;
 use heronry_xmpp::{sasl::PasswordDone, stream::StreamError};
+use tokio::sync::oneshot;
 
 use super::{attaching::Attaching, bans::Beginning, leaving::Directions};
 
@@ -54,6 +56,8 @@ pub(crate) enum ToConnection {
     End(StreamError),
     /// Its address may have been banned.
     Banned,
+    /// An operator asks where it comes from.
+    Describe(oneshot::Sender<Connection>),
     /// The edge is being drained.
     GoTo(Directions),
 }

@@ -235,6 +235,11 @@ impl Edge {
         }
     }
 
+    /// Whether it is too far behind for new connections.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.admission.is_busy()
+    }
+
     /// How many connections there could be.
     pub(crate) fn connections_max(&self) -> usize {
         self.limits.strangers.connections_max

@@ -96,6 +96,17 @@ impl Edge {
     }
 }
 
+/// Why a CONNECT was refused, for the log.
+pub(super) fn refusal(reason: Reason) -> &'static str {
+    match reason {
+        Reason::CLIENT_IDENTIFIER_NOT_VALID => "client-identifier",
+        Reason::UNSUPPORTED_PROTOCOL_VERSION => "protocol-version",
+        Reason::ADMINISTRATIVE_ACTION | Reason::BANNED => "banned",
+        Reason::SERVER_SHUTTING_DOWN => "unavailable",
+        other => label(other),
+    }
+}
+
 fn label(reason: Reason) -> &'static str {
     match reason {
         Reason::SUCCESS => "done",

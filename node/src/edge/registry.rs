@@ -8,8 +8,9 @@ use heronry_broker::{
     link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge, ToShard},
     shard::ShardMap,
 };
+use heronry_proto::administer::Connection;
 use heronry_xmpp::stream::StreamError;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::{
     attaching::Attaching,
@@ -416,6 +417,13 @@ impl ConnectionRegistry {
         for mailbox in held.drain(..).filter_map(|conn| self.connections.mailbox(conn)) {
             mailbox.send(ToConnection::HasRoom);
         }
+    }
+
+    /// Asks a connection where it comes from; `None` when there is no such connection.
+    pub(crate) fn describe(&self, conn: Conn) -> Option<oneshot::Receiver<Connection>> {
+        let (answer, described) = oneshot::channel();
+        self.connections.mailbox(conn)?.send(ToConnection::Describe(answer));
+        Some(described)
     }
 
     /// Ends all streams with this error.

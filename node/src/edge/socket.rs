@@ -136,6 +136,16 @@ impl Socket {
         stream.peer_addr().ok().map(|peer| peer.ip())
     }
 
+    /// What it is, for operators.
+    pub(super) const fn transport(&self) -> &'static str {
+        match self {
+            Self::Handshake(_) | Self::Tls(_) => "tls",
+            Self::WebSocket(_) => "websocket",
+            Self::Bosh(_) => "bosh",
+            _ => "tcp",
+        }
+    }
+
     /// The version of TLS, where there is TLS.
     pub(super) fn tls_version(&self) -> Option<ProtocolVersion> {
         match self {

@@ -17,6 +17,8 @@ pub(crate) struct Facts {
     pub(crate) open: bool,
     /// A backup is on its way into shards of this node, or got stuck there.
     pub(crate) restoring: bool,
+    /// The shards of this node that shed load.
+    pub(crate) shedding: BTreeSet<ShardId>,
     /// The role `edge`; `None`: it has no clients.
     pub(crate) edge: Option<EdgeFacts>,
     pub(crate) membership: Membership,
@@ -30,6 +32,8 @@ pub(crate) struct EdgeFacts {
     pub(crate) has_listeners: bool,
     pub(crate) connections: usize,
     pub(crate) connections_max: usize,
+    /// It is so far behind that it takes no new connections.
+    pub(crate) is_busy: bool,
 }
 
 /// What a node is to its cluster.

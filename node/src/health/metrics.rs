@@ -58,7 +58,7 @@ pub(crate) fn tell(verdict: &Verdict) {
 
 impl Kind {
     /// Every kind there is.
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Stopping,
         Self::Starting,
         Self::NoCluster,
@@ -79,6 +79,7 @@ impl Kind {
         Self::DiskAlmostFull,
         Self::Certificate,
         Self::Connections,
+        Self::Overload,
     ];
 
     /// As metrics call it.
@@ -104,6 +105,7 @@ impl Kind {
             Self::DiskAlmostFull => "disk_almost_full",
             Self::Certificate => "certificate",
             Self::Connections => "connections",
+            Self::Overload => "overload",
         }
     }
 }

@@ -63,6 +63,7 @@ pub(crate) fn judge(facts: &Facts) -> Verdict {
         verdict.add(Kind::Restoring, true, sentence);
     }
     store(facts, &mut verdict);
+    overload(facts, &mut verdict);
     certificates(&facts.certificates, &mut verdict);
     if let Some(edge) = &facts.edge {
         connections(edge, &mut verdict);
@@ -228,6 +229,22 @@ fn store(facts: &Facts, verdict: &mut Verdict) {
     }
 }
 
+fn overload(facts: &Facts, verdict: &mut Verdict) {
+    if !facts.shedding.is_empty() {
+        let shards = shards_in_words(&facts.shedding);
+        let sentence = format!(
+            "load is being shed in {shards}: commits take longer than limits.shard.commit_delay_target, \
+             so some messages and publishes are refused"
+        );
+        verdict.add_about(Kind::Overload, "shards", false, sentence);
+    }
+    if facts.edge.is_some_and(|edge| edge.is_busy) {
+        let sentence = "load is being shed at the edge: it is further behind than \
+                        limits.before_auth.scheduling_delay_max, so new connections are refused";
+        verdict.add_about(Kind::Overload, "edge", false, sentence);
+    }
+}
+
 fn certificates(certificates: &[CertificateFacts], verdict: &mut Verdict) {
     for certificate in certificates {
         let CertificateFacts {
@@ -254,6 +271,7 @@ fn connections(edge: &EdgeFacts, verdict: &mut Verdict) {
         has_listeners,
         connections,
         connections_max,
+        is_busy: _,
     } = *edge;
     if !has_listeners {
         let sentence = "there is no listener for clients: edge.c2s and edge.c2s_tls are empty";

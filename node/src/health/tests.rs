@@ -29,10 +29,12 @@ fn cluster(nodes: u64) -> Facts {
         stopping: false,
         open: true,
         restoring: false,
+        shedding: BTreeSet::new(),
         edge: Some(EdgeFacts {
             has_listeners: true,
             connections: 10,
             connections_max: 1000,
+            is_busy: false,
         }),
         membership: Membership::Member(ClusterFacts {
             me: NodeId(1),
@@ -305,6 +307,18 @@ fn a_node_that_comes_or_goes_takes_no_clients() {
         expect![[r#"
         degraded, not ready
         the broker is stopping
+    "#]],
+    );
+    check(
+        3,
+        |facts| {
+            facts.shedding = [ShardId(1), ShardId(2)].into();
+            facts.edge.as_mut().unwrap().is_busy = true;
+        },
+        expect![[r#"
+        degraded, ready
+        load is being shed in shards 1, 2: commits take longer than limits.shard.commit_delay_target, so some messages and publishes are refused
+        load is being shed at the edge: it is further behind than limits.before_auth.scheduling_delay_max, so new connections are refused
     "#]],
     );
     check(

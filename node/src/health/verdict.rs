@@ -23,6 +23,7 @@ pub(crate) enum Kind {
     DiskAlmostFull,
     Certificate,
     Connections,
+    Overload,
 }
 
 /// Something that is wrong.

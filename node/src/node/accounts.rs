@@ -8,14 +8,15 @@ use std::{
 
 use bytes::Bytes;
 use heronry_broker::{
-    link::{NodeId, ShardId},
-    shard::{Administer, Administered, ShardMap, accounts_beginning},
+    link::{Conn, NodeId, ShardId},
+    shard::{Administer, Administered, INSPECTION_LEVEL, ShardMap, accounts_beginning},
     tables::SHARD_SLOTS,
 };
 use heronry_cluster::{
     Group, Leadership, PeerId, blocking,
     member::{Member, WeakMember},
 };
+use heronry_proto::administer::Connection;
 use heronry_xmpp::jid;
 use tokio::sync::oneshot;
 
@@ -80,6 +81,11 @@ impl Accounts {
     pub(super) async fn administer(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
         let timeout = timeout_of(&request);
         let answer = match self.led_elsewhere(shard) {
+            Some(_) if matches!(request, Administer::Inspect(_)) && !self.are_others_inspected() => {
+                return Err(BrokerError::Refused(format!(
+                    "that needs feature level {INSPECTION_LEVEL}: see `heronry cluster upgrade`"
+                )));
+            }
             Some(node) => {
                 let ask = Ask::Administer(shard, request);
                 self.ask(node, shard, &ask, timeout + WAY_TIMEOUT).await?
@@ -91,6 +97,25 @@ impl Accounts {
             Answer::Administered(administered) => Ok(administered),
             answer => Err(refused(shard, answer)),
         }
+    }
+
+    /// What the edge of a node knows of one of its connections; `None` when that is gone, or the node does not answer.
+    pub(super) async fn connection(&self, node: NodeId, conn: Conn) -> Option<Connection> {
+        if node == self.own {
+            let described = self.router.registry().describe(conn)?;
+            return tokio::time::timeout(WAY_TIMEOUT, described).await.ok()?.ok();
+        }
+        let member = self.member().ok().filter(|_| self.are_others_inspected())?;
+        let ask = Ask::Connection(conn).encode();
+        let answer = member.ask(heronry_cluster::NodeId(node.0), ask, WAY_TIMEOUT).await;
+        match Answer::decode(answer.ok()?) {
+            Ok(Answer::Connection(connection)) => Some(connection),
+            _ => None,
+        }
+    }
+
+    fn are_others_inspected(&self) -> bool {
+        self.router.feature_level() >= INSPECTION_LEVEL
     }
 
     /// One page of accounts, slot by slot; of each shard as its leader has them.
@@ -158,6 +183,10 @@ impl Accounts {
                 self.carry_out(shard, request, timeout).await
             }
             Ask::Administer(..) => Answer::NotLed { elsewhere: true },
+            Ask::Connection(conn) => self
+                .connection(self.own, conn)
+                .await
+                .map_or(Answer::Silent, Answer::Connection),
             Ask::Page(page) => self.page_here(page).await,
             Ask::Backup(shard, ticket) => self.send_backup(from, shard, ticket).await,
         };
@@ -275,6 +304,7 @@ const fn timeout_of(request: &Administer) -> Duration {
         | Administer::Messages { .. }
         | Administer::Send(_)
         | Administer::Pubsub(_)
+        | Administer::Inspect(_)
         | Administer::Trace { .. }
         | Administer::Revoke { .. } => ANSWER_TIMEOUT,
     }
@@ -291,10 +321,9 @@ pub(super) fn refused(shard: ShardId, answer: Answer) -> BrokerError {
         Answer::NotLed { elsewhere: false } => unavailable(shard, "has no leader that is ready"),
         Answer::Silent => unavailable(shard, "does not answer"),
         Answer::Failed(sentence) => BrokerError::Failed(sentence),
-        Answer::Administered(_) | Answer::Listing(_) | Answer::Coming => BrokerError::Failed(format!(
-            "the leader of shard {} has not answered what it was asked",
-            shard.0
-        )),
+        Answer::Administered(_) | Answer::Listing(_) | Answer::Connection(_) | Answer::Coming => BrokerError::Failed(
+            format!("the leader of shard {} has not answered what it was asked", shard.0),
+        ),
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use heronry_broker::{
     federation::Pair,
-    link::{NodeId, ShardId},
+    link::{Conn, NodeId, ShardId},
     shard::{Account, Administer, Administered, Existing, HeldToken, Imported, SessionInfo, ShardMap},
 };
 use heronry_cluster::{
@@ -159,6 +159,7 @@ impl LocalBroker {
             | Administered::HasAccounts
             | Administered::Federation(_)
             | Administered::Keys(_)
+            | Administered::Findings(_)
             | Administered::OtherRestore
             | Administered::NotRows => Err(cannot(shard)),
         }
@@ -195,6 +196,14 @@ impl LocalBroker {
     pub(super) fn restores(&self) -> bool {
         let mut groups = self.shards().into_iter();
         groups.any(|group| self.statuses.stats_of(ShardId(group.shard().0)).restoring)
+    }
+
+    /// The shards of this node that shed load.
+    pub(super) fn shedding(&self) -> std::collections::BTreeSet<heronry_cluster::ShardId> {
+        let shards = self.shards().into_iter().map(|group| group.shard());
+        shards
+            .filter(|shard| self.statuses.stats_of(ShardId(shard.0)).shedding)
+            .collect()
     }
 
     /// The shards that have a replica here.
@@ -451,6 +460,10 @@ impl Broker for LocalBroker {
 
     async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
         self.accounts.administer(shard, request).await
+    }
+
+    async fn connection(&self, edge: NodeId, conn: Conn) -> Option<heronry_proto::administer::Connection> {
+        self.accounts.connection(edge, conn).await
     }
 
     async fn ban(&self, changes: Vec<BanChange>) -> Result<(), BrokerError> {

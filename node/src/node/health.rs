@@ -49,6 +49,7 @@ impl LocalBroker {
             has_listeners: self.has_listeners,
             connections: self.registry.connections(),
             connections_max: self.edge.connections_max(),
+            is_busy: self.edge.is_busy(),
         });
         let member = self.member.upgrade();
         let is_well = store.stalled.is_none() && !store.full;
@@ -56,6 +57,7 @@ impl LocalBroker {
             stopping: self.stopping.load(Ordering::Acquire) || member.is_none(),
             open: self.open.load(Ordering::Acquire),
             restoring: self.restores(),
+            shedding: self.shedding(),
             edge,
             membership: member
                 .as_ref()
@@ -225,7 +227,13 @@ impl Watched {
 fn is_logged(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::CoreDead | Kind::NoEdge | Kind::NoMajority | Kind::NoLeader | Kind::NextLoss | Kind::ForeignSeed
+        Kind::Overload
+            | Kind::CoreDead
+            | Kind::NoEdge
+            | Kind::NoMajority
+            | Kind::NoLeader
+            | Kind::NextLoss
+            | Kind::ForeignSeed
     )
 }
 

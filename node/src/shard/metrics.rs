@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use heronry_broker::{
     link::Origin,
-    shard::{Event, Stats},
+    shard::{Event, Loss, Stats},
 };
 use heronry_storage::Metric;
 use heronry_xmpp::stanza::{Kind, Stanza};
@@ -58,11 +58,22 @@ const ENDS: &[&str] = &[
     "displaced",
     "too-slow",
     "ended-by-admin",
+    "ended-by-operator",
     "password-changed",
     "account-disabled",
     "account-removed",
     "frames-out-of-order",
 ];
+
+/// Why acknowledged messages are lost.
+const LOSSES: &[&str] = &{
+    let (mut names, mut index) = ([""; Loss::ALL.len()], 0);
+    while index < names.len() {
+        names[index] = Loss::ALL[index].name();
+        index += 1;
+    }
+    names
+};
 
 /// The metrics of shards.
 pub(crate) const METRICS: &[Metric] = &[
@@ -100,6 +111,9 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_shard_stanzas_refused_total", "Stanzas and requests refused at a limit")
         .with(&[("reason", "one for each limit, such as `session-queue-full`, `store-full`, `forwards-full`")])
     .each(&[REFUSALS]),
+    Metric::counter("heronry_messages_lost_total", "Acknowledged messages that did not reach a recipient")
+        .with(&[("cause", "one for each row of the [table of losses](promises/acknowledged.md#losses)")])
+        .each(&[LOSSES]),
     Metric::counter("heronry_shard_sessions_ended_total", "Sessions that ended")
         .with(&[("reason", "a fixed list, such as `closed`, `not-resumed`, `replaced`, `too-slow`, `account-removed`")])
     .each(&[ENDS]),
@@ -284,6 +298,9 @@ pub(super) fn event(event: Event) {
     match event {
         Event::Refused(reason) => {
             metrics::counter!("heronry_shard_stanzas_refused_total", "reason" => reason).increment(1);
+        }
+        Event::Lost(loss, messages) => {
+            metrics::counter!("heronry_messages_lost_total", "cause" => loss.name()).increment(messages);
         }
         Event::FederationBounce(condition) => crate::edge::federation::metrics::bounced(condition),
         Event::Component(direction) => {

@@ -94,7 +94,14 @@ impl LogWriter {
 /// A line at a time, as `tracing_subscriber` writes them.
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.put(line);
+        // An event is one line whatever its fields hold, so no text of a client can pass for another line.
+        match line.strip_suffix(b"\n").filter(|text| text.contains(&b'\n')) {
+            Some(text) => {
+                let parts: Vec<_> = text.split(|byte| *byte == b'\n').collect();
+                self.put(&[&parts.join(&b"\\n"[..]), &b"\n"[..]].concat());
+            }
+            None => self.put(line),
+        }
         Ok(line.len())
     }
 

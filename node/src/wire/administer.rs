@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use heronry_broker::{
-    link::{NodeId, ShardId},
+    link::{Conn, NodeId, ShardId},
     shard::{
-        Account, Administer, Administered, Existing, HeldToken, Imported, Listed, Phase, Restore, SessionInfo,
-        TraceStep,
+        Account, Administer, Administered, Existing, Findings, HeldToken, Imported, Inspection, Listed, Phase, Restore,
+        SessionInfo, TraceStep,
     },
     tables::SHARD_SLOTS,
 };
@@ -42,6 +42,8 @@ pub(crate) enum Ask {
     Page(Page),
     /// The rows of a shard, as a transfer whose header is [`coming`] with this ticket.
     Backup(ShardId, u64),
+    /// What the node's edge knows of a connection.
+    Connection(Conn),
 }
 
 /// A part of the list of the accounts of one shard.
@@ -80,6 +82,8 @@ pub(crate) enum Answer {
     },
     /// It failed: a sentence.
     Failed(String),
+    /// The connection that was asked for.
+    Connection(proto::Connection),
     /// The rows that were asked for come as a transfer.
     Coming,
     /// The shard has not said what came of it: it may have been done.
@@ -113,6 +117,7 @@ impl Ask {
                 count: number(page.count),
                 looked_at_max: number(page.looked_at_max),
             }),
+            Self::Connection(conn) => ask::What::Connection(conn.0),
             Self::Backup(shard, ticket) => ask::What::Backup(proto::Backup {
                 shard: shard.0.into(),
                 ticket: *ticket,
@@ -127,6 +132,7 @@ impl Ask {
         Ok(match ask.what {
             Some(ask::What::Administer(request)) => Self::Administer(shard(request.shard)?, administer(request.what)?),
             Some(ask::What::Backup(backup)) => Self::Backup(shard(backup.shard)?, backup.ticket),
+            Some(ask::What::Connection(conn)) => Self::Connection(Conn(conn)),
             Some(ask::What::Page(page)) if page.count == 0 => return no("a page without accounts"),
             Some(ask::What::Page(page)) => Self::Page(Page {
                 from: position(page.slot, page.after)?,
@@ -179,6 +185,8 @@ impl Answer {
                 steps: steps.iter().cloned().map(trace_step_of).collect(),
                 dropped: *dropped,
             }),
+            Self::Administered(Administered::Findings(found)) => answer::What::Findings(found.encode_to_vec().into()),
+            Self::Connection(connection) => answer::What::Connection(connection.clone()),
             Self::Listing(listing) => answer::What::Listing(listing_of(listing)),
             Self::NotLed { elsewhere } => answer::What::NotLed(proto::NotLed { elsewhere: *elsewhere }),
             Self::Failed(sentence) => answer::What::Failed(sentence.clone()),
@@ -231,6 +239,10 @@ impl Answer {
                 steps: traced.steps.into_iter().map(trace_step).collect(),
                 dropped: traced.dropped,
             }),
+            Some(answer::What::Findings(found)) => {
+                Self::Administered(Administered::Findings(Box::new(Findings::decode(found).map_err(form)?)))
+            }
+            Some(answer::What::Connection(connection)) => Self::Connection(connection),
             Some(answer::What::Listing(listing)) => Self::Listing(self::listing(listing)?),
             Some(answer::What::NotLed(not_led)) => Self::NotLed {
                 elsewhere: not_led.elsewhere,
@@ -353,6 +365,10 @@ fn administer_of(request: &Administer) -> administer::What {
             id: *id,
             jid: jid.as_str().to_owned(),
         }),
+        Administer::Inspect(question) => {
+            let what = Some(question.clone());
+            administer::What::Inspect(Inspection { what }.encode_to_vec().into())
+        }
         Administer::Restore(step) => administer::What::Restore(restore_of(step)),
         Administer::Sessions { account, from } => administer::What::Sessions(proto::SessionsOf {
             jid: account.as_ref().map(|account| account.as_str().to_owned()),
@@ -398,6 +414,10 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
         Some(administer::What::Trace(trace)) => Administer::Trace {
             id: trace.id,
             jid: Jid::parse(&trace.jid).or_else(|_| no("no address to trace"))?,
+        },
+        Some(administer::What::Inspect(bytes)) => match Inspection::decode(bytes).map_err(form)?.what {
+            Some(question) => Administer::Inspect(question),
+            None => return no("an inspection that is not known"),
         },
         Some(administer::What::Restore(step)) => Administer::Restore(restore(step)?),
         Some(administer::What::Sessions(asked)) => Administer::Sessions {
@@ -446,6 +466,7 @@ fn session_of(session: &SessionInfo) -> proto::Session {
         unconfirmed: session.unconfirmed,
         bound_at: session.bound_at,
         queued_bytes: session.queued_bytes,
+        is_mqtt: session.is_mqtt,
     }
 }
 
@@ -460,6 +481,7 @@ fn session(session: proto::Session) -> Read<SessionInfo> {
         unconfirmed: session.unconfirmed,
         bound_at: session.bound_at,
         queued_bytes: session.queued_bytes,
+        is_mqtt: session.is_mqtt,
     })
 }
 

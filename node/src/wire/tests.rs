@@ -864,6 +864,7 @@ mod administer {
             |(full, (node, detached_since, resumable, priority, unconfirmed, bound_at, queued_bytes))| SessionInfo {
                 bound_at,
                 queued_bytes,
+                is_mqtt: queued_bytes % 2 == 0,
                 full,
                 edge: NodeId(node),
                 detached_since,

@@ -356,7 +356,7 @@ impl Shard {
                 .collect(),
             None => self.sessions.of_account(account.as_str()).to_vec(),
         };
-        let has_clients = self.disconnect_clients(subject, "ended-by-admin", io);
+        let has_clients = self.end_clients(subject, "ended-by-admin", io);
         if places.is_empty() {
             if repeat || has_clients {
                 return;

@@ -17,7 +17,7 @@ pub(crate) use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
 use crate::account::registration::keys::{KeyCommand, RegistrationKey};
-use crate::shard::{Effect, HeldToken, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
+use crate::shard::{Effect, Findings, HeldToken, Inspect, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
 use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
@@ -108,6 +108,8 @@ pub enum Administer {
     },
     /// A step of the restore of a backup.
     Restore(Restore),
+    /// A question about a session, an account, a topic or the backlog.
+    Inspect(Inspect),
 }
 
 /// What came of an operator's request.
@@ -148,6 +150,8 @@ pub enum Administered {
         /// How many more there were.
         dropped: u32,
     },
+    /// The answer to [`Administer::Inspect`].
+    Findings(Box<Findings>),
     /// There is such an account already.
     Exists,
     /// There is no such account.
@@ -183,6 +187,7 @@ impl Administer {
             Self::Import { .. }
             | Self::Keys(_)
             | Self::Restore(_)
+            | Self::Inspect(_)
             | Self::Send(_)
             | Self::Pubsub(_)
             | Self::Trace { .. } => None,
@@ -199,6 +204,7 @@ impl Shard {
         }
         match request {
             Administer::Restore(step) => self.restore(ticket, step, io),
+            Administer::Inspect(question) => self.inspect(ticket, question, io),
             Administer::Send(message) => self.operator_sends(ticket, &message, io),
             Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
             Administer::Trace { id, jid } => {
@@ -301,6 +307,7 @@ impl Shard {
                 Administer::Import { .. }
                 | Administer::Keys(_)
                 | Administer::Restore(_)
+                | Administer::Inspect(_)
                 | Administer::Federation
                 | Administer::Send(_)
                 | Administer::Pubsub(_)

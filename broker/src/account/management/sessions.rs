@@ -4,7 +4,7 @@ use super::Administered;
 use crate::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
 use crate::link::NodeId;
 use crate::session::Session;
-use crate::shard::{Io, Shard, Transaction};
+use crate::shard::{Io, Loss, Shard, Transaction};
 use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stream::StreamError;
@@ -41,12 +41,15 @@ pub struct SessionInfo {
     pub unconfirmed: u32,
     /// Bytes of stanzas that this leader has queued in rows for it.
     pub queued_bytes: u64,
+    /// Whether it is the session of an MQTT client.
+    pub is_mqtt: bool,
 }
 
 impl From<&Session> for SessionInfo {
     fn from(session: &Session) -> Self {
         Self {
             full: session.full.clone(),
+            is_mqtt: false,
             edge: session.edge.node,
             bound_at: session.bound_at,
             queued_bytes: session.drain.as_ref().map_or(0, |drain| drain.queued_bytes as u64),
@@ -67,7 +70,7 @@ impl Shard {
             .unwrap_or_default()
     }
 
-    /// The sessions of one account, or a page of all from that number on.
+    /// A page of the sessions of one account, or of all, from that number on.
     pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32) -> Administered {
         let Some(account) = account else {
             if let Some(skipped) = from.checked_sub(FIRST_CLIENT) {
@@ -91,17 +94,20 @@ impl Shard {
                     .or(clients),
             };
         };
-        let places = self.sessions.of_account(account.as_str()).iter();
-        Administered::Sessions {
-            sessions: places
-                .filter_map(|place| self.sessions.get(*place).map(SessionInfo::from))
-                .chain(self.mqtt.sessions.listed_of(account).take(PAGE as usize))
-                .collect(),
-            next: None,
-        }
+        // The first page has all XMPP sessions, of which an account has few.
+        let places = self.sessions.of_account(account.as_str()).iter().filter(|_| from == 0);
+        let clients = self.mqtt.sessions.listed_of(account, from as usize);
+        let mut sessions: Vec<_> = clients.take(PAGE as usize).collect();
+        let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
+        sessions.splice(
+            ..0,
+            places.filter_map(|place| self.sessions.get(*place).map(SessionInfo::from)),
+        );
+        Administered::Sessions { sessions, next }
     }
 
-    /// Ends a session as if its device had to log in again: what it has not confirmed waits for the account.
+    /// Ends a session as if its device had to log in again: what it has not confirmed waits for the account. An MQTT
+    /// session ends with its subscriptions and its queue.
     pub(super) fn end_session(
         &mut self,
         transaction: &mut Transaction,
@@ -110,7 +116,7 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> Administered {
         let client = account.with_resource(resource);
-        let is_client = client.is_ok_and(|client| self.disconnect_clients(&client.into(), "ended-by-operator", io));
+        let is_client = client.is_ok_and(|client| self.end_clients(&client.into(), "ended-by-operator", io));
         let Some(place) = self.sessions.of_resource(account.as_str(), resource) else {
             return if is_client {
                 Administered::Done
@@ -146,6 +152,7 @@ impl Shard {
         let messages = rows.len() as u32;
         let bytes = rows.iter().map(|(_, value)| value.len() as u64).sum::<u64>();
         rows.into_iter().for_each(|(key, _)| transaction.delete(key));
+        self.count_loss(Loss::Dropped, account.as_str(), messages.into(), io);
         if (messages as usize) < DROPPED {
             transaction.delete(stored_count_key(account));
         } else {

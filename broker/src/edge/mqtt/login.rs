@@ -58,6 +58,13 @@ impl Login {
         let Packet::Connect(connect) = Packet::decode(frame, cx.writer.version)? else {
             return Err(Error::protocol("the first packet is not CONNECT"));
         };
+        let (name, domains) = (connect.username.as_ref(), &cx.config.edge.responder.domains);
+        let named =
+            name.map(|name| account(name.as_str(), domains).map_or_else(|| name.as_str().into(), |it| it.to_string()));
+        cx.io.out.push(Output::Claims {
+            account: named.unwrap_or_default().into(),
+            client: connect.client_id.as_str().into(),
+        });
         let terms = Terms::of(&connect, &cx.config.limits, cx.io)?;
         cx.writer.bytes_max = terms.packet_bytes_max;
         let responder = &cx.config.edge.responder;

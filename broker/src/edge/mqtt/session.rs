@@ -255,6 +255,8 @@ impl Session {
             (Verdict::Write, Some(publish)) => {
                 if !self.write_publish(publish, cx) {
                     self.deliveries.complete(id, awaits);
+                    let (seqs, too_large) = (Vec::new(), 1);
+                    self.tell(Action::Acknowledged(Acknowledged { seqs, too_large }), cx);
                 }
             }
             (Verdict::Write, None) => cx.write(&Packet::PubRel(Ack::new(id))),
@@ -398,7 +400,7 @@ impl Session {
 
     fn tell_completed(&mut self, cx: &mut Context<'_, '_>) {
         if let Some(seqs) = self.deliveries.take_completed() {
-            self.tell(Action::Acknowledged(Acknowledged { seqs }), cx);
+            self.tell(Action::Acknowledged(Acknowledged { seqs, too_large: 0 }), cx);
         }
     }
 

@@ -136,7 +136,7 @@ impl Shard {
             (_, None) => {}
             (Action::Resume(received), _) => self.resume_client(&name, received, io),
             (Action::Received(seq), _) => self.delivery_received(&name, seq, io),
-            (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete.seqs, io),
+            (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
             (Action::Checked(()), _) => self.end_check(&name, false),
             (Action::Flushed(()), _) => self.retained_flushed(&name, io),
             (Action::Publish(publish), Some(client)) if frame == 0 && client.frames.is_none() => {

@@ -263,6 +263,7 @@ impl Shard {
         let has_expired = row.expires_at() <= now;
         if has_expired {
             self.unsubscribe_all(name, io);
+            self.abandon_queue(&mut transaction, name, row.expiry, io);
         }
         if row.will_at() <= now {
             self.publish_will(&mut transaction, name, &mut row, io);
@@ -349,6 +350,27 @@ impl Shard {
             self.disconnect_client(name, Ending::forced(Reason::ADMINISTRATIVE_ACTION, why), io);
         }
         !names.is_empty()
+    }
+
+    /// Ends the sessions at an address with their connections, subscriptions and queues. Says whether there was any.
+    pub(crate) fn end_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
+        let is_any = self.disconnect_clients(jid, why, io);
+        for name in self.clients_at(jid) {
+            if let Some(row) = self.take_disconnected(&name, io) {
+                let (expiry, will_grace) = (0, 0);
+                self.settle_session(
+                    &name,
+                    SessionRow {
+                        expiry,
+                        will_grace,
+                        ..row
+                    },
+                    transaction_of(&name),
+                    io,
+                );
+            }
+        }
+        is_any
     }
 
     /// Ends an account's connections before a transaction is answered.

@@ -3,10 +3,11 @@
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills` keeps wills true.
 //! `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
 //! `delivering` finds a message's subscribers, `queue` has what they have not acknowledged, `retained` fetches retained values.
-//! `resources` and `messages` are how XMPP sees clients.
+//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do.
 
 mod delivering;
 mod frames;
+mod inspection;
 mod lifecycle;
 mod messages;
 mod publishing;

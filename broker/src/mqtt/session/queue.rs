@@ -6,9 +6,9 @@ use prost::Message;
 
 use super::{Client, Sessions, State, transaction_of};
 use crate::mqtt::Task;
-use crate::mqtt::link::{Delivery, Notice};
+use crate::mqtt::link::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Event, Io, Loss, Output, Shard, Transaction};
 use crate::tables::Table;
 use heronry_rows::{Value, Write};
 
@@ -58,6 +58,11 @@ impl Queue {
 
     fn is_empty(&self) -> bool {
         self.in_flight.is_empty() && self.cursor.seq >= self.last.seq
+    }
+
+    /// What has not been sent is after the first position, up to the second.
+    pub(super) fn unsent(&self) -> (Position, Position) {
+        (self.cursor, self.last)
     }
 
     /// Deliveries in flight, and bytes that wait behind them.
@@ -123,6 +128,8 @@ impl Shard {
     ) -> usize {
         let seq = self.stamp(io).0;
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            // Only the route of a shared subscription names a session that may be over.
+            self.count_loss(Loss::MqttSharedMember, name, 1, io);
             return 0;
         };
         let queue = client.queue.get_or_insert_with(|| {
@@ -136,6 +143,7 @@ impl Shard {
         });
         if queue.backlog().1 > self.config.limits.mqtt.queue_bytes_max as u64 {
             io.out.push(Output::Count(Event::Refused("mqtt-queue-full")));
+            self.count_loss(Loss::MqttQueueFull, name, 1, io);
             return 0;
         }
         client.last_id = client.last_id.checked_add(1).unwrap_or(1);
@@ -147,6 +155,10 @@ impl Shard {
         };
         let after = std::mem::replace(&mut queue.last, position).seq;
         transaction.writes.push(Write::Put(position.key(name), value.clone()));
+        if self.is_traced() {
+            let message = QueueRow::decode(value.clone()).ok().and_then(|row| row.message);
+            self.trace_client("queued", name, message.as_ref(), io.now);
+        }
         let queued = Queued {
             client: name.to_owned(),
             after,
@@ -251,6 +263,7 @@ impl Shard {
         if expired.is_empty() {
             return has_moved;
         }
+        self.count_loss(Loss::MqttMessageExpired, name, expired.len() as u64, io);
         let mut transaction = transaction_of(name);
         transaction.writes.extend(expired);
         transaction.effects.push(Effect::Mqtt(Task::SendQueue(name.to_owned())));
@@ -279,14 +292,15 @@ impl Shard {
     }
 
     /// PUBACK and PUBCOMP.
-    pub(super) fn deliveries_complete(&mut self, name: &str, seqs: &[u64], io: &mut Io<'_>) {
+    pub(super) fn deliveries_complete(&mut self, name: &str, complete: &Acknowledged, io: &mut Io<'_>) {
+        self.count_loss(Loss::MqttTooLarge, name, complete.too_large.into(), io);
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
             return;
         };
         let Some(queue) = &mut client.queue else { return };
         // No effect depends on these deletions, so the account does not wait for them.
         let mut transaction = Transaction::of_shard();
-        for seq in seqs {
+        for seq in &complete.seqs {
             if let Ok(index) = queue.in_flight.binary_search_by_key(seq, |(position, _)| position.seq)
                 && let Some((position, _)) = queue.in_flight.remove(index)
             {

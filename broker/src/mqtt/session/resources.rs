@@ -30,9 +30,10 @@ impl Sessions {
         connected.map(|(name, _)| account_of(name))
     }
 
-    /// The sessions of an account, for operators.
-    pub(crate) fn listed_of(&self, account: &BareJid) -> impl Iterator<Item = SessionInfo> {
+    /// The sessions of an account after the first `skipped` ones, for operators.
+    pub(crate) fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo> {
         self.of_account(account.as_str())
+            .skip(skipped)
             .filter_map(|(name, client)| info(name, client))
     }
 
@@ -56,6 +57,7 @@ fn info(name: &str, client: &Client) -> Option<SessionInfo> {
         priority: client.has_connection().then_some(0),
         unconfirmed: u32::try_from(in_flight).unwrap_or(u32::MAX),
         queued_bytes,
+        is_mqtt: true,
     })
 }
 

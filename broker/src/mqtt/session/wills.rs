@@ -96,6 +96,7 @@ impl Shard {
         let Some(message) = row.will.take().filter(|will| !self.has_returned(name, row, will)) else {
             return;
         };
+        self.trace_client("will published", name, Some(&message), io.now);
         match self.target_of(name, &message) {
             Ok(Target::Topic(topic)) => {
                 let to = self.config.shard_of(&topic);

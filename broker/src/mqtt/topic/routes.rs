@@ -13,7 +13,7 @@ use crate::mqtt::index::Index;
 use crate::mqtt::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route};
 use crate::mqtt::rows::{RouteRow, account_of};
 use crate::pubsub::event_key;
-use crate::shard::{Event, Io, Output, Shard, Transaction};
+use crate::shard::{Event, Io, Loss, Output, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 
 /// Bytes of the copies of a publication in outboxes. Beyond: they refer to one row.
@@ -42,6 +42,14 @@ impl Routes {
             key,
             row.filter(|row| row.shared.is_some()).map(|row| (row, Cell::new(0))),
         );
+    }
+
+    /// The members of the shared subscriptions that match a topic, by filter, group and client.
+    pub(in crate::mqtt) fn members(&self, topic: &str) -> impl Iterator<Item = (&str, RouteRow)> + use<'_> {
+        self.shared
+            .matching(topic)
+            .into_iter()
+            .map(|(key, (row, _))| (key, *row))
     }
 
     /// The shards that may get a topic's messages, perhaps repeated.
@@ -83,7 +91,14 @@ impl Shard {
         access: &Access,
         io: &mut Io<'_>,
     ) {
-        let mut members = self.next_members(&publication.topic, access, io);
+        let (mut members, left_out) = self.next_members(&publication.topic, access, io);
+        let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
+        self.count_loss(
+            Loss::MqttSharedGroups,
+            &publication.topic,
+            (left_out * acknowledged) as u64,
+            io,
+        );
         let plain = self.mqtt.topics.routes.plain.matching(&publication.topic).into_iter();
         let mut shards: Vec<ShardId> = plain.map(|(_, shard)| *shard).collect();
         shards.extend(members.iter().map(|(shard, _)| *shard));
@@ -132,9 +147,10 @@ impl Shard {
     }
 
     /// One member of each matching shared subscription (§4.8.2), in turns among those who may read the topic and, if any is, are connected.
-    fn next_members(&self, topic: &str, access: &Access, io: &mut Io<'_>) -> Vec<(ShardId, Member)> {
+    /// Also how many subscriptions are left out.
+    fn next_members(&self, topic: &str, access: &Access, io: &mut Io<'_>) -> (Vec<(ShardId, Member)>, usize) {
         let routes = self.mqtt.topics.routes.shared.matching(topic);
-        let (mut chosen, mut bytes) = (Vec::new(), 0);
+        let (mut chosen, mut bytes, mut left_out) = (Vec::new(), 0, 0);
         for group in routes.chunk_by(|(one, _), (other, _)| split(one).0 == split(other).0) {
             let mut able: Vec<(&str, &RouteRow)> = group.iter().map(|(key, (row, _))| (split(key).1, row)).collect();
             able.retain(|(client, row)| {
@@ -159,11 +175,14 @@ impl Shard {
             };
             bytes += member.encoded_len();
             if bytes > MEMBERS_BYTES_MAX {
-                io.out.push(Output::Count(Event::Refused("mqtt-groups")));
-                break;
+                left_out += 1;
+                continue;
             }
             chosen.push((shard_of(row), member));
         }
-        chosen
+        if left_out > 0 {
+            io.out.push(Output::Count(Event::Refused("mqtt-groups")));
+        }
+        (chosen, left_out)
     }
 }

@@ -59,6 +59,11 @@ impl Shard {
         waiting.push_back((stamp, (waiting.len() < LOADED).then_some(dispatch)));
     }
 
+    /// The stamp of the oldest dispatch that is not delivered.
+    pub(crate) fn oldest_dispatch(&self) -> Option<u64> {
+        self.rooms.incoming.waiting.front().map(|(stamp, _)| *stamp)
+    }
+
     /// Whether so many dispatches wait that other shards are to keep theirs.
     pub(crate) fn has_many_dispatches(&self) -> bool {
         self.rooms.incoming.waiting.len() >= WAITING_MAX

@@ -258,7 +258,9 @@ impl Shard {
             }
             Disposition::Store if is_storable(stanza) => {
                 let stanza = stanza.clone().with_to(jid.clone());
-                self.store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io);
+                if !self.store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io) {
+                    self.count_lost_stanza(&account, &stanza, io);
+                }
                 self.wake_for_stored(transaction, &account, &stanza, io);
             }
             Disposition::Store | Disposition::Ignore => {}
@@ -347,7 +349,9 @@ impl Shard {
             }
             Disposition::Store if is_storable(stanza) => {
                 let at = self.stamp(io);
-                self.store(transaction, &account, stanza, at, io);
+                if !self.store(transaction, &account, stanza, at, io) {
+                    self.count_lost_stanza(&account, stanza, io);
+                }
                 self.wake_for_stored(transaction, &account, stanza, io);
             }
             Disposition::Store | Disposition::Ignore => {}

@@ -149,6 +149,11 @@ impl Shard {
         self.pubsub.notifying.turns.len()
     }
 
+    /// The stamp of the oldest of them.
+    pub(crate) fn oldest_notification(&self) -> Option<u64> {
+        self.pubsub.notifying.turns.oldest()
+    }
+
     /// Whether so many notifications wait that other shards are to keep theirs.
     pub(crate) fn has_many_notifications(&self) -> bool {
         self.notifications() >= self.config.limits.pubsub.notifications_max.max(1)

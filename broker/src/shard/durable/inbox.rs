@@ -130,6 +130,7 @@ impl Shard {
         if self.config.is_foreign(to) {
             return self.send_foreign(transaction, Outgoing::durable(stanza), io);
         }
+        self.count_returned(&stanza, io);
         let account = to.to_bare();
         if let Some(verb) = Verb::of(stanza.kind) {
             return self.subscription_arrives(transaction, &account, verb, &stanza, io);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::super::{Effect, Io, Shard, Transaction};
+use super::super::{Effect, Io, Lane, Shard, Transaction};
 use super::{LastRow, UNNOTED_LEVEL, last_number};
 use crate::component::relay;
 use crate::link::{Durable, ShardId, ToPeer};
@@ -103,6 +103,14 @@ impl Shard {
     pub(crate) fn last_durable(&self, to: ShardId, io: &Io<'_>) -> u64 {
         let known = self.peers.known.get(&to).and_then(|peer| peer.outbox.last);
         known.unwrap_or_else(|| self.last_owed(to, io))
+    }
+
+    /// The outbox for that shard, as far as its rows are there.
+    pub(in super::super) fn outbox_lane(&self, to: ShardId, io: &Io<'_>) -> Lane {
+        Lane {
+            done: self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed),
+            last: self.last_durable(to, io),
+        }
     }
 
     /// Whether the row of that effect has not been removed.

@@ -49,6 +49,8 @@ pub(super) struct Overload {
     /// When a stanza was refused last, or shedding began.
     refused_at: Duration,
     state: State,
+    /// Whether stanzas were being refused at the last tick.
+    pub(super) is_shedding: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -81,6 +83,12 @@ impl Overload {
         self.probe.get_or_insert((batch, now));
         self.depth = self.depth.max(depth);
         self.offered(false);
+    }
+
+    /// Time has passed.
+    pub(super) fn tick(&mut self, now: Duration) {
+        self.is_shedding =
+            matches!(self.state, State::Shedding { .. } | State::Trying) && now < self.refused_at + INTERVAL;
     }
 
     /// A stanza has been refused.
@@ -267,7 +275,11 @@ mod tests {
     fn a_limit_lapses_when_nothing_more_is_offered() {
         let mut model = Model::default();
         assert!(model.run(100, 400, MS, MS / 2) < 40);
+        model.overload.tick(model.now);
+        assert!(model.overload.is_shedding);
         model.now += INTERVAL;
+        model.overload.tick(model.now);
+        assert!(!model.overload.is_shedding);
         assert_eq!(model.run(2, 400, MS, MS / 2), 400);
     }
 

@@ -10,6 +10,7 @@ mod fanout;
 mod federation;
 mod load;
 mod location;
+mod losses;
 mod lost;
 mod management;
 mod patience;

@@ -291,6 +291,32 @@ fn an_effect_that_was_not_done_is_done() {
 }
 
 #[test]
+fn a_message_for_another_server_is_queued_once_however_often_it_comes() {
+    let mut lone = begun();
+    Arc::make_mut(&mut lone.shard.config).federation = true;
+    lone.advance(Phase::Effects);
+    let rows = [1, 2].map(|at: u64| {
+        let stanza = message_of(MessageType::Chat, "juliet").with_to(BareJid::parse("juliet@b.example").unwrap());
+        let item = Item {
+            origin: Origin::None,
+            at: Timestamp(at),
+            stanza: Arc::new(stanza),
+        };
+        let key = shard_key(Table::FederationQueue, 3, &at.to_be_bytes());
+        (key, Value::from(QueueRow::new(&item, false).encode_to_vec()))
+    });
+    for (sent, queued) in [(1, 1), (1, 1), (2, 2), (2, 2)] {
+        lone.rows(Phase::Effects, &rows[..sent]);
+        let keys = lone.disk.0.keys();
+        assert_eq!(
+            keys.filter(|key| Table::of_key(key) == Some(Table::FederationQueue))
+                .count(),
+            queued
+        );
+    }
+}
+
+#[test]
 fn only_where_nobody_is_and_nothing_else_is_restored() {
     let mut lone = Lone::new();
     lone.administer(Administer::Add(account("romeo")));

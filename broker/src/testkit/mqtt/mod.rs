@@ -2,6 +2,7 @@
 
 mod exactly_once;
 mod faults;
+mod operators;
 mod sessions;
 mod topics;
 mod wills;

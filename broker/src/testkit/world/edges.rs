@@ -168,6 +168,7 @@ impl World {
                 | edge::Output::NotAuthenticated(_)
                 | edge::Output::TimedOut(_)
                 | edge::Output::AtFault(_)
+                | edge::Output::Claims { .. }
                 | edge::Output::Mqtt(_)
                 | edge::Output::Silent => {}
                 edge::Output::Password(job) => jobs.push(job),

@@ -14,7 +14,7 @@ use std::{
 
 use clap::Args;
 use heronry_broker::tables::not_restored;
-use heronry_proto::admin::{BackupReply, BackupRequest, BackupShardRequest};
+use heronry_proto::admin::{BackupReply, BackupRequest, BackupSettleRequest, BackupShardRequest};
 use tonic::{Code, Status};
 
 use self::{
@@ -24,7 +24,7 @@ use self::{
 use super::{
     Failure,
     client::{self, Client},
-    failure, progress, say,
+    failure, note, progress, say,
 };
 use crate::config::Config;
 
@@ -46,6 +46,9 @@ const OF_MACHINES: [&str; 4] = [
 pub(super) struct BackupArgs {
     /// The directory to write, for its owner alone (mode 0700): a new one, or an empty one
     directory: PathBuf,
+    /// Do not wait for messages that are on their way between shards: they may be missing. For a cluster that is stuck
+    #[arg(long)]
+    no_wait: bool,
     /// Say what was written as JSON
     #[arg(long)]
     json: bool,
@@ -60,6 +63,9 @@ pub(super) fn run(args: &BackupArgs, config: &Config) -> Result<(), Failure> {
         let of = admin.backup(BackupRequest {}).await?.into_inner();
         if let Err(failure) = prepare(directory) {
             return Ok(Err(failure));
+        }
+        if !args.no_wait {
+            settle(admin).await?;
         }
         bar.set_length(of.shards.into());
         let mut shards = Vec::new();
@@ -89,6 +95,20 @@ pub(super) fn run(args: &BackupArgs, config: &Config) -> Result<(), Failure> {
         .map_err(|error| unwritable(&directory.join(MANIFEST), &error))?;
     report(args, &manifest, began.elapsed());
     Ok(())
+}
+
+/// Waits for the messages between shards, unless the cluster is too old for that.
+async fn settle(admin: &mut Client) -> Result<(), Status> {
+    match admin.backup_settle(BackupSettleRequest {}).await {
+        Err(status) if matches!(status.code(), Code::Unimplemented | Code::FailedPrecondition) => {
+            note(
+                "messages that are on their way between shards may be missing \
+                 until `heronry cluster upgrade` has been run",
+            );
+            Ok(())
+        }
+        settled => settled.map(drop),
+    }
 }
 
 /// A directory that can become a backup. What a backup that did not come to its end has left there is removed.

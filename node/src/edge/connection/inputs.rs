@@ -86,6 +86,16 @@ impl Task {
                     self.step(scratch, |connection, io| connection.fail(error, io));
                 }
             }
+            ToConnection::Describe(answer) => {
+                if let Some(address) = self.client_address() {
+                    // The operator may have gone.
+                    let _ = answer.send(heronry_proto::administer::Connection {
+                        address: address.to_canonical().to_string(),
+                        protocol: self.begins.protocol().to_owned(),
+                        transport: self.socket.transport().to_owned(),
+                    });
+                }
+            }
             ToConnection::GoTo(directions) => {
                 if self.closing.is_none() && !self.socket.is_gone() {
                     let error = directions.error(self.begins);

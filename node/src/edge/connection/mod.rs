@@ -3,6 +3,7 @@
 //! Everything that moves is on the thread's scratch pad; what a connection keeps while it is idle is what [`Task`] lists.
 
 mod inputs;
+mod logins;
 mod reading;
 mod writing;
 
@@ -15,7 +16,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use heronry_broker::{
-    edge::{Connection, Io, Output, Shards},
+    edge::{Connection, Io, Output, Shards, mqtt},
     link::{Conn, Finding, ShardId, Term, ToShard},
 };
 use heronry_xmpp::{
@@ -24,7 +25,7 @@ use heronry_xmpp::{
     xml::Framer,
 };
 
-use self::reading::READS;
+use self::{logins::Logins, reading::READS};
 use super::{
     Edge,
     admission::{ConnectionPermit, UnauthenticatedPermit},
@@ -99,6 +100,7 @@ struct Negotiation {
     bytes: usize,
     /// A certificate has let the device in.
     certified: bool,
+    logins: Logins,
 }
 
 /// What a connection has only while it has a session.
@@ -208,6 +210,7 @@ impl Task {
             negotiation: Some(Box::new(Negotiation {
                 since,
                 tls_since: since,
+                logins: Logins::new(stranger.address(), begins),
                 stranger,
                 bytes: 0,
                 certified: false,
@@ -375,6 +378,7 @@ impl Task {
                 Output::Complete(job) => {
                     self.edge.passwords.work_on(job, &self.mailbox);
                 }
+                Output::Claims { account, client } => self.note_login(|logins| logins.claims(account, client)),
                 Output::Authenticated {
                     mechanism,
                     failed_before,
@@ -382,11 +386,15 @@ impl Task {
                     metrics::authenticated(mechanism.name());
                     if let Some(negotiation) = &mut self.negotiation {
                         negotiation.stranger.is_forgiven(failed_before);
+                        negotiation.logins.forgive(failed_before);
                         negotiation.certified = mechanism == Mechanism::External;
                     }
                 }
                 Output::NotAuthenticated(condition) => {
                     metrics::not_authenticated(condition.name());
+                    if !self.connection.is_mqtt() {
+                        self.note_login(|logins| logins.refused(condition.name()));
+                    }
                     let negotiation = self
                         .negotiation
                         .as_ref()
@@ -395,7 +403,12 @@ impl Task {
                 }
                 Output::TimedOut(phase) => metrics::timed_out(name(phase)),
                 Output::Silent => metrics::silent(),
-                Output::Mqtt(event) => self.edge.count_mqtt(event),
+                Output::Mqtt(event) => {
+                    if let mqtt::Event::Refused(reason) = event {
+                        self.note_login(|logins| logins.refused(super::mqtt::refusal(reason)));
+                    }
+                    self.edge.count_mqtt(event);
+                }
                 Output::AtFault(condition) => {
                     metrics::at_fault(condition);
                     if let Some(established) = &self.established {
@@ -405,6 +418,7 @@ impl Task {
                     }
                 }
                 Output::Close => {
+                    self.note_login(Logins::log);
                     self.closing = Some(Tick::not_before(scratch.elapsed + self.edge.limits.close_timeout));
                 }
                 // Seen from its state.
@@ -419,6 +433,12 @@ impl Task {
         }
         if refused {
             self.step(scratch, Connection::password_refused);
+        }
+    }
+
+    fn note_login(&mut self, note: impl FnOnce(&mut Logins)) {
+        if let Some(negotiation) = &mut self.negotiation {
+            note(&mut negotiation.logins);
         }
     }
 

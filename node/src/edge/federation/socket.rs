@@ -105,6 +105,10 @@ impl Socket {
         self.transport = Some(Either::Right(Box::new(tls)));
     }
 
+    pub(super) const fn is_tls(&self) -> bool {
+        matches!(self.transport, Some(Either::Right(_)))
+    }
+
     /// The peer's chain; empty without TLS.
     pub(super) fn certificates(&self) -> Vec<CertificateDer<'static>> {
         match &self.transport {

@@ -309,6 +309,14 @@ impl Task {
                 let error = StreamError::policy_violation().with_text("this address is banned");
                 self.step(|stream, io| stream.abort(error, io));
             }
+            (ToConnection::Describe(answer), _) => {
+                // The operator may have gone.
+                let _ = answer.send(heronry_proto::administer::Connection {
+                    address: self.address.ip().to_canonical().to_string(),
+                    protocol: "server".to_owned(),
+                    transport: if self.socket.is_tls() { "tls" } else { "tcp" }.to_owned(),
+                });
+            }
             _ => {}
         }
     }

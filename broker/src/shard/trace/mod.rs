@@ -1,13 +1,16 @@
-//! Live traces (`heronry trace JID`): the steps that stanzas from and to one address take in this shard.
+//! Live traces (`heronry trace JID`): the steps that stanzas and MQTT packets from and to one address take in this
+//! shard.
 //!
-//! A trace watches the shard's inputs and outputs and changes nothing. It exists while it is polled; without one a step of the shard costs
-//! one branch. Steps name headers of stanzas, never their content.
+//! A trace watches the shard's inputs and outputs and changes nothing. It exists while it is polled; without one a step
+//! of the shard costs one branch. Steps name headers of stanzas, never their content.
 
-use std::collections::VecDeque;
+mod mqtt;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::{Administered, BatchNo, Event, Io, Output, Shard};
+use super::{Administered, BatchNo, Event, Io, Loss, Output, Shard};
 use crate::link::{Conn, Durable, EdgeId, ShardId, ToEdge, ToPeer, ToShard};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -48,6 +51,8 @@ pub(super) struct Trace {
     current: Option<String>,
     /// Headers of stanzas, by the number that completes their next step.
     awaited: VecDeque<(Counter, u64, String)>,
+    /// The traced MQTT clients, by their connections.
+    clients: BTreeMap<(EdgeId, Conn), Box<str>>,
 }
 
 /// A cumulative counter that stanzas wait for.
@@ -67,7 +72,10 @@ impl Shard {
     /// Begins or continues a trace, and hands out its steps.
     pub(crate) fn poll_trace(&mut self, id: u64, jid: Jid, io: &Io<'_>) -> Administered {
         if self.traces.len() < TRACES_MAX && !self.traces.iter().any(|trace| trace.id == id) {
-            self.traces.push(Trace::new(id, jid));
+            let mut trace = Trace::new(id, jid.clone());
+            let clients = self.mqtt.sessions.connections_at(&jid).take(mqtt::CLIENTS_MAX);
+            trace.clients.extend(clients.map(|(at, name)| (at, name.into())));
+            self.traces.push(trace);
         }
         let Some(trace) = self.traces.iter_mut().find(|trace| trace.id == id) else {
             return Administered::Full;
@@ -86,12 +94,13 @@ impl Shard {
                 ToShard::Submit {
                     conn, frame, stanza, ..
                 } if trace.concerns(stanza) => {
-                    trace.evaluates(format!("received from edge {}", edge.node), stanza, now);
+                    trace.evaluates(format!("received from edge {}", edge.node), header(stanza), now);
                     trace.awaits(Counter::Accepted(edge, *conn), *frame, header(stanza));
                 }
                 ToShard::Progress { conn, released, .. } => {
                     trace.reached(Counter::Released(edge, *conn), *released, now);
                 }
+                ToShard::Mqtt { conn, request } => trace.client_requests((edge, *conn), request, now),
                 _ => {}
             }
         }
@@ -99,9 +108,18 @@ impl Shard {
 
     /// To be called before [`Self::from_peer`].
     pub fn trace_from_peer(&mut self, from: ShardId, message: &ToPeer, now: Timestamp) {
-        let Some(stanza) = stanza_in(message) else { return };
-        for trace in self.traces.iter_mut().filter(|trace| trace.concerns(stanza)) {
-            trace.evaluates(format!("arrived from shard {}", from.0), stanza, now);
+        for trace in &mut self.traces {
+            if let Some(header) = trace.header_in(message) {
+                trace.evaluates(format!("arrived from shard {}", from.0), header, now);
+            }
+        }
+    }
+
+    /// So many messages for or from an address are lost.
+    pub(super) fn trace_loss(&mut self, loss: Loss, address: &str, messages: u64, now: Timestamp) {
+        for trace in self.traces.iter_mut().filter(|trace| trace.is_about(address)) {
+            let header = words("messages", &[("count", &messages.to_string()), ("jid", address)]);
+            trace.record(format!("lost ({})", loss.name()), header, now);
         }
     }
 
@@ -138,21 +156,35 @@ impl Trace {
             dropped: 0,
             current: None,
             awaited: VecDeque::new(),
+            clients: BTreeMap::new(),
         }
     }
 
-    /// A bare address stands for all its resources.
+    /// A bare address stands for all its resources, and a pubsub service for its topics.
+    fn is_about(&self, address: &str) -> bool {
+        let rest = address.strip_prefix(self.jid.as_str());
+        rest.is_some_and(|rest| rest.is_empty() || (self.jid.is_bare() && rest.starts_with('/')))
+    }
+
     fn concerns(&self, stanza: &Stanza) -> bool {
         let mut addresses = stanza.from.iter().chain(&stanza.to);
-        addresses.any(|jid| *jid == self.jid || jid.bare_str() == self.jid.as_str())
+        addresses.any(|jid| self.is_about(jid.as_str()))
+    }
+
+    /// The header of what one shard passes to another, if that is traced.
+    fn header_in(&self, message: &ToPeer) -> Option<String> {
+        match stanza_in(message) {
+            Some(stanza) => self.concerns(stanza).then(|| header(stanza)),
+            None => self.publish_in(message),
+        }
     }
 
     fn output(&mut self, output: &Output, connections: &[(EdgeId, Conn)], now: Timestamp) {
         match (output, self.current.clone()) {
             (Output::Edge { to, message, .. }, _) => self.to_edge(*to, message, connections, now),
             (Output::Peer { to, message, .. }, _) => {
-                if let Some(stanza) = stanza_in(message).filter(|stanza| self.concerns(stanza)) {
-                    self.record(format!("forwarded to shard {}", to.0), header(stanza), now);
+                if let Some(header) = self.header_in(message) {
+                    self.record(format!("forwarded to shard {}", to.0), header, now);
                 }
             }
             (Output::Propose { no, .. }, Some(stanza)) => self.awaits(Counter::Committed, no.0, stanza),
@@ -178,6 +210,12 @@ impl Trace {
                     delivered(recipient.conn, recipient.seq, &fanout.stanza);
                 }
             }
+            ToEdge::Mqtt { conn, notice } => self.client_hears((edge, *conn), notice, now),
+            ToEdge::MqttFanout(fanout) => {
+                for conn in &fanout.conns {
+                    self.client_gets((edge, Conn(*conn)), &fanout.delivery, now);
+                }
+            }
             ToEdge::Accepted(frames) => {
                 for (conn, frame) in frames {
                     self.reached(Counter::Accepted(edge, *conn), *frame, now);
@@ -187,9 +225,9 @@ impl Trace {
         }
     }
 
-    fn evaluates(&mut self, step: String, stanza: &Stanza, now: Timestamp) {
-        self.current = Some(header(stanza));
-        self.record(step, header(stanza), now);
+    fn evaluates(&mut self, step: String, header: String, now: Timestamp) {
+        self.current = Some(header.clone());
+        self.record(step, header, now);
     }
 
     fn awaits(&mut self, counter: Counter, number: u64, stanza: String) {
@@ -236,7 +274,7 @@ fn stanza_in(message: &ToPeer) -> Option<&Stanza> {
     }
 }
 
-/// `message type=chat id=7 from=… to=…`, on one line whatever the sender wrote.
+/// `message type=chat id=7 from=… to=…`.
 fn header(stanza: &Stanza) -> String {
     let attributes = [
         ("type", stanza.kind.type_attribute()),
@@ -245,12 +283,19 @@ fn header(stanza: &Stanza) -> String {
         ("to", stanza.to.as_ref().map(Jid::as_str)),
         ("error", stanza.stanza_error().map(|error| error.condition.name())),
     ];
-    let mut header = stanza.kind.name().to_owned();
+    let present: Vec<_> = attributes
+        .iter()
+        .filter_map(|(name, value)| Some((*name, (*value)?)))
+        .collect();
+    words(stanza.kind.name(), &present)
+}
+
+/// `kind name=value …`, on one line whatever the values are.
+fn words(kind: &str, attributes: &[(&str, &str)]) -> String {
+    let mut line = kind.to_owned();
     for (name, value) in attributes {
-        if let Some(value) = value {
-            let _ = write!(header, " {name}=");
-            header.extend(value.escape_debug().take(TEXT_CHARS_MAX));
-        }
+        let _ = write!(line, " {name}=");
+        line.extend(value.escape_debug().take(TEXT_CHARS_MAX));
     }
-    header
+    line
 }

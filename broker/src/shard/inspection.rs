@@ -1,0 +1,149 @@
+//! Inspections: what operators ask of a shard about one session, account or topic, and what a backup asks before it
+//! reads.
+//!
+//! These types are their own form on links between nodes. Not below feature level 10.
+
+use std::collections::BTreeMap;
+
+use super::{Administered, Effect, Io, Lane, Shard, Transaction};
+use heronry_xmpp::jid::FullJid;
+
+/// From this feature level on other nodes answer inspections.
+pub const INSPECTION_LEVEL: u32 = 10;
+
+/// A question to the leader of a shard.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum Inspect {
+    /// The XMPP session with this full JID: its connection, and the losses of its account.
+    #[prost(string, tag = "1")]
+    Session(String),
+    /// The MQTT session with this full JID.
+    #[prost(string, tag = "2")]
+    Client(String),
+    /// The losses of the account with this bare JID.
+    #[prost(string, tag = "3")]
+    Account(String),
+    /// A page of the MQTT subscriptions in this shard that match a topic.
+    #[prost(message, tag = "4")]
+    Subscribers(SubscribersOf),
+    /// What the shard has yet to pass on.
+    #[prost(message, tag = "5")]
+    Backlog(()),
+    /// Commits the messages that connected devices have not confirmed, for a page of sessions from this number on.
+    #[prost(uint32, tag = "6")]
+    KeepUnconfirmed(u32),
+}
+
+/// An [`Inspect`] as a message of its own.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Inspection {
+    /// `None` if it is of a newer program.
+    #[prost(oneof = "Inspect", tags = "1, 2, 3, 4, 5, 6")]
+    pub what: Option<Inspect>,
+}
+
+/// Names a page of subscribers.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SubscribersOf {
+    /// With its service: `pubsub.example.org/plant/7`.
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    /// [`Findings::next`] of the page before, or 0.
+    #[prost(uint32, tag = "2")]
+    pub from: u32,
+}
+
+/// The answer to an [`Inspect`]. What was not asked for is empty.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Findings {
+    /// The number of the session's connection at its edge, while it has one.
+    #[prost(uint64, optional, tag = "1")]
+    pub conn: Option<u64>,
+    /// Messages that the session has lost, by [`Loss::name`](super::Loss::name).
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    pub lost: BTreeMap<String, u64>,
+    /// Those of its account: stored messages, and those of sessions that are over.
+    #[prost(btree_map = "string, uint64", tag = "3")]
+    pub lost_by_account: BTreeMap<String, u64>,
+    /// Of the session, or to the topic.
+    #[prost(message, repeated, tag = "4")]
+    pub subscriptions: Vec<Subscription>,
+    /// The session's will.
+    #[prost(message, optional, tag = "5")]
+    pub will: Option<Will>,
+    /// Messages in the queue of an MQTT session, those in flight included.
+    #[prost(uint64, optional, tag = "6")]
+    pub queued: Option<u64>,
+    /// Seconds that an MQTT session outlives its connection.
+    #[prost(uint32, optional, tag = "7")]
+    pub expiry: Option<u32>,
+    /// The shard's backlog.
+    #[prost(message, repeated, tag = "8")]
+    pub lanes: Vec<Lane>,
+    /// Where the next page begins, if there is one.
+    #[prost(uint32, optional, tag = "9")]
+    pub next: Option<u32>,
+}
+
+/// An MQTT subscription.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Subscription {
+    /// The client's full JID.
+    #[prost(string, tag = "1")]
+    pub client: String,
+    /// As the client wrote it.
+    #[prost(string, tag = "2")]
+    pub filter: String,
+    /// The highest QoS.
+    #[prost(uint32, tag = "3")]
+    pub qos: u32,
+    /// Whether the client is connected.
+    #[prost(bool, tag = "4")]
+    pub connected: bool,
+}
+
+/// A will, without its content.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Will {
+    /// Where it is published.
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    /// 0, 1 or 2.
+    #[prost(uint32, tag = "2")]
+    pub qos: u32,
+    /// The RETAIN flag.
+    #[prost(bool, tag = "3")]
+    pub retain: bool,
+    /// Bytes of its payload.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// Seconds that it waits for the client to come back.
+    #[prost(uint32, tag = "5")]
+    pub delay: u32,
+}
+
+impl Shard {
+    /// Answers when everything that the answer tells of is committed.
+    pub(crate) fn inspect(&mut self, ticket: u64, question: Inspect, io: &mut Io<'_>) {
+        let mut findings = Findings::default();
+        match question {
+            Inspect::Session(full) => {
+                if let Ok(full) = FullJid::parse(&full) {
+                    let place = self.sessions.of_resource(full.bare_str(), full.resource());
+                    let session = place.and_then(|place| self.sessions.get(place));
+                    findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
+                    findings.lost_by_account = self.losses_of(full.bare_str(), io);
+                }
+            }
+            Inspect::Client(full) => findings = self.inspect_client(&full, io).unwrap_or_default(),
+            Inspect::Account(account) => findings.lost_by_account = self.losses_of(&account, io),
+            Inspect::Subscribers(page) => findings = self.inspect_subscribers(&page),
+            Inspect::Backlog(()) => findings.lanes = self.backlog(io),
+            Inspect::KeepUnconfirmed(from) => findings.next = self.keep_unconfirmed(from, io),
+        }
+        let mut transaction = Transaction::of_shard();
+        let result = Administered::Findings(Box::new(findings));
+        transaction.effects.push(Effect::Administered(ticket, result));
+        self.finish(transaction, io);
+    }
+}

@@ -1,0 +1,147 @@
+//! Steps of MQTT clients in a trace. They name packets, topics and sizes, never payloads.
+
+use super::{Counter, Shard, Trace, words};
+use crate::link::{Conn, Durable, EdgeId, ToPeer};
+use crate::mqtt::link::{Action, Delivery, Filters, Message, Notice, Request};
+use heronry_mqtt::Reason;
+use heronry_rows::Timestamp;
+
+/// Connections of one trace. Full: what further clients of the account are sent is missing from it.
+pub(super) const CLIENTS_MAX: usize = 16_384;
+
+/// Filters of one packet that a step names.
+const FILTERS_MAX: usize = 8;
+
+impl Shard {
+    /// A step of a client's message that is neither an input nor an output of the shard.
+    pub(crate) fn trace_client(&mut self, step: &str, client: &str, message: Option<&Message>, now: Timestamp) {
+        for trace in self.traces.iter_mut().filter(|trace| trace.is_about(client)) {
+            if let Some(message) = message {
+                trace.record(step.to_owned(), publish(message, ("client", client)), now);
+            }
+        }
+    }
+}
+
+impl Trace {
+    pub(super) fn client_requests(&mut self, (edge, conn): (EdgeId, Conn), request: &Request, now: Timestamp) {
+        let client = request.client.as_str();
+        let Some(action) = request.action.as_ref().filter(|_| self.is_about(client)) else {
+            return;
+        };
+        if self.clients.len() < CLIENTS_MAX {
+            self.clients.entry((edge, conn)).or_insert_with(|| client.into());
+        }
+        let from = ("from", client);
+        let header = match action {
+            Action::Connect(connect) => {
+                let clean_start = ("clean_start", &*connect.clean_start.to_string());
+                let will = connect.will.as_ref().map(|will| ("will", will.topic.as_str()));
+                words(
+                    "connect",
+                    &[from, clean_start].into_iter().chain(will).collect::<Vec<_>>(),
+                )
+            }
+            Action::Publish(packet) => publish(&packet.message, from),
+            Action::Release(id) => words("pubrel", &[("id", &id.to_string()), from]),
+            Action::Subscribe(filters) => with_filters("subscribe", filters, from),
+            Action::Unsubscribe(filters) => with_filters("unsubscribe", filters, from),
+            Action::Disconnect(wish) => words("disconnect", &[("normal", &wish.discard_will.to_string()), from]),
+            Action::Acknowledged(complete) => {
+                for seq in &complete.seqs {
+                    self.answered(Counter::Released(edge, conn), *seq, "confirmed".to_owned(), now);
+                }
+                return;
+            }
+            _ => return,
+        };
+        if request.frame != 0 {
+            self.awaits(Counter::Accepted(edge, conn), request.frame, header.clone());
+        }
+        self.evaluates(format!("received from edge {}", edge.node), header, now);
+    }
+
+    pub(super) fn client_hears(&mut self, at: (EdgeId, Conn), notice: &Notice, now: Timestamp) {
+        let Some(client) = self.clients.get(&at) else { return };
+        let to = ("to", &**client);
+        match notice {
+            Notice::Connected(connected) => {
+                let header = words(
+                    "connack",
+                    &[("session_present", &connected.session_present.to_string()), to],
+                );
+                self.record("connected".to_owned(), header, now);
+            }
+            Notice::Closed(reason) => {
+                let header = words("disconnect", &[to]);
+                self.record(format!("closed ({reason:#04x})"), header, now);
+                self.clients.remove(&at);
+            }
+            Notice::Done(done) => {
+                let step = match done.reasons.iter().find(|code| Reason(**code).is_error()) {
+                    Some(code) => format!("refused ({code:#04x})"),
+                    None => "accepted".to_owned(),
+                };
+                self.answered(Counter::Accepted(at.0, at.1), done.frame, step, now);
+            }
+            Notice::Deliver(delivery) => self.client_gets(at, delivery, now),
+            _ => {}
+        }
+    }
+
+    pub(super) fn client_gets(&mut self, (edge, conn): (EdgeId, Conn), delivery: &Delivery, now: Timestamp) {
+        let Some((client, message)) = self.clients.get(&(edge, conn)).zip(delivery.message.as_ref()) else {
+            return;
+        };
+        let header = publish(message, ("to", client));
+        if delivery.seq != 0 {
+            self.awaits(Counter::Released(edge, conn), delivery.seq, header.clone());
+        }
+        self.record(format!("delivered to edge {}", edge.node), header, now);
+    }
+
+    /// The header of a message between shards, if its publisher or its topic is traced.
+    pub(super) fn publish_in(&self, message: &ToPeer) -> Option<String> {
+        let (publisher, topic, message) = match message {
+            ToPeer::Mqtt(message) => message.carried()?,
+            ToPeer::Durable {
+                effect: Durable::Mqtt(effect),
+                ..
+            } => effect.carried()?,
+            _ => return None,
+        };
+        (self.is_about(publisher) || self.is_about(topic)).then(|| publish(message, ("from", publisher)))
+    }
+
+    /// MQTT answers each packet by itself.
+    fn answered(&mut self, counter: Counter, number: u64, step: String, now: Timestamp) {
+        let found = self
+            .awaited
+            .iter()
+            .position(|(of, awaited, _)| (*of, *awaited) == (counter, number));
+        if let Some((.., header)) = found.and_then(|at| self.awaited.remove(at)) {
+            self.record(step, header, now);
+        }
+    }
+}
+
+/// `publish topic=plant/7 qos=1 retain=false bytes=3 from=…`.
+fn publish(message: &Message, party: (&str, &str)) -> String {
+    let attributes = [
+        ("topic", message.topic.as_str()),
+        ("qos", &message.qos.to_string()),
+        ("retain", &message.retain.to_string()),
+        ("bytes", &message.payload.len().to_string()),
+        party,
+    ];
+    words("publish", &attributes)
+}
+
+fn with_filters(kind: &str, filters: &Filters, party: (&str, &str)) -> String {
+    let filters = filters.filters.iter().take(FILTERS_MAX);
+    let attributes: Vec<_> = filters
+        .map(|one| ("filter", one.filter.as_str()))
+        .chain([party])
+        .collect();
+    words(kind, &attributes)
+}

@@ -1,0 +1,187 @@
+//! Inspection of sessions and subscribers: the calls behind `heronry session` and `heronry pubsub show`.
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use heronry_broker::{
+    link::{Conn, ShardId},
+    shard::{Administer, Administered, Findings, Inspect, SessionInfo, SubscribersOf, Subscription},
+};
+use heronry_proto::admin::{
+    MqttSubscription, MqttWill, PubsubSubscribersReply, PubsubSubscribersRequest, Session, SessionDetails,
+};
+use heronry_xmpp::jid::{self, BareJid, Jid};
+use tonic::{Code, Status};
+
+use super::{
+    Broker, SessionCursor,
+    service::{AdminService, status},
+};
+
+/// Sessions whose details are asked for at the same time.
+const DETAILED_AT_ONCE: usize = 16;
+
+impl<B: Broker> AdminService<B> {
+    /// An address as an operator writes it: of an account by [`Self::known_account`], a service or another domain, with
+    /// a resource or without.
+    pub(super) async fn address(&self, text: &str) -> Result<Jid, Status> {
+        let (bare, resource) = text.split_at(text.find('/').unwrap_or(text.len()));
+        let bare = match self.known_account(bare).await {
+            Ok(account) => account.to_string(),
+            Err(error) if self.is_name(bare) => return Err(error),
+            Err(_) => bare.to_owned(),
+        };
+        Jid::parse(&format!("{bare}{resource}"))
+            .map_err(|_| Status::invalid_argument(format!("{text:?} is not an address")))
+    }
+
+    /// As [`Self::account`]. A name with a dot, which reads as a domain, is enough too if there is such an account.
+    pub(super) async fn known_account(&self, text: &str) -> Result<BareJid, Status> {
+        let error = match self.account(text) {
+            Ok(account) => return Ok(account),
+            Err(error) => error,
+        };
+        if let [domain] = &self.config().domains[..]
+            && !text.eq_ignore_ascii_case(domain)
+            && let Ok(account) = BareJid::new(Some(text), domain)
+            && self.broker().user_messages(account.clone(), false).await.is_ok()
+        {
+            return Ok(account);
+        }
+        Err(error)
+    }
+
+    /// The sessions at an address, or all; a page is asked for when the one before has been sent.
+    pub(super) fn session_pages(&self, at: Option<Jid>) -> BoxStream<'static, Result<Vec<SessionInfo>, Status>> {
+        let admin = self.clone();
+        let pages = stream::try_unfold(Some(None::<SessionCursor>), move |after| {
+            let (admin, at) = (admin.clone(), at.clone());
+            async move {
+                let Some(after) = after else { return Ok(None) };
+                let account = at.as_ref().map(Jid::to_bare);
+                let (mut sessions, next) = admin.broker().session_list(account, after).await.map_err(status)?;
+                if let Some(full) = at.filter(|at| !at.is_bare()) {
+                    sessions.retain(|session| session.full.as_str() == full.as_str());
+                }
+                Ok(Some((sessions, next.map(Some))))
+            }
+        });
+        pages.boxed()
+    }
+
+    /// Sessions as the Admin service tells of them.
+    pub(super) async fn described(&self, sessions: Vec<SessionInfo>, details: bool) -> Result<Vec<Session>, Status> {
+        if !details {
+            return Ok(sessions.iter().map(session).collect());
+        }
+        let detailed = stream::iter(sessions).map(|info| self.clone().detailed(info));
+        detailed.buffered(DETAILED_AT_ONCE).try_collect().await
+    }
+
+    async fn detailed(self, info: SessionInfo) -> Result<Session, Status> {
+        let (mut session, name) = (session(&info), info.full.as_str().to_owned());
+        let question = if info.is_mqtt {
+            Inspect::Client(name)
+        } else {
+            Inspect::Session(name)
+        };
+        let Some(found) = self.inspect_account(info.full.bare_str(), question).await? else {
+            return Ok(session);
+        };
+        let mut details = SessionDetails {
+            lost: found.lost,
+            lost_by_account: found.lost_by_account,
+            subscriptions: found.subscriptions.into_iter().map(subscription).collect(),
+            will: found.will.map(|will| MqttWill {
+                topic: will.topic,
+                qos: will.qos,
+                retain: will.retain,
+                bytes: will.bytes,
+                delay: will.delay,
+            }),
+            queued_messages: found.queued,
+            expiry: found.expiry,
+            ..SessionDetails::default()
+        };
+        if let Some(conn) = found.conn
+            && let Some(connection) = self.broker().connection(info.edge, Conn(conn)).await
+        {
+            (details.address, details.transport) = (Some(connection.address), Some(connection.transport));
+            session.protocol = connection.protocol;
+        }
+        session.details = Some(details);
+        Ok(session)
+    }
+
+    /// The MQTT subscriptions that match a node, shard by shard.
+    pub(super) fn subscriber_pages(
+        &self,
+        request: &PubsubSubscribersRequest,
+    ) -> Result<BoxStream<'static, Result<PubsubSubscribersReply, Status>>, Status> {
+        let topic = format!("{}/{}", self.pubsub_service(&request.service)?, request.node);
+        let (admin, shards) = (self.clone(), self.shards()?);
+        let pages = stream::try_unfold((0, 0), move |(shard, from)| {
+            let (admin, topic) = (admin.clone(), topic.clone());
+            async move {
+                if shard == shards {
+                    return Ok(None);
+                }
+                let question = Inspect::Subscribers(SubscribersOf { topic, from });
+                let found = admin.inspect(ShardId(shard), question).await?;
+                let next = found.next.map_or((shard + 1, 0), |from| (shard, from));
+                let subscriptions = found.subscriptions.into_iter().map(subscription).collect();
+                Ok(Some((PubsubSubscribersReply { subscriptions }, next)))
+            }
+        });
+        Ok(pages.boxed())
+    }
+
+    /// Asks the shard of an account; `None` while the cluster's feature level is too low.
+    pub(super) async fn inspect_account(&self, account: &str, question: Inspect) -> Result<Option<Findings>, Status> {
+        match self.inspect(self.shard_of(jid::slot(account))?, question).await {
+            Err(error) if error.code() == Code::FailedPrecondition => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    pub(super) async fn inspect(&self, shard: ShardId, question: Inspect) -> Result<Findings, Status> {
+        match self.ask_shard(shard, Administer::Inspect(question)).await? {
+            Administered::Findings(found) => Ok(*found),
+            _ => Err(Status::internal(format!(
+                "shard {} has not answered what it was asked",
+                shard.0
+            ))),
+        }
+    }
+}
+
+fn session(info: &SessionInfo) -> Session {
+    let protocol = match info.full.local() {
+        _ if info.is_mqtt => "mqtt",
+        None => "domain",
+        Some(_) if info.full.resource().starts_with("gateway-") => "gateway",
+        Some(_) => "xmpp",
+    };
+    Session {
+        jid: info.full.as_str().to_owned(),
+        node_id: info.edge.0,
+        detached_since: info.detached_since,
+        resumable: info.resumable,
+        priority: info.priority.map(i32::from),
+        unconfirmed: info.unconfirmed,
+        bound_at: info.bound_at,
+        queued_bytes: info.queued_bytes,
+        protocol: protocol.to_owned(),
+        details: None,
+    }
+}
+
+fn subscription(found: Subscription) -> MqttSubscription {
+    MqttSubscription {
+        jid: found.client,
+        filter: found.filter,
+        qos: found.qos,
+        connected: found.connected,
+    }
+}

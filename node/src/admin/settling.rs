@@ -1,0 +1,79 @@
+//! Settling: before a backup reads the shards, what has been acknowledged comes to rest in them
+//! (`broker/src/shard/backlog.rs`).
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use heronry_broker::{
+    link::ShardId,
+    shard::{Findings, HOPS_MAX, Inspect, Lane},
+};
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+
+use super::{Broker, service::AdminService};
+
+/// How long a shard may have no leader, or pass nothing on.
+const STUCK_MAX: Duration = Duration::from_secs(60);
+
+/// The pause between two looks at a shard.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+impl<B: Broker> AdminService<B> {
+    /// Returns when every message that was acknowledged before the call is in a row of its recipient, or has been
+    /// delivered.
+    pub(super) async fn settle(&self) -> Result<(), Status> {
+        let shards = self.shards()?;
+        for _ in 0..HOPS_MAX {
+            try_join_all((0..shards).map(|shard| self.pass_backlog(ShardId(shard)))).await?;
+        }
+        for shard in (0..shards).map(ShardId) {
+            let mut next = Some(0);
+            while let Some(from) = next {
+                next = self
+                    .inspect_patiently(shard, Inspect::KeepUnconfirmed(from))
+                    .await?
+                    .next;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a shard has passed on what it has now.
+    async fn pass_backlog(&self, shard: ShardId) -> Result<(), Status> {
+        let awaited = self.inspect_patiently(shard, Inspect::Backlog(())).await?.lanes;
+        let left = |lanes: &[Lane]| -> Vec<u64> {
+            let pairs = lanes.iter().zip(&awaited);
+            pairs.map(|(now, then)| then.last.saturating_sub(now.done)).collect()
+        };
+        let (mut lanes, mut moved) = (awaited.clone(), Instant::now());
+        while !Lane::have_passed(&lanes, &awaited) {
+            if moved.elapsed() >= STUCK_MAX {
+                return Err(Status::unavailable(format!(
+                    "shard {} has passed no message on for a minute: see `heronry cluster status`, or add --no-wait",
+                    shard.0
+                )));
+            }
+            sleep(LOOK_EVERY).await;
+            let later = self.inspect_patiently(shard, Inspect::Backlog(())).await?.lanes;
+            if left(&later) != left(&lanes) {
+                moved = Instant::now();
+            }
+            lanes = later;
+        }
+        Ok(())
+    }
+
+    /// A shard whose leader has died is asked again.
+    async fn inspect_patiently(&self, shard: ShardId, question: Inspect) -> Result<Findings, Status> {
+        let until = Instant::now() + STUCK_MAX;
+        loop {
+            match self.inspect(shard, question.clone()).await {
+                Err(error) if error.code() == Code::Unavailable && Instant::now() < until => {
+                    sleep(LOOK_EVERY * 25).await
+                }
+                found => return found,
+            }
+        }
+    }
+}
