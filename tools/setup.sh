@@ -24,6 +24,8 @@ needed=(g++ make curl ca-certificates clang libclang-dev)
 [ "${1:-}" != tests ] || needed+=(buildah)
 # Clients of the gateways, and the counter of instructions.
 [ "${1:-}" != tests ] || needed+=(mosquitto-clients libcoap3-bin libxml2-utils valgrind)
+# Reads the log with the filter of the manual.
+[ "${1:-}" != tests ] || needed+=(fail2ban)
 # A chat client in a terminal, for rooms.
 [ "${1:-}" != tests ] || needed+=(profanity tmux)
 if command -v dpkg-query >/dev/null; then
@@ -37,6 +39,7 @@ if command -v dpkg-query >/dev/null; then
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
     # Tests start their own.
     if [[ " ${missing[*]} " = *" biboumi "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now biboumi; fi
+    if [[ " ${missing[*]} " = *" fail2ban "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now fail2ban; fi
   fi
   # Other servers and a signed DNS, for the tests of bridges and federation.
   [ "${1:-}" != tests ] || tools/install-servers.sh mosquitto prosody lua-unbound ejabberd unbound ldnsutils openssl

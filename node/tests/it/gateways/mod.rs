@@ -40,3 +40,8 @@ fn checks(script: &str, expected: usize) {
 fn one_value_is_the_same_over_all_six_protocols() {
     checks("one_value.py", 1);
 }
+
+#[test]
+fn operators_see_clients_of_mqtt_and_of_gateways() {
+    checks("operators.py", 6);
+}
