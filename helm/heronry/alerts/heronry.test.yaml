@@ -397,6 +397,42 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{job="bad", reason="store-full"}', value: 1}]
 
+  - name: HeronryMessagesLost
+    interval: 1m
+    input_series:
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-queue-full"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-too-large"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-session-expired"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-shared-member"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-shared-groups"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="store-full"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="federation"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="component"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="callback"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="items-evicted"}', values: '0x20 1x20'}
+      # A loss of half an hour ago; and one that a client has asked for.
+      - {series: 'heronry_messages_lost_total{job="good", instance="1", cause="store-full"}', values: '0 5x40'}
+      - {series: 'heronry_messages_lost_total{job="good", instance="1", cause="mqtt-session-ended"}', values: '0+1x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryMessagesLost", alertstate="firing"})
+        eval_time: 28m
+        exp_samples: [{labels: '{job="bad"}', value: 10}]
+
+  - name: HeronryMessagesDiscarded
+    interval: 1m
+    input_series:
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-message-expired"}', values: '0+100x40'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-session-ended"}', values: '0+100x40'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="session-ended"}', values: '0+100x40'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="superseded"}', values: '0+100x40'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="dropped"}', values: '0+100x40'}
+      # Clients with clean sessions that come and go.
+      - {series: 'heronry_messages_lost_total{job="good", instance="1", cause="mqtt-session-ended"}', values: '0+10x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryMessagesDiscarded", alertstate="firing"})
+        eval_time: 28m
+        exp_samples: [{labels: '{job="bad"}', value: 5}]
+
   - name: HeronryPubsubBehind
     interval: 1m
     input_series:

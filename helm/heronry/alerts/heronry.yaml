@@ -350,6 +350,32 @@ groups:
           description: '{{ $labels.job }} refuses {{ $value | printf "%.1f" }} stanzas a second: {{ $labels.reason }}.'
           runbook_url: docs/runbook.md#heronryqueuesoverflow
 
+      # A single message counts. docs/promises/acknowledged.md has the causes; each is in this alert or in the next.
+      - alert: HeronryMessagesLost
+        expr: |
+          sum by (namespace, job, cause) (
+            increase(heronry_messages_lost_total{cause=~"mqtt-queue-full|mqtt-too-large|mqtt-session-expired|mqtt-shared-member|mqtt-shared-groups|store-full|federation|component|callback|items-evicted"}[15m])
+          ) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Acknowledged messages are lost
+          description: '{{ $labels.job }} has lost {{ $value | printf "%.0f" }} messages in 15 minutes: {{ $labels.cause }}.'
+          runbook_url: docs/runbook.md#heronrymessageslost
+
+      # A client, a node's owner or an operator has asked for these, so some are usual.
+      - alert: HeronryMessagesDiscarded
+        expr: |
+          sum by (namespace, job, cause) (
+            increase(heronry_messages_lost_total{cause=~"mqtt-message-expired|mqtt-session-ended|session-ended|superseded|dropped"}[15m])
+          ) > 1000
+        labels:
+          severity: warning
+        annotations:
+          summary: Many acknowledged messages are discarded
+          description: '{{ $labels.job }} has discarded {{ $value | printf "%.0f" }} messages in 15 minutes: {{ $labels.cause }}.'
+          runbook_url: docs/runbook.md#heronrymessagesdiscarded
+
       # Notifications take milliseconds, and those to a million subscribers seconds.
       - alert: HeronryPubsubBehind
         expr: max by (namespace, job) (heronry_fanout_behind_seconds) > 60
