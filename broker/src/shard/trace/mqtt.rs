@@ -29,12 +29,14 @@ impl Trace {
         let Some(action) = request.action.as_ref().filter(|_| self.is_about(client)) else {
             return;
         };
+        let is_known = self.clients.contains_key(&(edge, conn));
         if self.clients.len() < CLIENTS_MAX {
             self.clients.entry((edge, conn)).or_insert_with(|| client.into());
         }
         let from = ("from", client);
         let header = match action {
-            Action::Connect(connect) => {
+            // An edge sends it again to confirm a take-over.
+            Action::Connect(connect) if !is_known => {
                 let clean_start = ("clean_start", &*connect.clean_start.to_string());
                 let will = connect.will.as_ref().map(|will| ("will", will.topic.as_str()));
                 words(
