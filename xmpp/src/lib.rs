@@ -11,6 +11,7 @@
 pub mod jid;
 pub mod random;
 pub mod sasl;
+pub mod secret;
 pub mod spec;
 pub mod stanza;
 pub mod stream;

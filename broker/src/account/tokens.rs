@@ -29,6 +29,7 @@ struct TokensRow {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
 struct TokenRow {
     #[prost(string, tag = "1")]
     secret: String,
@@ -49,6 +50,12 @@ struct TokenRow {
     /// Its client has said that it shall not be good any more.
     #[prost(bool, tag = "7")]
     invalid: bool,
+}
+
+impl std::fmt::Debug for TokenRow {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TokenRow").finish_non_exhaustive()
+    }
 }
 
 /// That a client can log in with a token, without what is secret of it.

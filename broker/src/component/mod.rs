@@ -49,7 +49,7 @@ impl Component {
 
     /// The secret that it connects with.
     pub fn secret(&self) -> &str {
-        &self.secret.0
+        self.secret.0.expose()
     }
 }
 

@@ -3,7 +3,6 @@
 //! Nothing is stored for one. Its id is a ticket that says whom to answer, signed with the component's secret, so any shard under any leader can
 //! turn the response into the one that is awaited.
 
-use std::fmt;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -16,6 +15,7 @@ use sha2::Sha256;
 use super::{Component, delegation, privilege};
 use crate::foreign::FEATURE_LEVEL;
 use crate::shard::{Config, Shard};
+use heronry_xmpp::secret::SecretText;
 use heronry_xmpp::stanza::{Parsed, Stanza};
 use heronry_xmpp::xep::carbons::NS_FORWARD;
 use heronry_xmpp::xep::component::NS as NS_COMPONENT;
@@ -30,19 +30,13 @@ const SIGNATURE_BYTES: usize = 16;
 /// Bytes of an id that a ticket holds. A request with a longer one gets `service-unavailable`, without an id.
 const ID_BYTES_MAX: usize = 16 << 10;
 
-/// The secret of a component, which `Debug` does not show.
-#[derive(Clone)]
-pub(super) struct Secret(pub(super) Box<str>);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(..)")
-    }
-}
+/// The secret of a component.
+#[derive(Clone, Debug)]
+pub(super) struct Secret(pub(super) SecretText);
 
 impl Secret {
     fn sign(&self, ticket: &[u8]) -> Hmac<Sha256> {
-        let mac = Hmac::<Sha256>::new_from_slice(self.0.as_bytes()).expect("HMAC takes keys of any length");
+        let mac = Hmac::<Sha256>::new_from_slice(self.0.expose().as_bytes()).expect("HMAC takes keys of any length");
         mac.chain_update(ticket)
     }
 }

@@ -11,6 +11,7 @@ use heronry_proto::admin::{
     HeldToken, ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest, UserPasswdRequest,
     UserRevokeRequest, UserTokensRequest, user_add_request, user_passwd_request,
 };
+use heronry_xmpp::secret::SecretText;
 use serde_json::json;
 
 use super::{
@@ -120,7 +121,7 @@ pub(super) struct NewPassword {
     jid: String,
     /// The password; others on this machine can see it in the list of processes
     #[arg(long, value_name = "P", conflicts_with = "password_file")]
-    password: Option<String>,
+    password: Option<SecretText>,
     /// A file whose first line is the password; without it and without --password, it is asked for or read from standard input
     #[arg(long, value_name = "F")]
     password_file: Option<PathBuf>,
@@ -281,7 +282,7 @@ fn as_json(user: &ListedUser) -> serde_json::Value {
 impl NewPassword {
     fn password(&self) -> Result<String, Failure> {
         if let Some(password) = &self.password {
-            return Ok(password.clone());
+            return Ok(password.expose().to_owned());
         }
         let refused = |what: &dyn std::fmt::Display, error: io::Error| {
             Failure::new(
