@@ -3,6 +3,7 @@
 //! An extension has its elements in [`heronry_xmpp::xep`], its handler in the folder of the entity that answers, and its line here.
 
 pub(crate) use crate::account::commands::{self, administration};
+use crate::account::gateway_inbox::GatewayInbox;
 use crate::account::push::Push;
 use crate::account::stored_retrieval::StoredRetrieval;
 use crate::account::{
@@ -46,6 +47,7 @@ pub static FEATURES: &[&dyn Feature] = &[
     &private_xml::PrivateXml,
     &registration::Registration,
     &gateway_store::GatewayStore,
+    &GatewayInbox,
 ];
 
 /// What is done with messages, whoever asks for it: no requests.

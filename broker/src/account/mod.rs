@@ -18,6 +18,7 @@ pub mod disco;
 pub mod entity_time;
 pub mod external_services;
 pub(crate) mod foreign_interests;
+pub mod gateway_inbox;
 pub mod gateway_store;
 pub mod last_activity;
 pub mod management;

@@ -66,6 +66,11 @@ pub(crate) fn stored_key(account: &BareJid, stamp: Timestamp) -> Key {
     account_key(Table::Stored, account.as_str(), &stamp.0.to_be_bytes())
 }
 
+/// The last eight bytes of the key of a stored or queued stanza: its order.
+pub(crate) fn stamp_of(key: &Key) -> u64 {
+    key.last_chunk::<8>().map_or(0, |order| u64::from_be_bytes(*order))
+}
+
 /// What the keys of an account's stored messages begin with.
 pub(crate) fn stored_prefix(account: &BareJid) -> Key {
     account_key(Table::Stored, account.as_str(), &[])

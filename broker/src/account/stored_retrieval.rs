@@ -15,6 +15,7 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::{date_time_micros, parse_date_time};
 use heronry_xmpp::xep::offline::{self, NS, Request};
+use heronry_xmpp::xep::payload::message_has_expired;
 use heronry_xmpp::xml::Element;
 
 /// From this feature level on, edges and rows keep that a session retrieves stored messages itself.
@@ -87,9 +88,10 @@ impl Shard {
             return false;
         };
         let places = self.sessions.of_account(session.full.bare_str()).iter();
-        places
-            .filter_map(|place| self.sessions.get(*place)?.flags.as_ref())
-            .any(|flags| flags.retrieves_stored)
+        session.has_inbox()
+            || places
+                .filter_map(|place| self.sessions.get(*place)?.flags.as_ref())
+                .any(|flags| flags.retrieves_stored)
     }
 }
 
@@ -105,15 +107,18 @@ fn rows_of(context: &Context<'_>, nodes: &[String]) -> Result<Vec<(Key, Value)>,
 }
 
 /// Node and message of a row, unless its sender is blocked (XEP-0191 §3.3) or it has expired (XEP-0079 §3.3.2).
-fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, Arc<Stanza>)> {
+pub(super) fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, Arc<Stanza>)> {
     let row = StoredRow::decode(row).ok()?;
+    let age = context.now.0.saturating_sub(row.at);
     let (node, message) = (date_time_micros(row.at), row.delivered(context.account)?);
     let is_blocked = |from| blocking::matches(&context.rows, context.account, from).unwrap_or(true);
-    let is_unwanted = message.from.as_ref().is_some_and(is_blocked) || Rules::has_expired(&message, context.now);
+    let is_unwanted = message.from.as_ref().is_some_and(is_blocked)
+        || Rules::has_expired(&message, context.now)
+        || message_has_expired(&message, age);
     (!is_unwanted).then_some((node, message))
 }
 
-fn remove(context: &mut Context<'_>, mut count: StoredCountRow, rows: Vec<(Key, Value)>) {
+pub(super) fn remove(context: &mut Context<'_>, mut count: StoredCountRow, rows: Vec<(Key, Value)>) {
     for (key, row) in rows {
         count.messages = count.messages.saturating_sub(1);
         count.bytes = count.bytes.saturating_sub(row.len() as u64);

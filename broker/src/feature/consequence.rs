@@ -39,6 +39,8 @@ pub enum Said {
     Carbons(bool),
     /// It retrieves stored messages itself (XEP-0013).
     RetrievesStored,
+    /// Its messages are stored until it removes them.
+    HasInbox,
 }
 
 /// What an evaluation causes, after its writes are committed and in the order in which it was said.

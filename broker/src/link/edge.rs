@@ -219,6 +219,8 @@ pub struct SessionFlags {
     pub blocklist: bool,
     /// It retrieves stored messages itself (XEP-0013).
     pub retrieves_stored: bool,
+    /// Its messages are stored until it removes them (`urn:heronry:inbox:0`).
+    pub has_inbox: bool,
     /// It is inactive (XEP-0352). Kept only for accounts with push notifications, and not beyond the socket.
     pub inactive: bool,
     /// It wants copies of what the account's other resources send and receive (XEP-0280 §4).

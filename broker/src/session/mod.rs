@@ -238,6 +238,11 @@ impl Session {
         self.priority.is_some_and(|priority| priority >= 0)
     }
 
+    /// Whether its messages are stored until it removes them.
+    pub(crate) fn has_inbox(&self) -> bool {
+        self.flags.as_ref().is_some_and(|flags| flags.has_inbox)
+    }
+
     /// Whether it asked to hear of changes of that kind.
     pub(crate) fn is_in(&self, audience: Audience) -> bool {
         let flags = self.flags.as_deref();

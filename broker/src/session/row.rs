@@ -125,6 +125,8 @@ pub(crate) struct SessionFlagsRow {
     interested_since: u64,
     #[prost(bool, tag = "45")]
     retrieves_stored: bool,
+    #[prost(bool, tag = "47")]
+    has_inbox: bool,
 }
 
 impl From<&SessionFlags> for SessionFlagsRow {
@@ -133,6 +135,7 @@ impl From<&SessionFlags> for SessionFlagsRow {
             roster: flags.roster,
             blocklist: flags.blocklist,
             retrieves_stored: flags.retrieves_stored,
+            has_inbox: flags.has_inbox,
             carbons: flags.carbons,
             directed: flags.directed.iter().map(|jid| jid.as_str().to_owned()).collect(),
             interests: flags
@@ -152,6 +155,7 @@ impl From<SessionFlagsRow> for SessionFlags {
             roster: row.roster,
             blocklist: row.blocklist,
             retrieves_stored: row.retrieves_stored,
+            has_inbox: row.has_inbox,
             inactive: false,
             carbons: row.carbons,
             directed: row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect(),

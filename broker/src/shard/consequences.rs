@@ -34,6 +34,7 @@ impl Shard {
                             Said::Blocklist => flags.blocklist = true,
                             Said::Carbons(wanted) => flags.carbons = wanted,
                             Said::RetrievesStored => flags.retrieves_stored = true,
+                            Said::HasInbox => flags.has_inbox = true,
                         });
                     }
                 }

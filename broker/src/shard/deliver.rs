@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::{Effect, Event, Io, Loss, Output, SessionIndex, Shard, Transaction};
+use crate::account::gateway_inbox::is_for_inbox;
 use crate::account::stored::{is_storable, stored_count_key};
 use crate::link::{Origin, ToEdge};
 use crate::pubsub::NodeAddress;
@@ -25,6 +26,13 @@ impl Shard {
         owed: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
+        if self
+            .sessions
+            .get(place)
+            .is_some_and(|session| is_for_inbox(session, &stanza))
+        {
+            return self.put_into_inbox(transaction, place, &stanza, owed, io);
+        }
         let at = self.stamp(io);
         // A stanza that causes a push notification is committed with it, so that a repeat causes no other.
         let is_pushed = self.wake_session(transaction, place, &stanza, io);
@@ -133,7 +141,7 @@ impl Shard {
         let Some(session) = self.sessions.get(place) else {
             return;
         };
-        if session.drain.is_some() || !session.has_credit(&self.config.limits) {
+        if session.drain.is_some() || !session.has_credit(&self.config.limits) || is_for_inbox(session, &stanza) {
             self.enqueue(transaction, place, Origin::None, stanza, None, io);
         } else {
             let at = self.stamp(io);
@@ -227,7 +235,7 @@ impl Shard {
     }
 
     /// The turn commits the stanza: that is noted against repeats, and then it is safe.
-    fn safe_in_row(
+    pub(crate) fn safe_in_row(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,

@@ -419,7 +419,7 @@ impl Shard {
     }
 
     /// Has stored messages brought to another resource, if there is one that takes them.
-    pub(super) fn offer_stored(&mut self, transaction: &mut Transaction, account: &BareJid) {
+    pub(crate) fn offer_stored(&mut self, transaction: &mut Transaction, account: &BareJid) {
         let places = self.sessions.of_account(account.as_str()).to_vec();
         let taker = places
             .into_iter()

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::{Effect, Io, Output, Read, Reader, SessionIndex, Shard, Transaction};
-use crate::account::stored::{StoredRow, stored_prefix};
+use crate::account::stored::{StoredRow, stamp_of, stored_prefix};
 use crate::link::{Origin, SessionId};
 use crate::session::{Drain, Item, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix};
 use heronry_rows::{Key, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::xep::payload::message_has_expired;
 
 impl Shard {
     /// Has the account's stored messages brought to this resource.
@@ -24,6 +25,9 @@ impl Shard {
 
     /// From now on the session's stanzas come after what is stored.
     pub(super) fn expect_stored(&mut self, transaction: &mut Transaction, place: SessionIndex) {
+        if let Some(session) = self.sessions.get(place).filter(|session| session.has_inbox()) {
+            return transaction.effects.push(Effect::BringStored(session.id));
+        }
         if self.retrieves_stored(place) {
             return;
         }
@@ -43,8 +47,19 @@ impl Shard {
 
     /// What was stored is committed.
     pub(super) fn bring_stored(&mut self, id: SessionId, io: &mut Io<'_>) {
-        let session = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place));
-        let Some(drain) = session.and_then(|session| session.drain.as_mut()) else {
+        let Some(place) = self.sessions.find(id) else { return };
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let has_inbox = session.has_inbox();
+        let Some(drain) = session
+            .drain
+            .as_mut()
+            .filter(|drain| !has_inbox || drain.stored_soon > 0)
+        else {
+            if has_inbox {
+                self.notify_inbox(place, io);
+            }
             return;
         };
         drain.stored_soon = drain.stored_soon.saturating_sub(1);
@@ -125,7 +140,7 @@ impl Shard {
         let mut held_up = false;
         let mut stage_over = short;
         for (key, value) in rows {
-            if stage == Stage::UnderWay && order(&key) >= WAITING {
+            if stage == Stage::UnderWay && stamp_of(&key) >= WAITING {
                 stage_over = true;
                 break;
             }
@@ -168,7 +183,7 @@ impl Shard {
         };
         let read = match stage {
             Stage::Stored => StoredRow::decode(value.as_ref()).ok().and_then(|row| {
-                let stamp = order(&key);
+                let stamp = stamp_of(&key);
                 Some(Item {
                     origin: Origin::Stored { stamp },
                     at: Timestamp(stamp),
@@ -193,13 +208,15 @@ impl Shard {
         }
         let account = session.full.bare();
         let given = session.given.as_ref().is_some_and(|given| given.contains(item.origin));
-        let released = stage == Stage::UnderWay && order(&key) <= session.outbound.released();
+        let released = stage == Stage::UnderWay && stamp_of(&key) <= session.outbound.released();
         if given || released {
             // A former leader gave it to the device and had no time to remove the row.
             return self.remove_keys(transaction, &account, &[key], io);
         }
         let is_unwanted = stage != Stage::UnderWay
-            && (self.is_of_blocked(&account, &item.stanza, io) || self.comes_too_late(transaction, &item.stanza, io));
+            && (self.is_of_blocked(&account, &item.stanza, io)
+                || message_has_expired(&item.stanza, io.now.0.saturating_sub(item.at.0))
+                || self.comes_too_late(transaction, &item.stanza, io));
         if is_unwanted {
             return self.remove_keys(transaction, &account, &[key], io);
         }
@@ -213,7 +230,7 @@ impl Shard {
             drain.queued_bytes = drain.queued_bytes.saturating_sub(item.stanza.size());
         }
         let seq = session.outbound.last() + 1;
-        if stage == Stage::UnderWay && order(&key) != seq {
+        if stage == Stage::UnderWay && stamp_of(&key) != seq {
             // The row of what is under way has its delivery's number.
             let moved = queue_key(&session.full, session.id, seq);
             transaction.delete(key);
@@ -250,11 +267,6 @@ fn next_stage(session: &mut Session) -> Next {
     };
     drain.read = None;
     Next::Read
-}
-
-/// The last eight bytes of a queue's or store's key: its order.
-fn order(key: &Key) -> u64 {
-    key.last_chunk::<8>().map_or(0, |order| u64::from_be_bytes(*order))
 }
 
 fn successor(key: &Key) -> Key {

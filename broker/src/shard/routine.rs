@@ -81,7 +81,7 @@ impl Shard {
         let mut is_taken = false;
         for session in self.sessions_of_account(to.bare_str()) {
             let needs_commit = !self.alone && session.edge.node == self.config.node;
-            if needs_commit || !self.is_plain(session, stanza) {
+            if needs_commit || session.has_inbox() || !self.is_plain(session, stanza) {
                 return false;
             }
             is_taken |= match to.resource() {

@@ -546,6 +546,7 @@ fn flags(flags: &proto::Memory) -> Read<Arc<SessionFlags>> {
         roster: flags.roster,
         blocklist: flags.blocklist,
         retrieves_stored: flags.retrieves_stored,
+        has_inbox: flags.has_inbox,
         inactive: flags.inactive,
         carbons: flags.carbons,
         directed: flags.directed.iter().map(|jid| address(jid)).collect::<Read<_>>()?,

@@ -499,6 +499,7 @@ fn flags_of(flags: &SessionFlags) -> proto::Memory {
         roster: flags.roster,
         blocklist: flags.blocklist,
         retrieves_stored: flags.retrieves_stored,
+        has_inbox: flags.has_inbox,
         inactive: flags.inactive,
         carbons: flags.carbons,
         directed: flags.directed.iter().map(|jid: &Jid| jid.as_str().to_owned()).collect(),

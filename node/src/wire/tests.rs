@@ -173,12 +173,13 @@ fn flags() -> impl Strategy<Value = Arc<SessionFlags>> {
         since: Timestamp(since),
     });
     let interests = option::of(interests);
-    (any::<[bool; 5]>(), vec(jid(), 0..3), interests).prop_map(
-        |([roster, blocklist, retrieves_stored, inactive, carbons], directed, interests)| {
+    (any::<[bool; 6]>(), vec(jid(), 0..3), interests).prop_map(
+        |([roster, blocklist, retrieves_stored, has_inbox, inactive, carbons], directed, interests)| {
             Arc::new(SessionFlags {
                 roster,
                 blocklist,
                 retrieves_stored,
+                has_inbox,
                 inactive,
                 carbons,
                 directed,

@@ -22,6 +22,7 @@ pub mod gateway_store;
 pub mod hints;
 pub mod host_meta;
 pub mod http_upload;
+pub mod inbox;
 pub mod invitations;
 pub mod iot;
 pub mod mam;

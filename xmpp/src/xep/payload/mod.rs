@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
+use crate::stanza::Stanza;
 use crate::xml::{Element, Limits, are_chars};
 
 /// The namespace of `<payload/>`.
@@ -34,7 +35,7 @@ pub struct Payload {
     pub media_type: Option<String>,
     /// Whether it replaces the retained value of its node; without bytes it deletes that value.
     pub retain: bool,
-    /// Seconds after which it is no longer delivered to MQTT clients.
+    /// Seconds after which it is delivered to no reader.
     pub expiry: Option<u32>,
     /// The topic for a response (MQTT 5 §4.10).
     pub response_topic: Option<String>,
@@ -138,6 +139,27 @@ impl Payload {
         }
         Self::parse(element)
     }
+}
+
+/// Whether a `<payload/>` that was accepted `age_micros` ago has expired. An expiry of 0 lasts a second.
+pub fn has_expired(element: &Element, age_micros: u64) -> bool {
+    let expiry = element.attr("expiry").and_then(|seconds| seconds.parse::<u64>().ok());
+    element.is("payload", NS) && expiry.is_some_and(|seconds| seconds.max(1) <= age_micros / 1_000_000)
+}
+
+/// As [`has_expired`], for the payload of a message.
+pub fn message_has_expired(message: &Stanza, age_micros: u64) -> bool {
+    let is_over = |root: Element| root.children().any(|child| has_expired(child, age_micros));
+    message.mentions("expiry") && message.root_element().is_ok_and(is_over)
+}
+
+/// Whether a `<payload/>` deletes its topic's value: it is retained and has neither content nor an `encoding`
+/// (MQTT 5 §3.3.1.3). With an `encoding` it is a value of no bytes.
+pub fn is_deletion(element: &Element) -> bool {
+    element.is("payload", NS)
+        && matches!(element.attr("retain"), Some("true" | "1"))
+        && element.attr("encoding").is_none()
+        && element.text().is_empty()
 }
 
 fn decode(text: &str) -> Result<Bytes, base64::DecodeError> {
