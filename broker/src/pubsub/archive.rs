@@ -91,14 +91,21 @@ impl Evaluation<'_> {
         if node.config.items_max(self.limits()) == 0 {
             return Err(errors::unsupported("persistent-items").into());
         }
-        let (items, is_complete) = self.archived(&node, query)?;
+        let (read, is_complete) = self.archived(&node, query)?;
+        let items: Vec<_> = read.iter().filter(|(_, item)| !self.is_void(item)).collect();
         let uid = |(_, item): &(String, ItemRow)| format!("{:016x}", item.place);
+        // A page of void items counts no result, and says where the next one begins.
+        let is_void = items.is_empty() && !read.is_empty();
         let given = Given {
-            first: items.first().map(|item| (uid(item), None)),
-            last: items.last().map(uid),
-            count: None,
+            first: items
+                .first()
+                .copied()
+                .or_else(|| read.first())
+                .map(|item| (uid(item), None)),
+            last: items.last().copied().or_else(|| read.last()).map(uid),
+            count: is_void.then_some(0),
         };
-        for item in &items {
+        for item in items {
             let result = Element::new("result", NS).with_attr("id", uid(item));
             let result = match &query.id {
                 Some(id) => result.with_attr("queryid", &**id),

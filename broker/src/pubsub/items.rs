@@ -79,7 +79,8 @@ impl Evaluation<'_> {
         if node.config.items_max(self.limits()) == 0 {
             return Err(errors::unsupported("persistent-items").into());
         }
-        let slice = self.slice(&node, query)?;
+        let mut slice = self.slice(&node, query)?;
+        slice.items.retain(|(_, item)| !self.is_void(item));
         let mut items = Element::new("items", NS).with_attr("node", self.address.node.as_str());
         for (id, row) in &slice.items {
             items.push_child(item_element(NS, &node.config, id, row, true));
@@ -120,6 +121,9 @@ impl Evaluation<'_> {
         }
         if let Some(since) = query.since {
             return Ok(self.missed(node, since)?);
+        }
+        if query.max == Some(1) {
+            return Ok(Slice::of(self.latest_item(node)?.into_iter().collect()));
         }
         if query.page.is_none() || query.max.is_some() {
             // Whoever asks for no page may not know that there are any: it gets what fits into an answer.
@@ -290,7 +294,8 @@ impl Evaluation<'_> {
             return self.list_children(&node, page.as_ref());
         }
         let slice = self.page(&node, page.as_ref())?;
-        let items = slice.items.iter().map(|(id, _)| {
+        let items = slice.items.iter().filter(|(_, item)| !self.is_void(item));
+        let items = items.map(|(id, _)| {
             Element::new("item", disco::NS_ITEMS)
                 .with_attr("jid", self.address.service.as_str())
                 .with_attr("name", &**id)

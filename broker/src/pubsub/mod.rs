@@ -58,6 +58,7 @@ pub mod social_feed;
 mod subscribe;
 mod subscribers;
 pub mod types;
+mod void;
 
 pub(crate) use shard::PubsubService;
 

@@ -27,7 +27,8 @@ impl Evaluation<'_> {
         }
         for id in ids {
             let was_retained = self.retract_retained(&node, id, affiliation)?;
-            let Some(item) = self.item(&node, id)? else {
+            let item = self.item(&node, id)?;
+            let Some(item) = item.filter(|item| !(was_retained && self.is_void(item))) else {
                 if was_retained {
                     continue;
                 }

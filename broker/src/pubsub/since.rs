@@ -44,7 +44,7 @@ impl Evaluation<'_> {
     /// Sends a subscriber what was published since then and is still there, the oldest first.
     pub(crate) fn send_missed_items(&mut self, node: &Node, to: &Jid, since: Timestamp) -> Result<(), StanzaError> {
         for (id, item) in self.newest_items(node, ITEMS_MAX)? {
-            if item.at >= since.0 {
+            if item.at >= since.0 && !self.is_void(&item) {
                 self.tell_last_item(node, to, &id, &item);
             }
         }

@@ -155,7 +155,7 @@ impl Evaluation<'_> {
 
     /// Sends the last item, if there is one.
     pub(crate) fn send_last_item(&mut self, node: &Node, to: &Jid) -> Result<(), StanzaError> {
-        if let Some((id, item)) = self.newest_item(node)? {
+        if let Some((id, item)) = self.latest_item(node)? {
             self.tell_last_item(node, to, &id, &item);
         }
         Ok(())

@@ -107,7 +107,7 @@ impl Evaluation<'_> {
             let mut message = source.unwrap_or_else(|| self.message_of(item));
             message.retain |= is_current;
             if message.retain {
-                self.retain(id, item, &message, is_native);
+                self.retain(node, id, item, &message, is_native);
             }
             if !node.config.deliver_payloads {
                 message.payload.clear();
@@ -121,8 +121,14 @@ impl Evaluation<'_> {
     }
 
     /// §3.3.1.3.
-    fn retain(&mut self, id: &str, item: &ItemRow, message: &Message, is_native: bool) {
+    fn retain(&mut self, node: &Node, id: &str, item: &ItemRow, message: &Message, is_native: bool) {
         if message.payload.is_empty() {
+            // If the rows cannot be read, the item stays in the history.
+            if self.is_void(item)
+                && let Ok(Some(row)) = self.retained_row()
+            {
+                let _ = self.void_item(node, &row.id, row.item.place);
+            }
             return self.drop_retained();
         }
         let mut row = RetainedRow {
@@ -160,20 +166,25 @@ impl Evaluation<'_> {
 
     /// An item by its id; under [`RETAINED_ITEM`] the retained value, if there is one.
     pub(crate) fn item_or_retained(&self, node: &Node, id: &str) -> Result<Option<ItemRow>, StanzaError> {
+        let item = || Ok(self.item(node, id)?.filter(|item| !self.is_void(item)));
         if id != RETAINED_ITEM {
-            return self.item(node, id);
+            return item();
         }
-        match self
-            .retained_row()?
-            .filter(|row| self.retained_message(node, row).is_some())
-        {
-            Some(RetainedRow { item, message, .. }) => Ok(Some(ItemRow {
-                payload: message.map_or(item.payload, |message| message.to_xml()),
-                ..item
-            })),
+        match self.retained_item(node)? {
+            Some((_, retained)) => Ok(Some(retained)),
             None if node.config.topic => Ok(None),
-            None => self.item(node, id),
+            None => item(),
         }
+    }
+
+    /// The retained value as an item, with the id under which it was published.
+    pub(crate) fn retained_item(&self, node: &Node) -> Result<Option<(String, ItemRow)>, StanzaError> {
+        let row = self.retained_row()?;
+        let row = row.filter(|row| self.retained_message(node, row).is_some());
+        Ok(row.map(|RetainedRow { item, message, id }| {
+            let payload = message.map_or(item.payload, |message| message.to_xml());
+            (id, ItemRow { payload, ..item })
+        }))
     }
 
     /// Deletes the retained value if `id` names it, and says whether it did.
@@ -191,6 +202,9 @@ impl Evaluation<'_> {
         };
         if affiliation != Affiliation::Owner && row.item.publisher != self.origin.bare_str() {
             self.may_publish(node)?;
+        }
+        if id == RETAINED_ITEM {
+            self.void_item(node, &row.id, row.item.place)?;
         }
         self.drop_retained();
         Ok(true)

@@ -5,6 +5,7 @@ mod faults;
 mod operators;
 mod sessions;
 mod topics;
+mod values;
 mod wills;
 mod xmpp;
 
