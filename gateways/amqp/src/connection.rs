@@ -1,6 +1,7 @@
 //! An AMQP connection and its sessions (AMQP 1.0 §2.4, §2.5).
 
 use std::{
+    future::pending,
     net::IpAddr,
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -13,14 +14,15 @@ use fe2o3_amqp::{
 };
 use heronry_gateway::{Gateway, Session};
 use tokio::{
-    io::{self, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, DuplexStream},
+    io::{self, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, BufWriter, DuplexStream},
+    sync::oneshot,
     task::JoinSet,
     time::timeout,
 };
 
 use crate::{
     link, sasl,
-    screen::{Screen, error, read_frame, with_size},
+    screen::{HEADER_BYTES, Screen, error, read_frame, with_size},
 };
 
 /// For each of the TLS handshake, SASL and `open`.
@@ -35,6 +37,9 @@ const QUEUE_FRAMES: usize = 256;
 /// Room for the other sections of a message besides its body, and again for the performative of a frame.
 const OVERHEAD_BYTES: usize = 8 << 10;
 const PIPE_BYTES: usize = 16 << 10;
+
+/// What the `close` performative begins with.
+const CLOSE: &[u8] = b"\x00\x53\x18";
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -64,17 +69,54 @@ pub(crate) async fn serve(gateway: Gateway, mut socket: Socket, peer: IpAddr) {
         screen,
     });
     let (ours, theirs) = io::duplex(PIPE_BYTES);
-    let ((from_client, mut to_client), (mut from_library, to_library)) = (io::split(socket), io::split(ours));
-    let input = connection.pass_frames(BufReader::new(from_client), to_library);
-    let mut output = pin!(async move {
-        io::copy(&mut from_library, &mut to_client).await?;
-        to_client.shutdown().await
-    });
-    let mut protocol = pin!(connection.run(theirs, input));
-    tokio::select! {
-        _ = &mut output => drop(timeout(OPEN_TIMEOUT, protocol).await),
-        _ = &mut protocol => drop(timeout(CLOSE_TIMEOUT, output).await),
+    let ((from_client, to_client), (from_library, mut to_library)) = (io::split(socket), io::split(ours));
+    let mut from_client = BufReader::new(from_client);
+    let (report, fault) = oneshot::channel();
+    let input = async {
+        let _ = report.send(connection.pass_frames(&mut from_client, &mut to_library).await);
+        pending::<()>().await;
+    };
+    let mut protocol = pin!(connection.run(theirs, fault));
+    let is_running = {
+        let (mut input, mut output) = (pin!(input), pin!(pass_output(from_library, to_client)));
+        tokio::select! {
+            () = &mut input => true,
+            _ = &mut output => true,
+            _ = &mut protocol => {
+                let _ = timeout(CLOSE_TIMEOUT, output).await;
+                false
+            }
+        }
+    };
+    // Between its `close` and the client's, the library polls without waiting. The end of its input stops that.
+    drop(to_library);
+    let finishing = async {
+        if is_running {
+            let _ = timeout(OPEN_TIMEOUT, protocol).await;
+        }
+    };
+    // A socket that is closed with unread input is reset, and the client might not get the `close`.
+    let mut sink = io::sink();
+    let _ = tokio::join!(finishing, timeout(CLOSE_TIMEOUT, io::copy(&mut from_client, &mut sink)));
+}
+
+/// Passes the library's frames on, up to its `close`, which is its last (§2.4.3).
+async fn pass_output(library: impl AsyncRead + Unpin, client: impl AsyncWrite + Unpin) -> io::Result<()> {
+    let (mut library, mut client) = (BufReader::new(library), BufWriter::new(client));
+    client.write_u64(library.read_u64().await?).await?;
+    loop {
+        if library.buffer().is_empty() {
+            client.flush().await?;
+        }
+        let Ok(frame) = read_frame(&mut library, usize::MAX).await else {
+            break;
+        };
+        client.write_all(&with_size(&frame)).await?;
+        if frame[HEADER_BYTES..].starts_with(CLOSE) {
+            break;
+        }
     }
+    client.shutdown().await
 }
 
 impl Connection {
@@ -82,7 +124,7 @@ impl Connection {
         self.screen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn run(self: &Arc<Self>, pipe: DuplexStream, input: impl Future<Output = Option<Box<Error>>>) -> Option<()> {
+    async fn run(self: &Arc<Self>, pipe: DuplexStream, mut fault: oneshot::Receiver<Option<Box<Error>>>) -> Option<()> {
         let acceptor = ConnectionAcceptor::builder()
             .container_id(self.gateway.domain())
             .max_frame_size(u32::try_from(self.frame_bytes_max()).unwrap_or(u32::MAX))
@@ -91,14 +133,13 @@ impl Connection {
             .add_offered_capabilities("ANONYMOUS-RELAY")
             .buffer_size(QUEUE_FRAMES)
             .build();
-        let mut input = pin!(input);
         let mut handle = tokio::select! {
             opened = timeout(OPEN_TIMEOUT, acceptor.accept(pipe)) => opened.ok()?.ok()?,
-            _ = &mut input => return None,
+            _ = &mut fault => return None,
         };
         let mut sessions = JoinSet::new();
         let reason = tokio::select! {
-            reason = input => reason,
+            reason = fault => reason.ok().flatten(),
             _ = self.accept_sessions(&mut handle, &mut sessions) => None,
             () = self.account.closed() => Some(error(ConnectionError::ConnectionForced, "the login has ended")),
         };

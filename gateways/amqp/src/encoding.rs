@@ -5,66 +5,84 @@
 /// Lists, maps and arrays within each other.
 const DEPTH_MAX: usize = 16;
 
-/// The length of the first value; `None` if it is malformed or nested too deeply.
-pub(crate) fn value_length(bytes: &[u8]) -> Option<usize> {
-    let mut rest = bytes;
-    skip_value(&mut rest, DEPTH_MAX)?;
-    Some(bytes.len() - rest.len())
+/// Takes the first value off `input`, and returns it as the library may read it; `None` if it is malformed or nested too deeply.
+pub(crate) fn first_value(input: &mut &[u8]) -> Option<Vec<u8>> {
+    let mut checked = Vec::new();
+    copy_value(input, &mut checked, DEPTH_MAX)?;
+    Some(checked)
 }
 
-/// Whether `bytes` are a sequence of valid values, as the sections of a message are.
-pub(crate) fn are_values(mut bytes: &[u8]) -> bool {
-    while !bytes.is_empty() {
-        if skip_value(&mut bytes, DEPTH_MAX).is_none() {
-            return false;
-        }
+/// As [`first_value`], for a sequence of values, as the sections of a message are.
+pub(crate) fn values(mut input: &[u8]) -> Option<Vec<u8>> {
+    let mut checked = Vec::with_capacity(input.len());
+    while !input.is_empty() {
+        copy_value(&mut input, &mut checked, DEPTH_MAX)?;
     }
-    true
+    Some(checked)
 }
 
-fn skip_value(input: &mut &[u8], depth: usize) -> Option<()> {
+fn copy_value(input: &mut &[u8], out: &mut Vec<u8>, depth: usize) -> Option<()> {
+    let whole = *input;
     let code = constructor(input)?;
-    skip_data(input, code, depth)
+    out.extend_from_slice(&whole[..whole.len() - input.len()]);
+    if code < 0xC0 {
+        let rest = *input;
+        skip_scalar(input, code)?;
+        out.extend_from_slice(&rest[..rest.len() - input.len()]);
+        return Some(());
+    }
+    let size = number(input, code)?;
+    let mut data = input.split_off(..size)?;
+    let (start, width, depth) = (out.len(), width(code), depth.checked_sub(1)?);
+    out.resize(start + width, 0);
+    out.extend_from_slice(data.get(..width)?);
+    let count = number(&mut data, code).filter(|count| *count <= size)?;
+    if code < 0xE0 {
+        (0..count).try_for_each(|_| copy_value(&mut data, out, depth))?;
+    } else if count > 0 {
+        // The library loses its place in other arrays, and would then decode bytes that were not checked.
+        out.extend_from_slice(data);
+        let element = *data
+            .split_off_first()
+            .filter(|element| (0x50..0xC0).contains(*element))?;
+        (0..count).try_for_each(|_| skip_scalar(&mut data, element))?;
+    } else if !data.is_empty() {
+        // It does not expect the constructor in an empty array, so that is left out.
+        constructor(&mut data)?;
+    }
+    let size = (out.len() - start - width).to_be_bytes();
+    out[start..start + width].copy_from_slice(&size[size.len() - width..]);
+    data.is_empty().then_some(())
 }
 
 /// The format code, after an optional descriptor. Descriptors other than ulong and symbol are reserved (§1.1.2).
 fn constructor(input: &mut &[u8]) -> Option<u8> {
     if let [0x00, descriptor @ (0x44 | 0x53 | 0x80 | 0xA3 | 0xB3), ref rest @ ..] = **input {
         *input = rest;
-        skip_data(input, descriptor, 0)?;
+        skip_scalar(input, descriptor)?;
     }
     input.split_off_first().copied()
 }
 
-/// The high four bits of a format code give the width of the data, or of its size and count.
-fn skip_data(input: &mut &[u8], code: u8, depth: usize) -> Option<()> {
+/// The high four bits of a format code give the width of the data, or of its size.
+fn skip_scalar(input: &mut &[u8], code: u8) -> Option<()> {
     let size = match code >> 4 {
         0x4 => 0,
         fixed @ 0x5..=0x9 => 1 << (fixed - 0x5),
-        0xA.. => number(input, code)?,
+        0xA | 0xB => number(input, code)?,
         _ => return None,
     };
-    let mut data = input.split_off(..size)?;
-    if code < 0xC0 {
-        return Some(());
-    }
-    let count = number(&mut data, code).filter(|count| *count <= size)?;
-    let depth = depth.checked_sub(1)?;
-    if code >= 0xE0 && !data.is_empty() {
-        // The library loses its place in other arrays, and would then decode bytes that were not checked.
-        let element = *data
-            .split_off_first()
-            .filter(|element| count > 0 && (0x50..0xC0).contains(*element))?;
-        (0..count).try_for_each(|_| skip_data(&mut data, element, depth))?;
-    } else {
-        (0..count).try_for_each(|_| skip_value(&mut data, depth))?;
-    }
-    data.is_empty().then_some(())
+    input.split_off(..size).map(drop)
 }
 
+/// A size or a count.
 fn number(input: &mut &[u8], code: u8) -> Option<usize> {
-    let bytes = input.split_off(..if code & 0x10 == 0 { 1 } else { 4 })?;
+    let bytes = input.split_off(..width(code))?;
     Some(bytes.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
+}
+
+const fn width(code: u8) -> usize {
+    if code & 0x10 == 0 { 1 } else { 4 }
 }
 
 #[cfg(test)]
@@ -87,9 +105,15 @@ mod tests {
             b"\xE0\x06\x02\xA3\x01a\x01b",
             &nested_lists(DEPTH_MAX),
         ] {
-            assert_eq!(value_length(&[value, b"rest"].concat()), Some(value.len()));
-            assert_eq!(value_length(&value[..value.len() - 1]), None);
+            assert_eq!(first_value(&mut &[value, b"rest"].concat()[..]).as_deref(), Some(value));
+            assert_eq!(first_value(&mut &value[..value.len() - 1]), None);
         }
+    }
+
+    #[test]
+    fn an_empty_array_loses_its_constructor() {
+        let list = values(b"\xC0\x06\x02\xE0\x02\x00\xA3\x41");
+        assert_eq!(list.unwrap(), b"\xC0\x05\x02\xE0\x01\x00\x41");
     }
 
     #[test]
@@ -98,11 +122,11 @@ mod tests {
             &b"\xB0\xFF\xFF\xFF\xFF"[..],
             b"\xF0\0\0\0\x05\xFF\xFF\xFF\xFF\x40",
             b"\xC0\x03\x01\x40\x40",
-            b"\xE0\x02\x00\xA3",
+            b"\xE0\x03\x00\xA3\x01",
             &[0; 1000],
             &nested_lists(DEPTH_MAX + 1),
         ] {
-            assert!(!are_values(value), "{value:?}");
+            assert_eq!(values(value), None, "{value:?}");
         }
     }
 }

@@ -4,10 +4,13 @@
 
 mod connection;
 mod encoding;
+#[cfg(test)]
+mod fuzz;
 mod link;
 mod message;
 mod sasl;
 mod screen;
+mod source;
 
 use std::net::SocketAddr;
 

@@ -1,17 +1,14 @@
 //! Links (AMQP 1.0 §2.6): what a client sends is published, and what it receives comes from a subscription.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 use fe2o3_amqp::{
-    Receiver, Sender,
+    Receiver,
     acceptor::{LinkAcceptor, LinkEndpoint, ListenerSessionHandle},
     link::RecvError,
-    types::{
-        definitions::{self, AmqpError, LinkError, Role},
-        performatives::Attach,
-    },
+    types::definitions::{self, AmqpError, LinkError, Role},
 };
-use heronry_gateway::{Error, ErrorKind, Inbox, Protocol, Session, Subscription};
+use heronry_gateway::{Error, ErrorKind, Protocol, Session};
 use heronry_xmpp::jid::Jid;
 use tokio::task::JoinSet;
 
@@ -19,18 +16,8 @@ use crate::{
     connection::Connection,
     message::{self, Message},
     screen::{LinkId, error},
+    source::{Source, send},
 };
-
-/// The source of the messages that are sent to the account.
-const INBOX: &str = "$inbox";
-
-/// Deliveries of a link that the client has not settled. Full: the link waits.
-const UNSETTLED_MAX: usize = 1024;
-
-enum Source {
-    Topic(Box<Subscription>),
-    Inbox(Inbox),
-}
 
 /// Serves the links of a session until it ends.
 pub(crate) async fn accept_links(connection: Arc<Connection>, channel: u16, mut session: ListenerSessionHandle) {
@@ -79,74 +66,24 @@ async fn receive(connection: Arc<Connection>, id: LinkId, mut receiver: Receiver
 async fn route(account: &Session, target: Option<String>, message: Message) -> Result<(), Error> {
     let address = target.or_else(|| message.properties.as_ref()?.to.clone());
     let address = address.ok_or_else(|| invalid("neither the link nor the message has an address"))?;
+    let expiry = message::expiry(&message);
     let payload = message::to_payload(message)?;
     match address.strip_prefix("xmpp:").map(Jid::parse) {
         Some(jid) => {
             account
-                .send(jid.map_err(|_| invalid("xmpp: must be followed by a JID"))?, &payload)
+                .send_expiring(
+                    jid.map_err(|_| invalid("xmpp: must be followed by a JID"))?,
+                    &payload,
+                    expiry,
+                )
                 .await
         }
-        None => account.topic(&address)?.publish(&payload).await.map(drop),
-    }
-}
-
-async fn send(source: Result<Source, Box<definitions::Error>>, mut sender: Sender) {
-    let reason = match source {
-        Ok(source) => source.forward(&mut sender).await,
-        Err(reason) => Some(reason),
-    };
-    // This fails only if the session has ended.
-    let _ = match reason {
-        Some(reason) => sender.close_with_error(*reason).await,
-        None => sender.close().await,
-    };
-}
-
-impl Source {
-    async fn open(account: &Session, attach: &Attach) -> Result<Self, Error> {
-        let source = attach
-            .source
-            .as_deref()
-            .ok_or_else(|| invalid("the link needs a source"))?;
-        if source.filter.as_ref().is_some_and(|filters| !filters.is_empty()) {
-            return Err(Error::new(ErrorKind::Unsupported, "filters are not supported"));
-        }
-        let topic = match source
-            .address
-            .as_deref()
-            .ok_or_else(|| invalid("the source needs an address"))?
-        {
-            INBOX => return Ok(Self::Inbox(account.messages().await?)),
-            name => account.topic(name)?,
-        };
-        topic.ensure().await?;
-        Ok(Self::Topic(Box::new(topic.subscribe().await?)))
-    }
-
-    /// Ends with the reason to detach, or with `None` if the client has.
-    async fn forward(mut self, sender: &mut Sender) -> Option<Box<definitions::Error>> {
-        let mut unsettled = VecDeque::new();
-        loop {
-            let message = tokio::select! {
-                message = self.next() => message,
-                _ = sender.on_detach() => return None,
-            };
-            let Some(message) = message else {
-                return Some(error(LinkError::DetachForced, "the subscription has ended"));
-            };
-            unsettled.push_back(sender.send_batchable(message).await.ok()?);
-            if unsettled.len() == UNSETTLED_MAX {
-                unsettled.pop_front()?.await.ok()?;
-            }
-        }
-    }
-
-    /// Cancel safe.
-    async fn next(&mut self) -> Option<Message> {
-        match self {
-            Self::Topic(subscription) => subscription.next().await.map(message::from_value),
-            Self::Inbox(inbox) => inbox.next().await.map(message::from_xmpp),
-        }
+        None => account
+            .topic(&address)?
+            .expiring(expiry)
+            .publish(&payload)
+            .await
+            .map(drop),
     }
 }
 
@@ -168,6 +105,6 @@ impl Connection {
     }
 }
 
-fn invalid(text: &str) -> Error {
+pub(crate) fn invalid(text: &str) -> Error {
     Error::new(ErrorKind::BadRequest, text)
 }

@@ -1,7 +1,10 @@
 //! Translation between AMQP messages (AMQP 1.0 §3.2) and payloads.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use fe2o3_amqp::types::{
-    messaging::{self, AmqpValue, ApplicationProperties, Body, Data, Properties},
+    messaging::{self, AmqpValue, ApplicationProperties, Body, Data, Header, Properties},
     primitives::{Symbol, Value},
 };
 use heronry_gateway::{Error, ErrorKind, Payload};
@@ -33,17 +36,47 @@ pub(crate) fn to_payload(message: Message) -> Result<Payload, Error> {
     Ok(payload)
 }
 
+/// How long a message lasts: the earlier of `ttl` and `absolute-expiry-time` (§3.2.1, §3.2.4). Some clients write 0 for none.
+pub(crate) fn expiry(message: &Message) -> Option<Duration> {
+    let ttl = message
+        .header
+        .as_ref()
+        .and_then(|header| header.ttl)
+        .filter(|millis| *millis > 0);
+    let end = message.properties.as_ref().and_then(|properties| {
+        let millis = u64::try_from(properties.absolute_expiry_time.as_ref()?.milliseconds()).ok();
+        UNIX_EPOCH.checked_add(Duration::from_millis(millis.filter(|millis| *millis > 0)?))
+    });
+    let ttl = ttl.map(|millis| Duration::from_millis(millis.into()));
+    ttl.into_iter().chain(end.map(time_left)).min()
+}
+
+/// Adds what is left of the message's time, and the number of failed attempts to deliver it.
+pub(crate) fn with_header(mut message: Message, expires: Option<SystemTime>, delivery_count: u32) -> Message {
+    let ttl = expires.map(|expires| u32::try_from(time_left(expires).as_millis()).unwrap_or(u32::MAX).max(1));
+    message.header = (ttl.is_some() || delivery_count > 0).then(|| Header {
+        ttl,
+        delivery_count,
+        ..Header::default()
+    });
+    message
+}
+
+fn time_left(end: SystemTime) -> Duration {
+    end.duration_since(SystemTime::now()).unwrap_or_default()
+}
+
 pub(crate) fn from_value(value: heronry_gateway::Value) -> Message {
     let properties = Properties::builder().message_id(value.id).to(value.topic);
     from_payload(value.payload, properties.build())
 }
 
-pub(crate) fn from_xmpp(message: heronry_gateway::Message) -> Message {
+pub(crate) fn from_xmpp(message: &heronry_gateway::Message) -> Message {
     let properties = Properties::builder().reply_to(format!("xmpp:{}", message.from));
-    from_payload(message.payload, properties.build())
+    from_payload(message.payload.clone(), properties.build())
 }
 
-/// Plain text is a string; anything else is a data section with its content type.
+/// Plain text is a string, anything else a data section. Either has the content type that its sender has named.
 fn from_payload(payload: Payload, mut properties: Properties) -> Message {
     let is_plain = payload
         .content_type
@@ -51,11 +84,9 @@ fn from_payload(payload: Payload, mut properties: Properties) -> Message {
         .is_none_or(|type_| type_.starts_with("text/plain"));
     let body = match payload.as_text() {
         Some(text) if is_plain => Body::Value(AmqpValue(text.into())),
-        _ => {
-            properties.content_type = payload.content_type.map(Symbol::from);
-            Body::Data(vec![Data(payload.bytes.to_vec().into())].into())
-        }
+        _ => Body::Data(vec![Data(payload.bytes.to_vec().into())].into()),
     };
+    properties.content_type = payload.content_type.map(Symbol::from);
     let application = payload.properties.into_iter().map(|(name, value)| (name, value.into()));
     let application = Some(ApplicationProperties(application.collect())).filter(|map| !map.is_empty());
     messaging::Message::builder()
@@ -89,6 +120,7 @@ fn json(value: Value) -> Result<Json, Error> {
         Value::Double(number) => number.0.into(),
         Value::Timestamp(time) => time.milliseconds().into(),
         Value::Uuid(id) => format!("{id:x}").into(),
+        Value::Binary(bytes) => STANDARD.encode(bytes).into(),
         Value::Char(c) => c.to_string().into(),
         Value::String(text) | Value::Symbol(Symbol(text)) => text.into(),
         Value::List(items) => items.into_iter().map(json).collect::<Result<_, _>>()?,

@@ -7,7 +7,7 @@ use fe2o3_amqp::{
     frames::sasl::{Frame, FrameCodec},
     types::{
         primitives::Symbol,
-        sasl::{SaslCode, SaslInit, SaslMechanisms, SaslOutcome},
+        sasl::{SaslCode, SaslMechanisms, SaslOutcome},
     },
 };
 use heronry_gateway::{Credentials, ErrorKind, Gateway, Protocol, Session};
@@ -16,7 +16,7 @@ use tokio_util::codec::{Decoder as _, Encoder as _};
 
 use crate::{
     connection::Socket,
-    encoding::are_values,
+    encoding::values,
     screen::{HEADER_BYTES, read_frame, with_size},
 };
 
@@ -36,7 +36,8 @@ pub(crate) async fn authenticate(gateway: &Gateway, socket: &mut Socket, peer: I
     }
     let sasl_server_mechanisms = vec![Symbol::from(PLAIN)].into();
     send(socket, Frame::Mechanisms(SaslMechanisms { sasl_server_mechanisms })).await?;
-    let login = match receive_init(socket).await.and_then(credentials) {
+    let frame = read_frame(socket, FRAME_BYTES_MAX).await.ok();
+    let login = match frame.and_then(|frame| credentials(&frame)) {
         Some(credentials) => gateway
             .login(&credentials, Some(peer))
             .await
@@ -60,22 +61,18 @@ pub(crate) async fn authenticate(gateway: &Gateway, socket: &mut Socket, peer: I
     login.ok()
 }
 
-/// RFC 4616 §2.
-fn credentials(init: SaslInit) -> Option<Credentials> {
+/// The credentials in a `sasl-init` frame (RFC 4616 §2).
+pub(crate) fn credentials(frame: &[u8]) -> Option<Credentials> {
+    let (header, body) = frame.split_at_checked(HEADER_BYTES)?;
+    let mut frame = BytesMut::from(&[header, &values(body)?].concat()[..]);
+    let Ok(Some(Frame::Init(init))) = (FrameCodec {}).decode(&mut frame) else {
+        return None;
+    };
     let response = init.initial_response.filter(|_| init.mechanism.as_str() == PLAIN)?;
     match str::from_utf8(&response).ok()?.split('\0').collect::<Vec<_>>()[..] {
         [acts_as, user, password] if acts_as.is_empty() || acts_as == user => {
             Some(Credentials::password(user, password))
         }
-        _ => None,
-    }
-}
-
-async fn receive_init(socket: &mut Socket) -> Option<SaslInit> {
-    let frame = read_frame(socket, FRAME_BYTES_MAX).await.ok();
-    let mut frame = frame.filter(|frame| are_values(&frame[HEADER_BYTES..]))?;
-    match (FrameCodec {}).decode(&mut frame) {
-        Ok(Some(Frame::Init(init))) => Some(init),
         _ => None,
     }
 }

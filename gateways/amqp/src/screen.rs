@@ -16,7 +16,7 @@ use fe2o3_amqp::{
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio_util::codec::Decoder as _;
 
-use crate::encoding::{are_values, value_length};
+use crate::encoding::{first_value, values};
 
 /// Links of one connection. More: `amqp:resource-limit-exceeded`.
 const LINKS_MAX: usize = 256;
@@ -87,12 +87,14 @@ impl Screen {
     }
 
     /// The frame to pass on, or the error to close the connection with.
-    pub(crate) fn check(&mut self, mut frame: BytesMut) -> Result<BytesMut, Box<Error>> {
+    pub(crate) fn check(&mut self, frame: BytesMut) -> Result<BytesMut, Box<Error>> {
         if frame.len() == HEADER_BYTES {
             return Ok(frame); // A heartbeat.
         }
-        let performative_bytes = value_length(&frame[HEADER_BYTES..]).ok_or_else(undecodable)?;
-        let payload = frame.split_off(HEADER_BYTES + performative_bytes);
+        let (header, mut payload) = frame.split_at(HEADER_BYTES);
+        let performative = first_value(&mut payload).ok_or_else(undecodable)?;
+        let mut frame = BytesMut::from(header);
+        frame.extend_from_slice(&performative);
         let decoded = FrameDecoder {}
             .decode(&mut frame.clone())
             .ok()
@@ -119,7 +121,7 @@ impl Screen {
             }
             FrameBody::Transfer { performative, .. } => {
                 let cost = FRAME_OVERHEAD_BYTES + frame.len() + payload.len();
-                frame.extend_from_slice(&self.transfer(channel, &performative, &payload, cost)?);
+                frame.extend_from_slice(&self.transfer(channel, &performative, payload, cost)?);
             }
             _ => {}
         }
@@ -180,9 +182,7 @@ impl Screen {
         }
         link.waiting_cost += link.partial_cost;
         link.waiting.push_back(mem::take(&mut link.partial_cost));
-        Some(mem::take(&mut link.partial))
-            .filter(|message| are_values(message))
-            .ok_or_else(undecodable)
+        values(&mem::take(&mut link.partial)).ok_or_else(undecodable)
     }
 
     fn link(&mut self, id: LinkId) -> Result<&mut Link, Box<Error>> {

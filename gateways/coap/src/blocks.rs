@@ -114,7 +114,7 @@ pub(crate) type Downloads = Transfers<Download>;
 pub(crate) struct Download {
     head: Packet,
     body: Vec<u8>,
-    _finished: Option<oneshot::Sender<()>>,
+    finished: Option<oneshot::Sender<()>>,
 }
 
 impl<T> Transfers<T> {
@@ -169,7 +169,7 @@ impl Uploads {
 }
 
 impl Downloads {
-    /// The requested block of a new response. `finished` is dropped once the client has fetched the last block.
+    /// The requested block of a new response. `finished` hears when the client has fetched the last block.
     pub(crate) fn begin(
         &mut self,
         request: &Request,
@@ -178,21 +178,14 @@ impl Downloads {
     ) -> Result<Packet, Failure> {
         let block = request.block2.unwrap_or(Block::FIRST);
         if block.number == 0 && response.payload.len() <= block.size() {
+            finish(finished);
             return Ok(response);
         }
         response.set_option(CoapOption::ETag, [entity_tag(&response)].into());
         let body = mem::take(&mut response.payload);
         let head = response.with_uint(CoapOption::Size2, body.len().try_into().unwrap_or(u32::MAX));
         self.take(request);
-        self.serve(
-            request,
-            block,
-            Download {
-                head,
-                body,
-                _finished: finished,
-            },
-        )
+        self.serve(request, block, Download { head, body, finished })
     }
 
     /// The requested block, if the request continues a transfer.
@@ -206,8 +199,17 @@ impl Downloads {
         let (packet, more) = block.cut(CoapOption::Block2, &download.head, &download.body)?;
         if more {
             self.keep(request, download);
+        } else {
+            finish(download.finished);
         }
         Ok(packet)
+    }
+}
+
+fn finish(finished: Option<oneshot::Sender<()>>) {
+    if let Some(finished) = finished {
+        // The observation may have ended.
+        let _ = finished.send(());
     }
 }
 

@@ -6,11 +6,11 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use coap_lite::{CoapOption, Packet, ResponseType};
-use heronry_gateway::{ErrorKind, Inbox, Session, Subscription, Topic};
+use heronry_gateway::{Delivery, ErrorKind, Inbox, Session, Subscription, Topic};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -20,6 +20,7 @@ use crate::{
     lock,
     message::{Failure, PacketExt, response},
     request::Request,
+    transport::MAX_TRANSMIT_WAIT,
 };
 
 /// Values that wait for a slow observer. One more replaces the oldest: the newest always arrives (§4.5.2).
@@ -41,7 +42,7 @@ impl From<Packet> for Reply {
 
 pub(crate) enum Source {
     Topic(Box<Subscription>, Box<Topic>),
-    Messages(Inbox),
+    Messages(Box<Inbox>),
 }
 
 impl Source {
@@ -58,17 +59,32 @@ impl Source {
         }
     }
 
-    async fn next(&mut self) -> Option<Packet> {
+    async fn next(&mut self) -> Option<Notification> {
         let content = response(ResponseType::Content);
-        match self {
-            Self::Topic(subscription, _) => Some(content.with_payload(&subscription.next().await?.payload)),
+        Some(match self {
+            Self::Topic(subscription, _) => Notification {
+                content: content.with_payload(&subscription.next().await?.payload),
+                expires: subscription.expires(),
+                delivery: None,
+            },
             Self::Messages(inbox) => {
-                let message = inbox.next().await?;
-                let content = content.with_payload(&message.payload);
-                Some(content.with_path(CoapOption::LocationPath, &reply_path(message.from.as_str())))
+                let delivery = inbox.take().await?;
+                let (content, from) = (content.with_payload(&delivery.message.payload), &delivery.message.from);
+                Notification {
+                    content: content.with_path(CoapOption::LocationPath, &reply_path(from.as_str())),
+                    expires: delivery.expires,
+                    delivery: Some(Box::new(delivery)),
+                }
             }
-        }
+        })
     }
+}
+
+/// A value or a message on its way to an observer.
+struct Notification {
+    content: Packet,
+    expires: Option<SystemTime>,
+    delivery: Option<Box<Delivery>>,
 }
 
 /// Where to post a reply to `from`. Empty for a JID that would not fit into the datagram.
@@ -182,16 +198,31 @@ impl Notifier {
         }
     }
 
-    async fn notify(&self, request: &Request, response: Packet) -> Result<bool, Failure> {
-        let (notification, fetched) = self.prepare(request, request.accept(response)?)?;
-        let interested = self.link.confirm(notification).await;
-        if interested {
-            let _ = timeout(DOWNLOAD_TIMEOUT, fetched).await;
+    /// Returns whether the client is still interested. A message is accepted when the client has all of it.
+    async fn notify(&self, request: &Request, next: Notification) -> Result<bool, Failure> {
+        let mut content = request.accept(next.content)?;
+        if let Some(expires) = next.expires {
+            let Ok(left) = expires.duration_since(SystemTime::now()) else {
+                return Ok(true);
+            };
+            content = content.with_uint(CoapOption::MaxAge, left.as_secs().try_into().unwrap_or(u32::MAX));
         }
-        Ok(interested)
+        let (notification, fetched) = self.prepare(request, content)?;
+        if !self.link.confirm(notification).await {
+            return Ok(false);
+        }
+        let is_fetched = timeout(DOWNLOAD_TIMEOUT, fetched).await == Ok(Ok(()));
+        if let Some(delivery) = next.delivery.filter(|_| is_fetched) {
+            // A stream has no acknowledgements, but a Pong follows what came before its Ping (RFC 8323 §5.4).
+            if self.link.ordered && timeout(MAX_TRANSMIT_WAIT, self.link.ping()).await != Ok(true) {
+                return Ok(false);
+            }
+            delivery.accept();
+        }
+        Ok(true)
     }
 
-    /// A notification with the first block, and a channel that closes when the client has fetched the others.
+    /// A notification with the first block, and a channel that says when the client has fetched the others.
     fn prepare(&self, request: &Request, response: Packet) -> Result<(Packet, oneshot::Receiver<()>), Failure> {
         let (finished, fetched) = oneshot::channel();
         let first = lock(&self.downloads).begin(request, response, Some(finished))?;

@@ -272,7 +272,7 @@ async fn inbox(session: &Session, request: &Request) -> Result<Reply, Failure> {
         return Err(Failure::method("GET with Observe, or POST /msg/JID"));
     }
     let source = if request.observes() {
-        Some(Source::Messages(session.messages().await?))
+        Some(Source::Messages(Box::new(session.messages().await?)))
     } else {
         None
     };
@@ -287,6 +287,8 @@ async fn send(session: &Session, to: &str, request: &Request) -> Result<Packet, 
         return Err(Failure::method("POST"));
     }
     let to = Jid::parse(to).map_err(|error| Failure::of(ErrorKind::BadRequest, format!("not a JID: {error}")))?;
-    session.send(to, &request.packet.to_payload()).await?;
+    session
+        .send_expiring(to, &request.packet.to_payload(), request.expiry()?)
+        .await?;
     Ok(response(ResponseType::Changed))
 }

@@ -1,5 +1,7 @@
 //! Requests with checked options (RFC 7252 §5.4).
 
+use std::time::Duration;
+
 use coap_lite::{CoapOption, MessageClass, Packet, RequestType, ResponseType};
 use heronry_gateway::{Credentials, ErrorKind};
 
@@ -56,6 +58,13 @@ impl Request {
                 self.parameter("password")?,
             )),
         }
+    }
+
+    /// The parameter `expires_in`, in seconds.
+    pub(crate) fn expiry(&self) -> Result<Option<Duration>, Failure> {
+        let seconds = self.parameter("expires_in").map(str::parse).transpose();
+        let seconds = seconds.map_err(|_| Failure::of(ErrorKind::BadRequest, "expires_in is a number of seconds"))?;
+        Ok(seconds.map(Duration::from_secs))
     }
 
     /// Whether the client asks for notifications (RFC 7641 §2, RFC 7959 §2.6).

@@ -31,7 +31,10 @@ pub(crate) async fn serve(session: &Session, name: &str, request: &Request) -> R
         RequestType::Get if request.observes() => observe(&topic).await,
         RequestType::Get => Ok(read(&topic, request).await?.into()),
         RequestType::Put | RequestType::Post => {
-            topic.publish(&request.packet.to_payload()).await?;
+            topic
+                .expiring(request.expiry()?)
+                .publish(&request.packet.to_payload())
+                .await?;
             Ok(response(ResponseType::Changed).into())
         }
         // RFC 7252 §5.8.4: deleting what does not exist succeeds.

@@ -21,6 +21,9 @@ const TIME_MAX: u64 = 253_402_300_799_000_000;
 /// Payloads of one history.
 const BYTES_MAX: usize = 16 << 20;
 
+/// Items that are asked for after a page in which all had expired or were deleted.
+const SKIPPED_AT_ONCE: usize = 100;
+
 /// Which values of a topic are wanted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct History {
@@ -41,8 +44,10 @@ impl Topic {
     /// Also `TooLarge` beyond 16 MiB.
     pub async fn history(&self, wanted: &History) -> Result<Vec<Value>, Error> {
         let (mut values, mut cursor, mut bytes) = (Vec::new(), None, 0);
+        let mut page_min = 1;
         while values.len() < wanted.max {
-            let (mut page, next) = match self.page(wanted, wanted.max - values.len(), cursor).await {
+            let rest = wanted.max - values.len();
+            let (mut page, next) = match self.page(wanted, rest.max(page_min), cursor).await {
                 // Going back, the last item that was read has expired, and so have all before it.
                 Err(error) if error.kind == ErrorKind::NotFound && !wanted.oldest && !values.is_empty() => break,
                 page => page?,
@@ -57,7 +62,10 @@ impl Topic {
             if !wanted.oldest {
                 page.reverse();
             }
-            values.extend(page);
+            if page.is_empty() {
+                page_min = SKIPPED_AT_ONCE;
+            }
+            values.extend(page.into_iter().take(rest));
             cursor = next;
             if cursor.is_none() {
                 break;
@@ -98,7 +106,7 @@ impl Topic {
         let bound = |name| Some(fin.child("set", rsm::NS)?.child(name, rsm::NS)?.text());
         // The results have arrived before the answer, but another task hands them over.
         let (mut values, mut seen) = (Vec::new(), None);
-        while seen != bound("last") {
+        while seen != bound("last") && bound("count").as_deref() != Some("0") {
             let result = tokio::time::timeout(self.session.gateway.limits().request_timeout, results.next()).await?;
             let (uid, value) = self
                 .archived(&result.ok_or_else(Error::disconnected)?)

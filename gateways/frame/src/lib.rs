@@ -11,8 +11,11 @@ mod config;
 mod credentials;
 mod error;
 mod feed;
+#[doc(hidden)]
+pub mod fuzzing;
 mod gateway;
 mod history;
+mod inbox;
 mod jobs;
 mod link;
 mod listener;
@@ -22,6 +25,7 @@ pub mod metrics;
 mod payload;
 mod peers;
 mod pool;
+mod psk;
 mod refusals;
 pub mod registration;
 mod retry;
@@ -37,6 +41,7 @@ pub mod units;
 pub mod xml;
 
 pub use heronry_client::pubsub::Position;
+pub use heronry_xmpp::secret::SecretText;
 
 pub use self::{
     callback::{HttpClient, Outgoing, Reply},
@@ -46,12 +51,14 @@ pub use self::{
     feed::Feed,
     gateway::Gateway,
     history::History,
+    inbox::{Delivery, Inbox},
     jobs::{Job, Jobs},
     link::Tap,
     losses::Loss,
-    messages::{Connection, Connections, Inbox, Message},
+    messages::{Connection, Connections, Message},
     metrics::Protocol,
     payload::{Payload, Value},
+    psk::Psk,
     refusals::RefusedLogin,
     retry::Backoff,
     secret::{Origin, Secret, random_id},
@@ -59,8 +66,8 @@ pub use self::{
     session::Session,
     store::{Record, Store},
     subscription::Subscription,
-    targets::Network,
-    tokens::{NewToken, Psk, TokenInfo},
+    targets::{NOT_PUBLIC, Network, behind_nat64},
+    tokens::{NewToken, TokenInfo},
     topic::Topic,
 };
 

@@ -11,7 +11,12 @@ use heronry_client::{
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Error, Gateway, Session, lock, metrics, subscription::Followers};
+use crate::{
+    Error, Gateway, Session,
+    inbox::{Inboxes, keep_messages},
+    lock, metrics,
+    subscription::Followers,
+};
 
 /// With a negative priority a session is available but gets no messages for the bare JID (RFC 6121 §8.5.2.1): the broker stores them.
 pub(crate) const NOT_READING: i8 = -1;
@@ -22,8 +27,7 @@ pub(crate) struct Link {
     pub(crate) closed: CancellationToken,
     /// The tokens in use, by id. Each is cancelled when it is revoked.
     pub(crate) tokens: Mutex<HashMap<String, CancellationToken>>,
-    /// How many inboxes are open; locked while the presence is changed.
-    pub(crate) inboxes: tokio::sync::Mutex<usize>,
+    pub(crate) inboxes: Inboxes,
     pub(crate) followers: Followers,
     readers: Mutex<Vec<Reader>>,
 }
@@ -46,6 +50,7 @@ pub struct Tap {
 impl Link {
     pub(crate) async fn open(client: Client, gateway: &Gateway) -> Result<Arc<Self>, Error> {
         let owner = Owner::attach(client.clone()).map_err(|_| Error::disconnected())?;
+        keep_messages(&client).await?;
         client
             .set_presence(&Presence::available().priority(NOT_READING))
             .await?;
@@ -54,7 +59,7 @@ impl Link {
             owner,
             closed: gateway.0.stopped.child_token(),
             tokens: Mutex::default(),
-            inboxes: tokio::sync::Mutex::default(),
+            inboxes: Inboxes::default(),
             followers: Followers::default(),
             readers: Mutex::default(),
         }))
@@ -106,15 +111,18 @@ impl Reader {
 impl Session {
     /// The messages and presence stanzas that `wants` selects, from now on.
     pub fn tap(&self, wants: impl Fn(&Stanza) -> bool + Send + 'static) -> Tap {
+        self.tap_up_to(self.gateway.limits().queue_bytes_max, wants)
+    }
+
+    /// As [`tap`](Self::tap), with another bound on the bytes that wait.
+    pub(crate) fn tap_up_to(&self, bytes_max: usize, wants: impl Fn(&Stanza) -> bool + Send + 'static) -> Tap {
         let (sender, queue) = mpsc::unbounded_channel();
         let mut readers = lock(&self.link.readers);
         readers.retain(|reader| !reader.queue.is_closed());
         readers.push(Reader {
             wants: Box::new(wants),
             queue: sender,
-            room: Arc::new(Semaphore::new(
-                self.gateway.limits().queue_bytes_max.min(Semaphore::MAX_PERMITS),
-            )),
+            room: Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))),
         });
         Tap {
             session: self.clone(),

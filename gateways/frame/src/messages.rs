@@ -1,16 +1,19 @@
 //! Messages between devices, and the events of devices that connect and disconnect.
 
-use std::{collections::HashSet, sync::Arc, time::SystemTime};
+use std::{
+    collections::HashSet,
+    time::{Duration, SystemTime},
+};
 
 use heronry_client::{
-    Presence, Request, RequestError,
+    Request, RequestError,
     jid::Jid,
     stanza::{Kind, MessageType, PresenceType, Stanza},
     xml::{CLIENT, Element},
 };
-use heronry_xmpp::xep::{delay, payload};
+use heronry_xmpp::xep::{delay, offline, payload};
 
-use crate::{Error, Payload, Session, Tap, link::NOT_READING, random_id};
+use crate::{Error, Payload, Session, Tap, random_id};
 
 /// Devices that one reader knows to be connected. Full: a change of status of another is reported as a connection.
 const CONNECTED_MAX: usize = 1 << 20;
@@ -27,10 +30,6 @@ pub struct Message {
     /// All of it.
     pub stanza: Stanza,
 }
-
-/// The messages of an account, stored ones first. Each is delivered at most once; without an inbox the broker stores them.
-#[derive(Debug)]
-pub struct Inbox(Tap);
 
 /// A device has connected or disconnected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +52,18 @@ pub struct Connections {
 impl Session {
     /// Sends a message, and returns when the broker has routed it. Text is also its body, for chat clients.
     pub async fn send(&self, to: impl Into<Jid>, payload: &Payload) -> Result<(), Error> {
+        self.send_expiring(to, payload, None).await
+    }
+
+    /// As [`send`](Self::send); a message that has waited for `expiry` is not delivered.
+    pub async fn send_expiring(
+        &self,
+        to: impl Into<Jid>,
+        payload: &Payload,
+        expiry: Option<Duration>,
+    ) -> Result<(), Error> {
         let (to, id): (Jid, _) = (to.into(), random_id());
-        let element = payload.to_element(false, self.gateway.limits())?;
+        let element = payload.to_element(false, expiry, self.gateway.limits())?;
         let body = payload
             .as_text()
             .map(|text| Element::new("body", CLIENT).with_text(text));
@@ -77,21 +86,6 @@ impl Session {
         bounce.map_or(Ok(()), |error| Err(Error::from(&error)))
     }
 
-    /// Opens an inbox. Every inbox of the account gets every message.
-    pub async fn messages(&self) -> Result<Inbox, Error> {
-        let mut inboxes = self.link.inboxes.lock().await;
-        *inboxes += 1;
-        let inbox = Inbox(self.tap(|stanza| {
-            let is_own = stanza
-                .payload()
-                .is_some_and(|first| FOR_THE_GATEWAY.contains(&first.ns));
-            matches!(stanza.kind, Kind::Message(_)) && !stanza.kind.is_error() && !is_own
-        }));
-        self.client().set_presence(&Presence::available()).await?;
-        self.link.ping().await?;
-        Ok(inbox)
-    }
-
     /// Follows the account's other sessions and its contacts; for an account in `gateway.presence_observers`, all devices.
     pub fn connections(&self) -> Connections {
         let own = Jid::from(self.jid());
@@ -108,46 +102,9 @@ impl Session {
     }
 }
 
-/// Namespaces of messages that answer the gateway's own requests.
-const FOR_THE_GATEWAY: [&str; 4] = [
-    heronry_xmpp::xep::pubsub::NS_EVENT,
-    heronry_xmpp::xep::mam::NS,
-    "urn:xmpp:iot:sensordata",
-    "urn:xmpp:http",
-];
-
-impl Inbox {
-    /// The next message; `None` as for [`Tap::next`]. Cancel safe.
-    pub async fn next(&mut self) -> Option<Message> {
-        loop {
-            if let Some(message) = Message::read(self.0.next().await?) {
-                return Some(message);
-            }
-        }
-    }
-}
-
-impl Drop for Inbox {
-    fn drop(&mut self) {
-        let link = Arc::clone(&self.0.session.link);
-        self.0.session.gateway.spawn(async move {
-            let mut inboxes = link.inboxes.lock().await;
-            *inboxes -= 1;
-            if *inboxes == 0 {
-                // A session that has ended gets no messages either.
-                let _ = link
-                    .owner
-                    .client()
-                    .set_presence(&Presence::available().priority(NOT_READING))
-                    .await;
-            }
-        });
-    }
-}
-
 impl Message {
-    fn read(stanza: Stanza) -> Option<Self> {
-        let root = stanza.root_element().ok()?;
+    /// `root` is the stanza as an element.
+    pub(crate) fn read(stanza: Stanza, root: &Element) -> Option<Self> {
         let payload = match (root.child("payload", payload::NS), root.child("body", CLIENT)) {
             (Some(element), _) => Payload::from_element(element),
             (None, Some(body)) => Payload::text(body.text()),
@@ -168,6 +125,7 @@ fn is_annotation(element: &Element) -> bool {
     [
         CLIENT,
         delay::NS,
+        offline::NS,
         chat_states,
         "urn:xmpp:sid:0",
         "urn:xmpp:hints",

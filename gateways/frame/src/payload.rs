@@ -1,6 +1,6 @@
 //! Payloads and values, as gateways see pubsub items.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use heronry_client::{pubsub::Item, xml::Element};
@@ -77,17 +77,22 @@ impl Payload {
         }
     }
 
-    pub(crate) fn to_element(&self, retain: bool, limits: &Limits) -> Result<Element, Error> {
+    pub(crate) fn to_element(&self, retain: bool, expiry: Option<Duration>, limits: &Limits) -> Result<Element, Error> {
         if self.bytes.len() > limits.payload_bytes_max {
             let text = format!("a payload has at most {} bytes", limits.payload_bytes_max);
             return Err(Error::new(ErrorKind::TooLarge, text));
         }
-        let element = payload::Payload {
+        let mut element = payload::Payload {
             retain,
+            expiry: expiry.map(|expiry| expiry.as_millis().div_ceil(1000).try_into().unwrap_or(u32::MAX)),
             properties: self.properties.clone(),
             ..payload::Payload::new(self.bytes.clone(), self.content_type.as_deref())
         }
         .to_element();
+        if retain && self.bytes.is_empty() {
+            // A value of no bytes, and no deletion.
+            element.set_attr("encoding", "base64");
+        }
         check_size(element.to_bytes().len())?;
         Ok(element)
     }
@@ -104,6 +109,12 @@ impl Value {
             position: None,
         }
     }
+}
+
+/// How long the value of a `<payload/>` lasts from its publication.
+pub(crate) fn expiry(element: &Element) -> Option<Duration> {
+    let seconds = element.attr("expiry").filter(|_| element.is("payload", payload::NS))?;
+    Some(Duration::from_secs(seconds.parse::<u32>().ok()?.max(1).into()))
 }
 
 pub(crate) fn check_size(xml_bytes: usize) -> Result<(), Error> {

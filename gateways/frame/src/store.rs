@@ -90,9 +90,20 @@ impl Store {
 
     /// The first `max` records whose keys begin with `prefix`, ordered by key. Not a snapshot.
     pub async fn list<T: DeserializeOwned>(&self, prefix: &str, max: usize) -> Result<Vec<Record<T>>, Error> {
+        self.list_after(prefix, None, max).await
+    }
+
+    /// As [`list`](Self::list), behind the key `after`.
+    pub async fn list_after<T: DeserializeOwned>(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        max: usize,
+    ) -> Result<Vec<Record<T>>, Error> {
+        let start = after.map(|key| self.key(key)).transpose()?.unwrap_or_default();
         let (mut entries, mut more) = (Vec::<Entry>::new(), true);
         while more && entries.len() < max {
-            let after = entries.last().map(|entry| entry.key.clone()).unwrap_or_default();
+            let after = entries.last().map_or(&start, |entry| &entry.key).clone();
             let page = self
                 .ask(Operation::List {
                     prefix: self.key(prefix)?,

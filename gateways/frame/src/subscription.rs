@@ -11,7 +11,7 @@ use heronry_client::pubsub::{Change, Following, Missed, SubscribeOptions, Subscr
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Error, ErrorKind, Loss, Position, Topic, Value, lock, metrics};
+use crate::{Error, ErrorKind, Loss, Position, Topic, Value, lock, metrics, payload::expiry};
 
 /// The broker's subscription to a topic; locked while it is made or ended.
 type Shared = Arc<tokio::sync::Mutex<Option<Subscribed>>>;
@@ -28,6 +28,7 @@ pub struct Subscription {
     queue: mpsc::UnboundedReceiver<Queued>,
     position: Option<Position>,
     missed: u64,
+    expires: Option<SystemTime>,
     _reading: AbortOnDropHandle<Option<()>>,
 }
 
@@ -35,6 +36,7 @@ pub struct Subscription {
 struct Queued {
     value: Value,
     missed: u64,
+    expires: Option<SystemTime>,
     _room: OwnedSemaphorePermit,
 }
 
@@ -96,6 +98,7 @@ impl Topic {
             queue,
             position,
             missed: 0,
+            expires: None,
             _reading: AbortOnDropHandle::new(reading),
         })
     }
@@ -112,17 +115,28 @@ impl Topic {
 impl Subscription {
     /// The next value; `None` when the topic, the right to read it or the session is gone. Cancel safe.
     pub async fn next(&mut self) -> Option<Value> {
-        let queued = self.share.topic.session.while_open(self.queue.recv()).await??;
-        self.position.clone_from(&queued.value.position);
-        self.missed = queued.missed;
-        if self.missed > 0 {
-            let (session, missed) = (&self.share.topic.session, self.missed);
-            let (gateway, account) = (session.gateway.clone(), session.account().clone());
-            session
-                .gateway
-                .spawn(async move { gateway.report_loss(&account, Loss::ItemsEvicted, missed).await });
+        let mut missed = 0;
+        loop {
+            let queued = self.share.topic.session.while_open(self.queue.recv()).await??;
+            self.position.clone_from(&queued.value.position);
+            missed += queued.missed;
+            if queued.missed > 0 {
+                let (session, missed) = (&self.share.topic.session, queued.missed);
+                let (gateway, account) = (session.gateway.clone(), session.account().clone());
+                session
+                    .gateway
+                    .spawn(async move { gateway.report_loss(&account, Loss::ItemsEvicted, missed).await });
+            }
+            if queued.expires.is_none_or(|expires| SystemTime::now() < expires) {
+                (self.missed, self.expires) = (missed, queued.expires);
+                return Some(queued.value);
+            }
         }
-        Some(queued.value)
+    }
+
+    /// When the last value expires. Values that expire while they wait are skipped.
+    pub const fn expires(&self) -> Option<SystemTime> {
+        self.expires
     }
 
     /// How many changes of the topic could not be recovered in the gap that the last value has ended; usually 0.
@@ -141,7 +155,7 @@ impl Reader {
         let bytes_max = bytes_max.clamp(1, u32::MAX as usize);
         let room = Arc::new(Semaphore::new(bytes_max));
         loop {
-            let (value, missed) = self.next().await?;
+            let (value, missed, expires) = self.next().await?;
             if missed > 0 {
                 metrics::limited("queue");
             }
@@ -155,11 +169,18 @@ impl Reader {
                 .acquire_many_owned(bytes.min(bytes_max) as u32)
                 .await
                 .ok()?;
-            queue.send(Queued { value, missed, _room }).ok()?;
+            queue
+                .send(Queued {
+                    value,
+                    missed,
+                    expires,
+                    _room,
+                })
+                .ok()?;
         }
     }
 
-    async fn next(&mut self) -> Option<(Value, u64)> {
+    async fn next(&mut self) -> Option<(Value, u64, Option<SystemTime>)> {
         let item = loop {
             let change = match self.ahead.take() {
                 Some(change) => change,
@@ -187,12 +208,15 @@ impl Reader {
         } else {
             std::mem::take(&mut self.gap.1)
         };
+        let now = SystemTime::now();
+        let expires = item.payload.as_ref().and_then(expiry).map(|expiry| now + expiry);
         Some((
             Value {
                 position,
-                ..Value::of(&self.topic, item, Some(SystemTime::now()))
+                ..Value::of(&self.topic, item, Some(now))
             },
             missed,
+            expires,
         ))
     }
 }

@@ -1,7 +1,7 @@
 //! The operator's rule for callback targets. It is applied to the addresses that are dialed, so a name cannot lead around it.
 
 use std::{
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
 };
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Callbacks, Error, ErrorKind};
 
 /// Loopback, private, shared, link-local, multicast and reserved ranges (RFC 6890), and the IPv6 ranges that embed IPv4 addresses.
-const NOT_PUBLIC: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 \
+pub const NOT_PUBLIC: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 \
     192.168.0.0/16 198.18.0.0/15 224.0.0.0/3 ::/8 2001::/32 2002::/16 fc00::/6";
 
 /// An IP network, written as `192.0.2.0/24` or as a single address.
@@ -57,6 +57,13 @@ impl From<Network> for String {
     }
 }
 
+/// The IPv4 address that an address in NAT64's well-known prefix stands for (RFC 6052 §2.1).
+pub fn behind_nat64(address: IpAddr) -> Option<Ipv4Addr> {
+    let IpAddr::V6(address) = address else { return None };
+    let bits = address.to_bits();
+    (bits >> 32 == 0x64_ff9b << 64).then(|| Ipv4Addr::from_bits(bits as u32))
+}
+
 pub(crate) fn not_public() -> Vec<Network> {
     NOT_PUBLIC
         .split(' ')
@@ -85,7 +92,12 @@ impl Targets {
     }
 
     fn permits(&self, address: IpAddr) -> bool {
-        let is_in = |networks: &[Network]| networks.iter().any(|network| network.contains(address));
+        let has = |network: &Network| match behind_nat64(address) {
+            // A network that holds the whole prefix says nothing about the host behind it.
+            Some(host) => network.contains(host.into()) || (network.0.prefix_len() > 96 && network.contains(address)),
+            None => network.contains(address),
+        };
+        let is_in = |networks: &[Network]| networks.iter().any(has);
         is_in(&self.allow) || !is_in(&self.deny)
     }
 }
@@ -110,5 +122,17 @@ mod tests {
         let permits = |address: &str| Targets::of(&config).permits(address.parse().unwrap());
         assert_eq!(["127.0.0.7", "192.0.2.1", "2001:db8::1"].map(permits), [true; 3]);
         assert_eq!(["127.0.0.8", "::ffff:127.0.0.8", "::1"].map(permits), [false; 3]);
+    }
+
+    #[test]
+    fn an_address_behind_nat64_is_judged_as_its_ipv4_address() {
+        for allow in ["127.0.0.7", "64:ff9b::/96"] {
+            let targets = Targets::of(&Callbacks {
+                allow: vec![allow.parse().unwrap()],
+                ..Callbacks::default()
+            });
+            let permits = |address: &str| targets.permits(address.parse().unwrap());
+            assert_eq!(["64:ff9b::192.0.2.1", "64:ff9b::10.0.0.1"].map(permits), [true, false]);
+        }
     }
 }

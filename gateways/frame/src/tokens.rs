@@ -1,4 +1,4 @@
-//! Tokens and pre-shared keys. A token names a record in its account, which holds a [`Grant`]; revoking it deletes the record.
+//! Tokens. A token names a record in its account, which holds a [`Grant`]; revoking it deletes the record.
 
 use std::{
     net::IpAddr,
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Credentials, Error, ErrorKind, Gateway, Grant, Secret, Session, Store, lock, random_id};
+use crate::{Error, ErrorKind, Gateway, Grant, Secret, Session, Store, lock, psk::Listed, random_id};
 
 const PREFIX: &str = "heronry.";
 const ID_DIGITS: usize = 12;
@@ -25,9 +25,9 @@ pub struct NewToken {
     pub id: String,
     /// The bearer token.
     pub token: String,
-    /// The same right for DTLS: the PSK identity, `ID:ACCOUNT`.
+    /// The same right for DTLS: the PSK identity, of at most 32 bytes.
     pub psk_identity: String,
-    /// The pre-shared key: these 32 ASCII characters.
+    /// The pre-shared key: these 16 ASCII characters. Empty if the device has brought its own.
     pub psk_key: String,
     /// When it expires.
     pub expires: Option<SystemTime>,
@@ -46,25 +46,19 @@ pub struct TokenInfo {
     pub expires: Option<SystemTime>,
 }
 
-/// The pre-shared key of a DTLS identity.
-#[derive(Clone)]
-pub struct Psk {
-    /// The key that the client has to prove.
-    pub key: Vec<u8>,
-    /// What to log in with once it has done so.
-    pub credentials: Credentials,
-}
-
 #[derive(Serialize, Deserialize)]
-struct Stored {
+pub(crate) struct Stored {
     info: TokenInfo,
     grant: Grant,
+    /// Present if the PSK identity does not name the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) psk: Option<Listed>,
 }
 
 /// The public part of `heronry.ACCOUNT.ID.SIGNATURE`.
 pub(crate) struct Token {
-    account: BareJid,
-    id: String,
+    pub(crate) account: BareJid,
+    pub(crate) id: String,
 }
 
 /// How long a session that a token has opened lasts.
@@ -81,6 +75,19 @@ impl Session {
     /// # Errors
     /// `Forbidden` in a session that a token has opened, and at `tokens_per_account_max`.
     pub async fn create_token(&self, label: &str, lifetime: Option<Duration>) -> Result<NewToken, Error> {
+        self.create_token_with(label, lifetime, None).await
+    }
+
+    /// As [`create_token`](Self::create_token); `psk` is the identity and key that a device has already.
+    ///
+    /// # Errors
+    /// Also `BadRequest` for an identity or key of a wrong size, and `Conflict` if another token has the identity.
+    pub async fn create_token_with(
+        &self,
+        label: &str,
+        lifetime: Option<Duration>,
+        psk: Option<(&str, &[u8])>,
+    ) -> Result<NewToken, Error> {
         if self.token.is_some() {
             return Err(Error::new(
                 ErrorKind::Forbidden,
@@ -105,19 +112,30 @@ impl Session {
             created,
             expires,
         };
-        let stored = Stored {
-            info,
-            grant: self.grant(),
-        };
-        self.gateway.tokens_of(self.account()).create(&id, &stored).await?;
         let token = Token {
             account: self.account().clone(),
             id,
         };
+        let (psk_identity, psk_key, psk) = self.gateway.new_psk(&token, psk)?;
+        let stored = Stored {
+            info,
+            grant: self.grant(),
+            psk,
+        };
+        self.gateway
+            .tokens_of(self.account())
+            .create(&token.id, &stored)
+            .await?;
+        if stored.psk.is_some()
+            && let Err(error) = self.gateway.list_identity(&psk_identity, &token).await
+        {
+            self.gateway.tokens_of(self.account()).delete(&token.id).await?;
+            return Err(error);
+        }
         Ok(NewToken {
             token: token.bearer(self.gateway.secret()),
-            psk_identity: format!("{}:{}", token.id, token.account),
-            psk_key: token.sign(self.gateway.secret(), "psk"),
+            psk_identity,
+            psk_key,
             id: token.id,
             expires,
         })
@@ -130,9 +148,10 @@ impl Session {
         // The session lives, so no record is of a later password than its keys.
         self.link.ping().await?;
         let mut valid = Vec::new();
-        for Stored { info, grant } in records.into_iter().map(|record| record.value) {
+        for Stored { info, grant, psk } in records.into_iter().map(|record| record.value) {
             if !self.is_current(&grant) || has_passed(info.expires) {
                 store.delete(&info.id).await?;
+                self.gateway.unlist_identity(psk).await?;
             } else {
                 valid.push(info);
             }
@@ -145,10 +164,12 @@ impl Session {
     /// # Errors
     /// `NotFound` when the account has no such token.
     pub async fn revoke_token(&self, id: &str) -> Result<(), Error> {
-        if !self.gateway.tokens_of(self.account()).delete(id).await? {
-            return Err(Error::new(ErrorKind::NotFound, "there is no such token"));
-        }
-        self.gateway.announce_revocation(self.account(), id).await
+        let store = self.gateway.tokens_of(self.account());
+        let record = store.get::<Stored>(id).await?;
+        let record = record.ok_or_else(|| Error::new(ErrorKind::NotFound, "there is no such token"))?;
+        store.delete(id).await?;
+        self.gateway.announce_revocation(self.account(), id).await?;
+        self.gateway.unlist_identity(record.value.psk).await
     }
 
     /// The token that has opened the session.
@@ -162,26 +183,6 @@ impl Session {
 }
 
 impl Gateway {
-    /// The key of a PSK identity (RFC 4279).
-    ///
-    /// # Errors
-    /// `Unauthorized` unless the identity names a token that is neither revoked nor expired.
-    pub async fn psk(&self, identity: &str) -> Result<Psk, Error> {
-        let psk = self.derive_psk(identity).ok_or_else(Error::unauthorized)?;
-        self.stored_token(&self.token_of(identity).ok_or_else(Error::unauthorized)?)
-            .await?;
-        Ok(psk)
-    }
-
-    /// As [`psk`](Self::psk) without asking the broker, for a handshake that cannot wait. A revoked token then fails at the login.
-    pub fn derive_psk(&self, identity: &str) -> Option<Psk> {
-        let token = self.token_of(identity)?;
-        Some(Psk {
-            key: token.sign(self.secret(), "psk").into_bytes(),
-            credentials: Credentials::token(token.bearer(self.secret())),
-        })
-    }
-
     pub(crate) async fn login_with_token(&self, text: &str, peer: Option<IpAddr>) -> Result<Session, Error> {
         let token = Token::parse(text)
             .filter(|token| token.bearer(self.secret()).as_bytes().ct_eq(text.as_bytes()).into())
@@ -215,17 +216,15 @@ impl Gateway {
         }
     }
 
-    fn token_of(&self, psk_identity: &str) -> Option<Token> {
-        let (id, account) = psk_identity.split_once(':')?;
-        Token::new(self.account(account).ok()?, id)
+    async fn stored_token(&self, token: &Token) -> Result<Stored, Error> {
+        self.valid_token(token).await?.ok_or_else(Error::unauthorized)
     }
 
-    async fn stored_token(&self, token: &Token) -> Result<Stored, Error> {
+    /// The record of a token that is neither revoked nor expired.
+    pub(crate) async fn valid_token(&self, token: &Token) -> Result<Option<Stored>, Error> {
         let record = self.tokens_of(&token.account).get::<Stored>(&token.id).await?;
         let stored = record.map(|record| record.value);
-        stored
-            .filter(|stored| !has_passed(stored.info.expires))
-            .ok_or_else(Error::unauthorized)
+        Ok(stored.filter(|stored| !has_passed(stored.info.expires)))
     }
 
     fn tokens_of(&self, account: &BareJid) -> Store {
@@ -241,7 +240,7 @@ impl Token {
         Self::new(BareJid::parse(&account).ok()?, rest.split_once('.')?.0)
     }
 
-    fn new(account: BareJid, id: &str) -> Option<Self> {
+    pub(crate) fn new(account: BareJid, id: &str) -> Option<Self> {
         let is_id = id.len() == ID_DIGITS && id.bytes().all(|digit| digit.is_ascii_hexdigit());
         is_id.then(|| Self {
             account,
@@ -249,12 +248,12 @@ impl Token {
         })
     }
 
-    fn bearer(&self, secret: &Secret) -> String {
+    pub(crate) fn bearer(&self, secret: &Secret) -> String {
         let account = URL_SAFE_NO_PAD.encode(self.account.as_str());
         format!("{PREFIX}{account}.{}.{}", self.id, self.sign(secret, "token"))
     }
 
-    fn sign(&self, secret: &Secret, purpose: &str) -> String {
+    pub(crate) fn sign(&self, secret: &Secret, purpose: &str) -> String {
         secret.sign(purpose, &[self.account.as_str().as_bytes(), self.id.as_bytes()])
     }
 }

@@ -1,6 +1,6 @@
 //! Topics: the pubsub nodes of an account's domain.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use heronry_client::{
     jid::BareJid,
@@ -20,6 +20,7 @@ const TIMED_MAX: usize = 100;
 pub struct Topic {
     pub(crate) session: Session,
     node: Node,
+    expiry: Option<Duration>,
 }
 
 impl Session {
@@ -38,6 +39,7 @@ impl Session {
         Ok(Topic {
             node: self.service()?.node(name),
             session: self.clone(),
+            expiry: None,
         })
     }
 
@@ -86,6 +88,12 @@ impl Topic {
         &self.node
     }
 
+    /// Values that are published through the result are gone for all readers after `expiry`, rounded up to seconds.
+    #[must_use]
+    pub fn expiring(self, expiry: Option<Duration>) -> Self {
+        Self { expiry, ..self }
+    }
+
     /// Publishes a retained value, and returns its id once it is quorum-durable.
     pub async fn publish(&self, payload: &Payload) -> Result<String, Error> {
         let id = random_id();
@@ -101,11 +109,14 @@ impl Topic {
     /// As [`publish_as`](Self::publish_as); `retain` says whether new MQTT subscribers get the value.
     pub async fn publish_with(&self, id: &str, payload: &Payload, retain: bool) -> Result<(), Error> {
         check_name("an id", id, NAME_BYTES_MAX)?;
-        let item = Item::named(id, payload.to_element(retain, self.session.gateway.limits())?);
+        let item = Item::named(
+            id,
+            payload.to_element(retain, self.expiry, self.session.gateway.limits())?,
+        );
         Ok(self.node.publish(&item).await?)
     }
 
-    /// The value that was published last.
+    /// The value that was published last; `None` also if that has expired or was deleted, and none is retained.
     pub async fn latest(&self) -> Result<Option<Value>, Error> {
         self.one(&ItemsQuery::newest(1), 1).await
     }

@@ -9,6 +9,15 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 /// The extension of a key's schema that says, for people, what is expected.
 pub const EXPECTED: &str = "x-expected";
 
+/// Reads a key that holds a secret.
+///
+/// # Errors
+/// The value is no text.
+pub fn secret<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<crate::SecretText>, D::Error> {
+    let text: Option<String> = serde::Deserialize::deserialize(deserializer)?;
+    Ok(text.map(Into::into))
+}
+
 /// A type that exists only to describe text with a certain form in the schema.
 macro_rules! described {
     ($(#[$doc:meta])* $name:ident, $expected:expr) => {

@@ -6,6 +6,7 @@ mod config;
 mod cors;
 mod devices;
 mod event;
+mod inbox;
 mod pages;
 mod problem;
 mod request;
@@ -69,6 +70,7 @@ fn router(api: Api) -> Router {
         .route("/v1/topics/{*topic}", topic)
         .route("/v1/history/{*topic}", get(topics::history))
         .route("/v1/events", get(stream::open))
+        .route("/v1/inbox/{receipt}", delete(inbox::accept))
         .route("/v1/messages/{*jid}", post(devices::send))
         .route("/v1/things/{jid}", get(devices::read).patch(devices::set))
         .route("/v1/things/{jid}/commands/{name}", post(devices::execute))

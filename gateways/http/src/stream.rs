@@ -1,6 +1,7 @@
-//! `/v1/events`: server-sent events. An event's id lists the position of each topic, so a client resumes at any gateway process.
+//! `/v1/events`: server-sent events. An event's id lists the position of each topic and then, after `;`, the messages
+//! that wait to be accepted. So a client resumes at any gateway process.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, ops::RangeInclusive};
 
 use axum::{
     http::{HeaderMap, Uri},
@@ -19,25 +20,47 @@ use serde_json::json;
 
 use crate::{
     event::{self, Event, TOPICS_MAX},
+    inbox::Reader,
     problem::{Answer, Problem},
     request::{Caller, Query},
 };
 
-/// An event; for a value also the number of its topic and the position there.
-type Update = (Event, Option<(usize, Position)>);
+/// An event, and how it changes the stream's id.
+type Update = (Event, Option<Progress>);
+
+enum Progress {
+    /// The number of a topic, and the position there.
+    Topic(usize, Position),
+    Messages(RangeInclusive<u64>),
+}
+
+/// The id of an event.
+#[derive(Default)]
+struct Id {
+    positions: Vec<Option<Position>>,
+    stamps: Option<RangeInclusive<u64>>,
+}
 
 pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) -> Answer<impl IntoResponse> {
-    let query = Query::of(&uri, &["topic", "messages", "connections"])?;
+    let query = Query::of(&uri, &["topic", "messages", "connections", "accept"])?;
     let (topics, messages, connections) = (query.all("topic"), query.get("messages")?, query.get("connections")?);
     if topics.len() > TOPICS_MAX || (topics.is_empty() && messages != Some(true) && connections != Some(true)) {
         let text = format!("name 1 to {TOPICS_MAX} topics with topic=NAME, or messages=true, or connections=true");
         return Err(Problem::bad_request(text));
     }
-    let (mut sources, mut positions) = (Vec::new(), Vec::new());
-    for (name, after) in topics.iter().zip(last_positions(&headers, topics.len())?) {
+    let is_explicit = match query.all("accept")[..] {
+        [] => false,
+        ["explicit"] => true,
+        _ => return Err(Problem::bad_request("parameter `accept` can only be `explicit`")),
+    };
+    let (mut sources, mut id, last) = (Vec::new(), Id::default(), Id::last(&headers, topics.len())?);
+    for (name, after) in topics.iter().zip(last.positions) {
         let subscription = subscribe(&session, name, after).await?;
-        positions.push(subscription.position().map(ToString::to_string).unwrap_or_default());
+        id.positions.push(subscription.position().cloned());
         sources.push(values(sources.len(), subscription));
+    }
+    if let Some(stamps) = last.stamps {
+        session.accept(stamps).await?;
     }
     if connections == Some(true) {
         let events = stream::unfold(session.connections(), |mut events| async move {
@@ -46,15 +69,17 @@ pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) 
         sources.push(events.boxed());
     }
     if messages == Some(true) {
-        let events = stream::unfold(session.messages().await?, |mut inbox| async move {
-            Some(((event::message(&inbox.next().await?), None), inbox))
+        let reader = Reader::new(session.messages().await?, is_explicit);
+        let events = stream::unfold(reader, |mut reader| async move {
+            let (event, stamps) = reader.next().await?;
+            Some(((event, stamps.map(Progress::Messages)), reader))
         });
         sources.push(events.boxed());
     }
     let first = (json!({"type": "ready", "jid": session.jid().as_str()}), None);
     let events = stream::iter([first])
         .chain(merge(sources))
-        .map(move |update| Ok::<_, Infallible>(encode(update, &mut positions)));
+        .map(move |update| Ok::<_, Infallible>(encode(update, &mut id)));
     Ok((
         [("x-accel-buffering", "no")],
         Sse::new(events).keep_alive(KeepAlive::default()),
@@ -74,7 +99,10 @@ fn values(number: usize, subscription: Subscription) -> BoxStream<'static, Updat
     stream::unfold(subscription, move |mut subscription| async move {
         let value = subscription.next().await?;
         Some((
-            (event::value(&value), value.position.map(|position| (number, position))),
+            (
+                event::value(&value),
+                value.position.map(|position| Progress::Topic(number, position)),
+            ),
             subscription,
         ))
     })
@@ -89,25 +117,48 @@ fn merge(sources: Vec<BoxStream<'static, Update>>) -> BoxStream<'static, Update>
     stream::select_all(marked).scan((), |(), update| ready(update)).boxed()
 }
 
-fn encode((event, moved): Update, positions: &mut [String]) -> sse::Event {
-    if let Some((number, position)) = moved {
-        positions[number] = position.to_string();
+fn encode((event, progress): Update, id: &mut Id) -> sse::Event {
+    match progress {
+        Some(Progress::Topic(number, position)) => id.positions[number] = Some(position),
+        Some(Progress::Messages(stamps)) => id.stamps = Some(stamps),
+        None => {}
     }
     let name = event["type"].as_str().unwrap_or_default();
-    sse::Event::default()
-        .event(name)
-        .id(positions.join(","))
-        .data(event.to_string())
+    sse::Event::default().event(name).id(id.text()).data(event.to_string())
 }
 
-fn last_positions(headers: &HeaderMap, topics: usize) -> Answer<Vec<Option<Position>>> {
-    let Some(id) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
-        return Ok(vec![None; topics]);
-    };
-    let position = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose().ok();
-    id.to_str()
-        .ok()
-        .and_then(|id| id.split(',').map(position).collect::<Option<Vec<_>>>())
-        .filter(|positions| positions.len() == topics)
-        .ok_or_else(|| Problem::bad_request("Last-Event-ID is not from a stream of these topics"))
+impl Id {
+    fn last(headers: &HeaderMap, topics: usize) -> Answer<Self> {
+        let Some(text) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
+            return Ok(Self {
+                positions: vec![None; topics],
+                stamps: None,
+            });
+        };
+        let id = text.to_str().ok().and_then(|text| Self::parse(text, topics));
+        id.ok_or_else(|| Problem::bad_request("Last-Event-ID is not from a stream of these topics"))
+    }
+
+    fn parse(text: &str, topics: usize) -> Option<Self> {
+        let (positions, stamps) = match text.split_once(';') {
+            Some((positions, stamps)) => {
+                let (first, last) = stamps.split_once('-')?;
+                (positions, Some(first.parse().ok()?..=last.parse().ok()?))
+            }
+            None => (text, None),
+        };
+        let position = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose().ok();
+        let positions = positions.split(',').filter(|_| topics > 0 || !positions.is_empty());
+        let positions = positions.map(position).collect::<Option<Vec<_>>>()?;
+        (positions.len() == topics).then_some(Self { positions, stamps })
+    }
+
+    fn text(&self) -> String {
+        let text = |position: &Option<Position>| position.as_ref().map(ToString::to_string).unwrap_or_default();
+        let positions = self.positions.iter().map(text).collect::<Vec<_>>().join(",");
+        match &self.stamps {
+            Some(stamps) => format!("{positions};{}-{}", stamps.start(), stamps.end()),
+            None => positions,
+        }
+    }
 }

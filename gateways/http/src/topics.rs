@@ -39,13 +39,14 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     body: Bytes,
 ) -> Answer {
-    let query = Query::of(&uri, &["id", "retain"])?;
+    let query = Query::of(&uri, &["id", "retain", "expires_in"])?;
     let (id, retain) = (
         query.get("id")?.unwrap_or_else(random_id),
         query.get("retain")?.unwrap_or(true),
     );
     session
         .topic(&name)?
+        .expiring(query.get("expires_in")?.map(Duration::from_secs))
         .publish_with(&id, &payload(&headers, body)?, retain)
         .await?;
     Ok(Json(json!({"id": id})))

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use heronry_gateway::units;
+use heronry_gateway::{SecretText, units};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,13 +43,15 @@ pub struct Remote {
     /// The name of the gateway's application there. The oneM2M originator is this name with a `C` in front.
     pub application: String,
     /// The value of the `Authorization` header, if it needs one. `heronry config show` leaves it out.
-    #[serde(skip_serializing)]
-    pub credentials: Option<String>,
+    #[serde(skip_serializing, deserialize_with = "units::secret")]
+    #[schemars(with = "Option<String>")]
+    pub credentials: Option<SecretText>,
     /// The local account that reads exported topics and publishes imported values.
     pub account: String,
     /// That account's password, or one of its tokens. `heronry config show` leaves it out.
-    #[serde(skip_serializing)]
-    pub password: Option<String>,
+    #[serde(skip_serializing, deserialize_with = "units::secret")]
+    #[schemars(with = "Option<String>")]
+    pub password: Option<SecretText>,
     /// Topics whose new values become content instances there.
     pub export: Vec<String>,
     /// Containers there, as paths below `url`, whose new content instances are published to the topic `NAME/PATH`.
@@ -148,6 +150,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn debug_shows_no_secret() {
+        let remote = json!({ "remote": { "password": "wherefore", "credentials": "Bearer wherefore" } });
+        let config: Config = serde_json::from_value(remote).unwrap();
+        assert_eq!(config.remote.password, Some("wherefore".into()));
+        assert!(!format!("{config:?}").contains("wherefore"));
+    }
 
     #[test]
     fn a_mistake_names_its_key() {

@@ -134,6 +134,21 @@ impl Request {
     }
 }
 
+#[cfg(test)]
+impl Request {
+    /// A POST of a body to a path with a query.
+    pub(crate) fn post(uri: &Uri, content_type: &'static str, body: Vec<u8>) -> Self {
+        Self {
+            method: Method::POST,
+            body: body.into(),
+            segments: segments(uri.path()),
+            query: server::query(uri),
+            headers: HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(content_type))]),
+            peer: Peer([127, 0, 0, 1].into()),
+        }
+    }
+}
+
 pub(crate) fn number<T: FromStr>(name: &str, text: &str) -> Result<T> {
     text.trim()
         .parse()

@@ -7,6 +7,8 @@
 mod config;
 mod etsi;
 mod fan_out;
+#[cfg(test)]
+mod fuzz;
 mod http;
 mod onem2m;
 mod remote;
@@ -29,6 +31,7 @@ struct Service {
     jobs: OnceLock<Jobs<String>>,
     /// Bounds the notifications of changes that are being delivered.
     announcements: Arc<Semaphore>,
+    bookmarks: tree::Bookmarks,
 }
 
 impl Service {
@@ -54,6 +57,7 @@ pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError>
         gateway: gateway.clone(),
         jobs: OnceLock::new(),
         announcements: Arc::new(Semaphore::new(tree::ANNOUNCEMENTS_MAX)),
+        bookmarks: tree::Bookmarks::default(),
     });
     let router = Router::new().fallback(http::handle).with_state(service.clone());
     gateway.serve("gateway.onem2m.listen", &config.listen, false, router.clone())?;

@@ -181,7 +181,7 @@ impl Bridge {
     /// Creates a resource unless it exists. `BadRequest` means that a retry would not help.
     async fn ensure(&self, mut request: Outgoing) -> Result<()> {
         if let Some(credentials) = &self.remote().credentials {
-            request = request.header("authorization", credentials);
+            request = request.header("authorization", credentials.expose());
         }
         let result = self
             .service
@@ -218,7 +218,7 @@ impl Bridge {
         self.service
             .gateway
             .login(
-                &Credentials::password(account, password.as_deref().unwrap_or_default()),
+                &Credentials::password(account, password.as_ref().map_or("", |password| password.expose())),
                 None,
             )
             .await

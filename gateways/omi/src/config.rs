@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use heronry_gateway::{StartError, component, units};
+use heronry_gateway::{SecretText, StartError, component, units};
 use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,8 +22,9 @@ pub struct Config {
     /// The gateway's XMPP address, such as `omi.example.org`. Unset, there is no O-MI over XMPP.
     pub component: Option<String>,
     /// Its secret in `component.secrets`. `heronry config show` leaves it out.
-    #[serde(skip_serializing)]
-    pub component_secret: Option<String>,
+    #[serde(skip_serializing, deserialize_with = "units::secret")]
+    #[schemars(with = "Option<String>")]
+    pub component_secret: Option<SecretText>,
     /// The host and port of `component.listen`.
     pub component_server: String,
     /// Whose requests are piggy-backed to a device: `domain` (accounts of its domain and its contacts) or `contacts` (accounts that may see its
@@ -96,8 +97,10 @@ impl Config {
             domain: BareJid::new(None, name).map_err(|_| invalid("must be a domain name"))?,
             secret: self
                 .component_secret
-                .clone()
-                .ok_or_else(|| invalid("needs gateway.omi.component_secret"))?,
+                .as_ref()
+                .ok_or_else(|| invalid("needs gateway.omi.component_secret"))?
+                .expose()
+                .to_owned(),
             server: self.component_server.clone(),
         }))
     }

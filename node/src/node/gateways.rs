@@ -27,11 +27,16 @@ impl Drop for GatewayPart {
 }
 
 impl Node {
-    /// The TCP listeners of the gateways in this process, each with its configuration key.
+    /// The TCP listeners of the gateways in this process and the edge's for them, each with its configuration key.
     pub fn gateways(&self) -> Vec<(&'static str, SocketAddr)> {
         let running = self.running();
-        let part = running.as_ref().and_then(|running| running.gateways.as_ref());
-        part.map(|part| part.frame.listening()).unwrap_or_default()
+        let listening = running.as_ref().and_then(|running| {
+            let mut listening = running.gateways.as_ref()?.frame.listening();
+            let own = running.listeners.addresses(Begins::Gateway);
+            listening.extend(own.first().map(|own| ("gateway.accept_own", *own)));
+            Some(listening)
+        });
+        listening.unwrap_or_default()
     }
 
     /// To be called when the edge listens.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use coap_lite::{CoapOption, Packet, RequestType};
-use heronry_gateway::{ErrorKind, Inbox, Message, Payload, Protocol, Session};
+use heronry_gateway::{Delivery, ErrorKind, Inbox, Payload, Protocol, Session};
 use serde_json::{Value, json};
 use tokio::{
     sync::{oneshot, watch},
@@ -82,8 +82,8 @@ impl Device {
             }
             tokio::select! {
                 Ok(()) = updates.changed() => {}
-                message = commands.next() => match message {
-                    Some(message) => Box::pin(self.answer(message)).await,
+                delivery = commands.take() => match delivery {
+                    Some(delivery) => Box::pin(self.answer(delivery)).await,
                     None => return,
                 },
             }
@@ -118,7 +118,9 @@ impl Device {
         }
     }
 
-    async fn answer(&mut self, message: Message) {
+    /// A command is accepted when its result is sent. Other messages stay for the account's other readers.
+    async fn answer(&mut self, delivery: Delivery) {
+        let message = &delivery.message;
         let json = serde_json::from_slice::<Value>(&message.payload.bytes).ok();
         let Some(json) = json.filter(|json| json.get("op").is_some()) else {
             return;
@@ -134,7 +136,8 @@ impl Device {
                 ))
             };
         let result = command::result(&json, &response.unwrap_or_else(Failure::into_response));
-        let sent = self.context.session.send(message.from, &result).await;
+        let sent = self.context.session.send(message.from.clone(), &result).await;
+        delivery.accept();
         self.context.report(sent.map(drop).map_err(Failure::from));
     }
 

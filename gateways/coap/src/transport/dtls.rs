@@ -3,15 +3,18 @@
 use std::{cell::Cell, mem, panic::AssertUnwindSafe, sync::Arc, time::Instant};
 
 use dimpl::{Output, PskResolver};
-use heronry_gateway::{Credentials, Gateway, StartError};
+use heronry_gateway::{Credentials, Gateway, Psk, StartError};
 
 const HANDSHAKE: u8 = 22;
 const APPLICATION_DATA: u8 = 23;
 const CLIENT_HELLO: u8 = 1;
+const CLIENT_KEY_EXCHANGE: u8 = 16;
 /// Room for a block of 1024 bytes and its options in one record.
 const MTU: usize = 1400;
 
 thread_local! {
+    /// The identity and key of the association that is being driven: dimpl's resolver is shared, and cannot wait.
+    static OFFERED: Cell<Option<(Vec<u8>, Psk)>> = const { Cell::new(None) };
     /// Whose key dimpl has just asked for. It does not tell the identity of a client in any other way.
     static CLAIMED: Cell<Option<Credentials>> = const { Cell::new(None) };
 }
@@ -20,7 +23,10 @@ struct Keys(AssertUnwindSafe<Gateway>);
 
 impl PskResolver for Keys {
     fn resolve(&self, identity: &[u8]) -> Option<Vec<u8>> {
-        let psk = self.0.derive_psk(str::from_utf8(identity).ok()?)?;
+        let psk = match OFFERED.take() {
+            Some((offered, psk)) if offered == identity => psk,
+            _ => self.0.derive_psk(str::from_utf8(identity).ok()?)?,
+        };
         CLAIMED.set(Some(psk.credentials));
         Some(psk.key)
     }
@@ -58,6 +64,9 @@ struct Pending {
 struct Association {
     engine: dimpl::Dtls,
     client_random: [u8; 32],
+    /// Whether the key of its identity was looked up. That is done once.
+    is_looked_up: bool,
+    offered: Option<(Vec<u8>, Psk)>,
     /// Not proved until the handshake is complete.
     claimed: Option<Credentials>,
     connected: bool,
@@ -71,6 +80,17 @@ impl Dtls {
             established: None,
             handshake: None,
             pending: Pending::default(),
+        }
+    }
+
+    /// Asks the broker for the key, if the datagram names the identity of a handshake. To be called before [`Self::receive`].
+    pub(super) async fn look_up_key(&mut self, datagram: &[u8], gateway: &Gateway) {
+        if let Some(handshake) = self.handshake.as_mut().filter(|handshake| !handshake.is_looked_up)
+            && let Some(identity) = psk_identity(datagram)
+        {
+            handshake.is_looked_up = true;
+            let psk = Box::pin(gateway.psk(identity)).await;
+            handshake.offered = psk.ok().map(|psk| (identity.into(), psk));
         }
     }
 
@@ -135,6 +155,8 @@ impl Association {
         Box::new(Self {
             engine,
             client_random,
+            is_looked_up: false,
+            offered: None,
             claimed: None,
             connected: false,
             deadline: now,
@@ -151,7 +173,9 @@ impl Pending {
     ) {
         let Some(association) = slot else { return };
         CLAIMED.set(None);
+        OFFERED.set(association.offered.take());
         let result = step(&mut association.engine);
+        association.offered = OFFERED.take();
         if let Some(credentials) = CLAIMED.take() {
             association.claimed = Some(credentials);
         }
@@ -191,4 +215,17 @@ pub(super) fn client_random(datagram: &[u8]) -> Option<[u8; 32]> {
     let (epoch, fragment_offset) = (&record[3..5], &message[6..9]);
     let is_hello = record[0] == HANDSHAKE && epoch == [0; 2] && message[0] == CLIENT_HELLO && fragment_offset == [0; 3];
     hello.get(2..)?.first_chunk().copied().filter(|_| is_hello)
+}
+
+/// The identity in a ClientKeyExchange among the records of a datagram (RFC 4279 §2), unless that is fragmented.
+pub(super) fn psk_identity(mut datagram: &[u8]) -> Option<&str> {
+    loop {
+        let (record, rest) = datagram.split_first_chunk::<13>()?;
+        let (content, rest) = rest.split_at_checked(u16::from_be_bytes([record[11], record[12]]).into())?;
+        if record[0] == HANDSHAKE && record[3..5] == [0; 2] && content.first() == Some(&CLIENT_KEY_EXCHANGE) {
+            let (length, identity) = content.get(12..)?.split_first_chunk()?;
+            return str::from_utf8(identity.get(..u16::from_be_bytes(*length).into())?).ok();
+        }
+        datagram = rest;
+    }
 }

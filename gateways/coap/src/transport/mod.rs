@@ -2,7 +2,10 @@
 
 mod dtls;
 mod framing;
+#[cfg(test)]
+mod fuzz;
 mod reliability;
+mod socket;
 mod tcp;
 mod udp;
 

@@ -1,6 +1,7 @@
 //! TCP and TLS listeners, and the signals of RFC 8323 §5.
 
 use std::{
+    collections::VecDeque,
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -32,6 +33,8 @@ const ABORT: MessageClass = MessageClass::Reserved(0xe5);
 const MAX_MESSAGE_SIZE: CoapOption = CoapOption::Unknown(2);
 /// What a message may have besides its payload.
 const OPTIONS_BYTES_MAX: usize = 2048;
+/// Pings that the client has not answered. One more ends the connection.
+const PINGS_MAX: usize = 1024;
 
 pub(super) fn listen(
     server: &Arc<Server>,
@@ -72,7 +75,8 @@ struct Stream<S> {
     greeted: bool,
     /// Whether the client has finished. What it has requested is still done (§5.5).
     released: bool,
-    ping: Option<oneshot::Sender<()>>,
+    /// Pings without a Pong, oldest first.
+    pings: VecDeque<oneshot::Sender<()>>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream<S> {
@@ -89,7 +93,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream<S> {
             unanswered: 0,
             greeted: false,
             released: false,
-            ping: None,
+            pings: VecDeque::new(),
         }
     }
 
@@ -132,7 +136,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream<S> {
             _ if !self.greeted => return self.abort("the first message must be a CSM").await,
             PING => self.write(packet(PONG).with_token(message.get_token())).await?,
             PONG => {
-                if let Some(ping) = self.ping.take() {
+                if let Some(ping) = self.pings.pop_front() {
                     let _ = ping.send(());
                 }
             }
@@ -154,7 +158,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream<S> {
                 }
             }
             Outbound::Confirmable(message, confirmed) if message.header.code == MessageClass::Empty => {
-                self.ping = Some(confirmed);
+                if self.pings.len() == PINGS_MAX {
+                    return self.abort("pings are not answered").await;
+                }
+                self.pings.push_back(confirmed);
                 self.write(packet(PING)).await?;
             }
             Outbound::Confirmable(message, confirmed) => {

@@ -12,11 +12,12 @@ use std::{
 };
 
 use heronry_gateway::{ErrorKind, Protocol, StartError};
-use tokio::{net::UdpSocket, sync::mpsc, task::JoinSet, time::sleep_until};
+use tokio::{sync::mpsc, task::JoinSet, time::sleep_until};
 
 use super::{
     dtls::{self, Dtls, Event},
     reliability::Reliability,
+    socket::{Ends, Socket},
 };
 use crate::{
     Server,
@@ -35,7 +36,7 @@ pub(super) async fn listen(
     dtls: Option<Arc<dimpl::Config>>,
 ) -> Result<(), StartError> {
     for &address in addresses {
-        let socket = UdpSocket::bind(address)
+        let socket = Socket::bind(address)
             .await
             .map_err(|error| StartError::Listen { key, address, error })?;
         let listener = Listener {
@@ -53,10 +54,10 @@ pub(super) async fn listen(
 
 struct Listener {
     server: Arc<Server>,
-    socket: Arc<UdpSocket>,
+    socket: Arc<Socket>,
     dtls: Option<Arc<dimpl::Config>>,
-    clients: HashMap<SocketAddr, Route>,
-    tasks: JoinSet<SocketAddr>,
+    clients: HashMap<Ends, Route>,
+    tasks: JoinSet<Ends>,
     next_eviction: Instant,
 }
 
@@ -73,30 +74,30 @@ impl Listener {
         let mut buffer = vec![0; usize::from(u16::MAX)];
         loop {
             tokio::select! {
-                received = self.socket.recv_from(&mut buffer) => match received {
-                    Ok((length, address)) => self.route(address, &buffer[..length]),
+                received = self.socket.receive(&mut buffer) => match received {
+                    Ok((length, ends)) => self.route(ends, &buffer[..length]),
                     Err(error) => tracing::debug!(%error, "cannot receive a CoAP datagram"),
                 },
-                Some(Ok(address)) = self.tasks.join_next() => {
-                    if !self.knows(address) {
-                        self.clients.remove(&address);
+                Some(Ok(ends)) = self.tasks.join_next() => {
+                    if !self.knows(ends) {
+                        self.clients.remove(&ends);
                     }
                 }
             }
         }
     }
 
-    fn knows(&self, address: SocketAddr) -> bool {
+    fn knows(&self, ends: Ends) -> bool {
         self.clients
-            .get(&address)
+            .get(&ends)
             .is_some_and(|client| !client.datagrams.is_closed())
     }
 
-    fn route(&mut self, address: SocketAddr, datagram: &[u8]) {
-        if !self.knows(address) && self.is_opening(datagram) {
-            self.admit(address);
+    fn route(&mut self, ends: Ends, datagram: &[u8]) {
+        if !self.knows(ends) && self.is_opening(datagram) {
+            self.admit(ends);
         }
-        if let Some(client) = self.clients.get_mut(&address) {
+        if let Some(client) = self.clients.get_mut(&ends) {
             client.last_seen = Instant::now();
             let _ = client.datagrams.try_send(datagram.into());
         }
@@ -119,10 +120,10 @@ impl Listener {
                 .clients
                 .iter()
                 .filter(|(_, route)| !route.stateful.load(Ordering::Relaxed));
-            let mut stateless: Vec<_> = stateless.map(|(address, route)| (route.last_seen, *address)).collect();
+            let mut stateless: Vec<_> = stateless.map(|(ends, route)| (route.last_seen, *ends)).collect();
             stateless.sort_unstable();
-            for (_, address) in &stateless[..stateless.len().div_ceil(2)] {
-                self.clients.remove(address);
+            for (_, ends) in &stateless[..stateless.len().div_ceil(2)] {
+                self.clients.remove(ends);
             }
             if stateless.len() <= clients_max / 100 {
                 self.next_eviction = now + EVICTION_PAUSE;
@@ -131,7 +132,7 @@ impl Listener {
         self.clients.len() < clients_max
     }
 
-    fn admit(&mut self, address: SocketAddr) {
+    fn admit(&mut self, ends: Ends) {
         if !self.make_room() {
             return self.server.gateway.count(Protocol::Coap, Err(ErrorKind::Busy));
         }
@@ -144,14 +145,14 @@ impl Listener {
         let client = Client {
             server: self.server.clone(),
             socket: self.socket.clone(),
-            address,
+            ends,
             dtls: self.dtls.clone().map(Dtls::new),
             reliability: Reliability::new(),
-            peer: PeerHandle::spawn(&self.server, address.ip(), connection),
+            peer: PeerHandle::spawn(&self.server, ends.client.ip(), connection),
         };
         let stateful = Arc::<AtomicBool>::default();
         self.clients.insert(
-            address,
+            ends,
             Route {
                 datagrams: sender,
                 last_seen: Instant::now(),
@@ -164,20 +165,20 @@ impl Listener {
 
 struct Client {
     server: Arc<Server>,
-    socket: Arc<UdpSocket>,
-    address: SocketAddr,
+    socket: Arc<Socket>,
+    ends: Ends,
     dtls: Option<Dtls>,
     reliability: Reliability,
     peer: PeerHandle,
 }
 
 impl Client {
-    async fn run(mut self, mut datagrams: mpsc::Receiver<Box<[u8]>>, stateful: Arc<AtomicBool>) -> SocketAddr {
+    async fn run(mut self, mut datagrams: mpsc::Receiver<Box<[u8]>>, stateful: Arc<AtomicBool>) -> Ends {
         let mut deadline: Option<Instant> = None;
         loop {
             tokio::select! {
                 datagram = datagrams.recv() => match datagram {
-                    Some(datagram) => self.receive(&datagram),
+                    Some(datagram) => self.receive(&datagram).await,
                     None => break,
                 },
                 outbound = self.peer.outbound() => match outbound {
@@ -196,20 +197,21 @@ impl Client {
             dtls.close();
             self.flush().await;
         }
-        self.address
+        self.ends
     }
 
-    fn receive(&mut self, datagram: &[u8]) {
+    async fn receive(&mut self, datagram: &[u8]) {
         let Some(dtls) = &mut self.dtls else {
             return self.receive_plain(datagram);
         };
+        dtls.look_up_key(datagram, &self.server.gateway).await;
         for event in dtls.receive(datagram) {
             match event {
                 Event::Data(datagram) => self.receive_plain(&datagram),
                 // RFC 7252 §9.1.1: nothing carries over from an earlier DTLS session.
                 Event::Connected(credentials) => {
                     self.reliability = Reliability::new();
-                    self.peer = PeerHandle::spawn(&self.server, self.address.ip(), Connection::Dtls(credentials));
+                    self.peer = PeerHandle::spawn(&self.server, self.ends.client.ip(), Connection::Dtls(credentials));
                 }
             }
         }
@@ -229,8 +231,8 @@ impl Client {
             deadline = deadline.into_iter().chain(dtls.deadline()).min();
         }
         for datagram in datagrams {
-            if let Err(error) = self.socket.send_to(&datagram, self.address).await {
-                tracing::debug!(%error, address = %self.address, "cannot send a CoAP datagram");
+            if let Err(error) = self.socket.send(&datagram, self.ends).await {
+                tracing::debug!(%error, address = %self.ends.client, "cannot send a CoAP datagram");
             }
         }
         deadline

@@ -111,7 +111,7 @@ async fn create(
 ) -> Result<Resource, Failure> {
     if kind == Kind::Instance {
         let (id, content) = attributes::instance(Payload::new(request.body.clone(), request.header("content-type")))?;
-        return tree.publish(parent, id.as_deref(), content).await;
+        return tree.publish(parent, id.as_deref(), content, None).await;
     }
     let given = given(request, singular(kind))?;
     let mut initial = Attributes {

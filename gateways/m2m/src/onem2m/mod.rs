@@ -72,7 +72,7 @@ async fn operate(tree: &Tree, request: &Request, path: &str) -> Result<Answer, F
         (&Method::POST, Some(kind)) => (CREATED, create(tree, request, &target, kind).await?),
         (&Method::POST, None) if target.kind == Kind::Container => {
             for payload in notified(request)? {
-                tree.publish(&target, None, payload).await?;
+                tree.publish(&target, None, payload, None).await?;
             }
             return Ok(Answer::ok());
         }
@@ -110,6 +110,8 @@ async fn create(tree: &Tree, request: &Request, parent: &Resource, kind: Kind) -
     let mut initial = Attributes::default();
     match kind {
         Kind::Instance => {
+            let expires: Option<String> = attributes::typed("et", &given.remove("et").unwrap_or_default())?;
+            let expires = expires.as_deref().map(values::parse_time).transpose()?;
             if let Some(name) = given
                 .keys()
                 .find(|name| !["con", "cnf", "lbl"].contains(&name.as_str()))
@@ -117,7 +119,7 @@ async fn create(tree: &Tree, request: &Request, parent: &Resource, kind: Kind) -
                 return Err(attributes::unknown(name).into());
             }
             return tree
-                .publish(parent, name.as_deref(), values::payload(&given.into())?)
+                .publish(parent, name.as_deref(), values::payload(&given.into())?, expires)
                 .await;
         }
         Kind::Application => initial.originator = Some(new_originator(tree, request).await?),

@@ -15,7 +15,7 @@ use crate::{
     Result,
     http::{Request, number},
     invalid,
-    tree::{Filter, Kind, Resource, Right, Tree},
+    tree::{Filter, Kind, LISTED_MAX, Resource, Right, Tree},
     unless,
 };
 
@@ -66,7 +66,9 @@ pub(super) async fn retrieve(tree: &Tree, request: &Request, resource: &Resource
         }
     };
     let mut answer = Answer::new(OK, Some(content));
-    answer.next_offset = found.truncated.then(|| filter.skip + found.resources.len() + 1);
+    // An empty page would name its own offset.
+    let goes_on = found.truncated && !found.resources.is_empty();
+    answer.next_offset = goes_on.then(|| filter.skip + found.resources.len() + 1);
     Ok(answer)
 }
 
@@ -77,6 +79,10 @@ async fn attributes(tree: &Tree, resource: &Resource) -> Result<Value> {
         && let Some(instances) = unless(&[ErrorKind::TooLarge], tree.instances(resource).await)?
     {
         attributes["cbs"] = instances.iter().map(Resource::size).sum::<usize>().into();
+        // The topic also counts the places of values that have expired or were deleted.
+        if instances.len() < LISTED_MAX {
+            attributes["cni"] = instances.len().into();
+        }
     }
     Ok(attributes)
 }

@@ -42,8 +42,18 @@ impl Catalog {
         self.get(&format!("ae:{originator}")).await
     }
 
-    pub(super) async fn children(&self, path: &str) -> Result<Vec<Resource>> {
-        self.list(&format!("path:{}\0", prefix(path))).await
+    /// Up to `max` children or descendants behind the index key `after`, and the key to go on behind.
+    pub(super) async fn page(
+        &self,
+        path: &str,
+        only_children: bool,
+        after: Option<&str>,
+        max: usize,
+    ) -> Result<(Vec<Resource>, Option<String>)> {
+        let prefix = format!("path:{}{}", prefix(path), if only_children { "\0" } else { "" });
+        let entries = self.index.list_after(&prefix, after, max).await?;
+        let next = entries.get(max - 1).map(|last: &Record<Entry>| last.key.clone());
+        Ok((self.follow_all(entries).await?, next))
     }
 
     pub(super) async fn descendants(&self, path: &str) -> Result<Vec<Resource>> {
@@ -112,8 +122,11 @@ impl Catalog {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Resource>> {
-        let entries = stream::iter(self.index.list(prefix, SEARCHED_MAX).await?);
-        let found: Vec<_> = entries
+        self.follow_all(self.index.list(prefix, SEARCHED_MAX).await?).await
+    }
+
+    async fn follow_all(&self, entries: Vec<Record<Entry>>) -> Result<Vec<Resource>> {
+        let found: Vec<_> = stream::iter(entries)
             .map(|entry| self.follow(entry))
             .buffered(CONCURRENT_READS)
             .try_collect()

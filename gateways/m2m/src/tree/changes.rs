@@ -24,6 +24,7 @@ impl Tree {
         container: &Resource,
         name: Option<&str>,
         payload: Payload,
+        expires: Option<SystemTime>,
     ) -> Result<Resource, Failure> {
         if !container.kind.may_contain(Kind::Instance) {
             return Err(Failure::InvalidChild);
@@ -36,16 +37,20 @@ impl Tree {
         {
             return Err(taken(&id).into());
         }
-        topic.publish_as(&id, &payload).await?;
+        let expiry = expires.map(|time| time.duration_since(SystemTime::now())).transpose();
+        let expiry = expiry.map_err(|_| invalid("the expiration time is in the past"))?;
+        topic.expiring(expiry).publish_as(&id, &payload).await?;
         let (topic, time) = (container.path.clone(), Some(SystemTime::now()));
-        Ok(Resource::instance(Value {
+        let mut instance = Resource::instance(Value {
             topic,
             id,
             payload,
             time,
             publisher: None,
             position: None,
-        }))
+        });
+        instance.attributes.expires = expires;
+        Ok(instance)
     }
 
     /// Creates any other resource. Without policies of its own it gets those of a parent with the same owner.

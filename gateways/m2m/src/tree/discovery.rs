@@ -1,18 +1,32 @@
 //! Discovery: the resources below another that match a filter.
 
-use std::{collections::BTreeMap, ops::Range, time::SystemTime};
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    sync::{Mutex, PoisonError},
+    time::SystemTime,
+};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use heronry_gateway::ErrorKind;
+use heronry_gateway::{Error, ErrorKind};
 
-use super::{CONCURRENT_READS, Kind, LISTED_MAX, Resource, Right, SEARCHED_MAX, Tree, resource::prefix};
+use super::{
+    CONCURRENT_READS, Kind, LISTED_MAX, Resource, Right, Tree,
+    walk::{Cursor, Scope},
+};
 use crate::{Result, unless};
+
+/// Slices of a walk that one request looks at: some 100 000 resources.
+const SLICES_MAX: usize = 1000;
+
+/// Discoveries whose next page a process can find without counting from the first. One more evicts the oldest.
+const BOOKMARKS_MAX: usize = 256;
 
 /// Content that one response collects.
 pub(crate) const CONTENT_BYTES_MAX: usize = 4 << 20;
 
 /// Conditions that must all hold. An empty list is no condition.
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Filter {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) any_label: Vec<String>,
@@ -33,7 +47,52 @@ pub(crate) struct Found {
     pub(crate) truncated: bool,
 }
 
+/// Where partial results have ended, so that following their offsets reads each resource once.
+#[derive(Default)]
+pub(crate) struct Bookmarks(Mutex<VecDeque<(Search, Place)>>);
+
+/// The request for a page.
+#[derive(PartialEq)]
+struct Search {
+    account: String,
+    root: String,
+    right: Right,
+    /// Without a limit.
+    filter: Filter,
+}
+
+/// A place in a walk.
+struct Place {
+    cursor: Cursor,
+    /// Resources of that slice that are done.
+    done: usize,
+    /// Matches from there on that are not wanted.
+    skip: usize,
+}
+
+impl Bookmarks {
+    fn take(&self, search: &Search) -> Option<Place> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = all.iter().rposition(|(known, _)| known == search)?;
+        all.remove(index).map(|(_, place)| place)
+    }
+
+    fn keep(&self, search: Search, place: Place) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() == BOOKMARKS_MAX {
+            all.pop_front();
+        }
+        all.push_back((search, place));
+    }
+}
+
 impl Filter {
+    /// Whether a topic without a record can match, or have instances that do.
+    fn wants_topics(&self) -> bool {
+        let has_labels = !self.any_label.is_empty() || !self.all_labels.is_empty();
+        self.kinds.contains(&Kind::Instance) || (self.wants(Kind::Container) && !has_labels)
+    }
+
     fn wants(&self, kind: Kind) -> bool {
         self.kinds.is_empty() || self.kinds.contains(&kind)
     }
@@ -56,89 +115,112 @@ impl Filter {
 }
 
 impl Tree {
-    /// The matches to which the account has `right`, ordered by path, instances by age.
+    /// A page of the matches to which the account has `right`, ordered by path, instances by age.
     ///
     /// Instances of containers other than `root` are searched only if the filter names their type.
     pub(crate) async fn discover(&self, root: &Resource, filter: &Filter, right: Right) -> Result<Found> {
         self.authorize(root, right).await?;
-        let own = if filter.wants(Kind::Instance) {
-            self.readable_instances(root).await?
-        } else {
-            Vec::new()
+        let search = |skip| Search {
+            account: self.account().to_owned(),
+            root: root.path.clone(),
+            right,
+            filter: Filter {
+                skip,
+                limit: None,
+                ..filter.clone()
+            },
         };
-        let (candidates, truncated) = self.candidates(root, filter).await?;
-        let others = stream::iter(candidates).map(|candidate| self.expand(root, candidate, filter, right));
+        let place = self.service.bookmarks.take(&search(filter.skip)).unwrap_or(Place {
+            cursor: Cursor::Root,
+            done: 0,
+            skip: filter.skip,
+        });
+        let (mut resources, next) = self.matches_from(root, filter, right, place).await?;
+        let truncated = next.is_some();
+        if let Some(next) = next.filter(|_| !resources.is_empty()) {
+            self.service.bookmarks.keep(search(filter.skip + resources.len()), next);
+        }
+        resources.sort_by_cached_key(|resource| match resource.kind {
+            Kind::Instance => resource.parent().to_owned(),
+            _ => resource.path.clone(),
+        });
+        Ok(Found { resources, truncated })
+    }
+
+    /// The matches from a place on, and the place of the next page.
+    async fn matches_from(
+        &self,
+        root: &Resource,
+        filter: &Filter,
+        right: Right,
+        mut place: Place,
+    ) -> Result<(Vec<Resource>, Option<Place>)> {
+        let scope = Scope {
+            root,
+            depth: filter.depth,
+            has_topics: filter.wants_topics(),
+        };
         // The instances of one container can be megabytes.
         let concurrent = if filter.kinds.contains(&Kind::Instance) {
             1
         } else {
             CONCURRENT_READS
         };
-        let mut batches = stream::iter([Ok(own)]).chain(others.buffered(concurrent)).boxed();
         let limit = filter.limit.unwrap_or(LISTED_MAX).min(LISTED_MAX);
-        let (mut resources, mut skip, mut bytes) = (Vec::new(), filter.skip, 0);
-        while let Some(batch) = batches.try_next().await? {
-            for resource in batch.into_iter().filter(|resource| filter.matches(resource)) {
-                if skip > 0 {
-                    skip -= 1;
-                } else if resources.len() == limit || bytes > CONTENT_BYTES_MAX {
-                    return Ok(Found {
-                        resources,
-                        truncated: true,
-                    });
-                } else {
+        let (mut resources, mut bytes) = (Vec::new(), 0);
+        for _ in 0..SLICES_MAX {
+            let (candidates, next) = self.slice(scope, &place.cursor).await?;
+            let candidates = stream::iter(candidates).skip(place.done);
+            let batches = candidates.map(|candidate| self.expand(scope, candidate, filter, right));
+            let mut batches = batches.buffered(concurrent).boxed();
+            while let Some(mut batch) = batches.try_next().await? {
+                batch.retain(|resource| filter.matches(resource));
+                let skipped = place.skip.min(batch.len());
+                place.skip -= skipped;
+                for (skip, resource) in batch.into_iter().enumerate().skip(skipped) {
+                    if resources.len() == limit || bytes > CONTENT_BYTES_MAX {
+                        return Ok((resources, Some(Place { skip, ..place })));
+                    }
                     bytes += resource.size();
                     resources.push(resource);
                 }
+                place.done += 1;
             }
+            let Some(cursor) = next else {
+                return Ok((resources, None));
+            };
+            (place.cursor, place.done) = (cursor, 0);
         }
-        Ok(Found { resources, truncated })
-    }
-
-    /// Records, topics and the levels of their names, and whether there are more than were looked at.
-    async fn candidates(&self, root: &Resource, filter: &Filter) -> Result<(Vec<Resource>, bool)> {
-        let records = match filter.depth {
-            Some(1) => self.catalog.children(&root.path).await?,
-            _ => self.catalog.descendants(&root.path).await?,
-        };
-        let prefix = prefix(&root.path);
-        let wants_topics = filter.wants(Kind::Container) || filter.wants(Kind::Instance);
-        let topics = if wants_topics {
-            self.session.topics(&prefix, SEARCHED_MAX).await?
-        } else {
-            Vec::new()
-        };
-        let mut truncated = records.len().max(topics.len()) >= SEARCHED_MAX;
-        let mut all: BTreeMap<String, Resource> = records
-            .into_iter()
-            .map(|record| (record.path.clone(), record))
-            .collect();
-        for topic in &topics {
-            let ends = topic.match_indices('/').map(|(end, _)| end).chain([topic.len()]);
-            for path in ends.filter(|end| *end > prefix.len()).map(|end| &topic[..end]) {
-                all.entry(path.to_owned())
-                    .or_insert_with(|| Resource::new(Kind::Container, path));
-            }
-            if all.len() > 4 * SEARCHED_MAX {
-                truncated = true;
-                break;
-            }
+        if resources.is_empty() {
+            let text = "the discovery has looked at 100 000 resources without a result: begin at a lower level";
+            return Err(Error::new(ErrorKind::TooLarge, text));
         }
-        let near = |candidate: &Resource| filter.depth.is_none_or(|max| depth(root, candidate) <= max);
-        Ok((all.into_values().filter(near).collect(), truncated))
+        Ok((resources, Some(place)))
     }
 
     /// The complete candidate with its instances, as far as the filter and the account's rights go.
     async fn expand(
         &self,
-        root: &Resource,
+        scope: Scope<'_>,
         candidate: Resource,
         filter: &Filter,
         right: Right,
     ) -> Result<Vec<Resource>> {
-        let descend =
-            filter.kinds.contains(&Kind::Instance) && filter.depth.is_none_or(|max| depth(root, &candidate) < max);
-        if !(descend || filter.wants(candidate.kind)) || !self.allows(self.account(), &candidate, right).await? {
+        if candidate.path == scope.root.path {
+            return match filter.wants(Kind::Instance) {
+                true => self.readable_instances(&candidate).await,
+                false => Ok(Vec::new()),
+            };
+        }
+        let descend = filter.kinds.contains(&Kind::Instance)
+            && filter.depth.is_none_or(|max| scope.depth_of(&candidate.path) < max);
+        let may_match =
+            filter.wants(candidate.kind) && filter.name.as_ref().is_none_or(|name| name == candidate.name());
+        if !(descend || may_match) || !self.allows(self.account(), &candidate, right).await? {
+            return Ok(Vec::new());
+        }
+        // A topic that has a record has come with that.
+        if candidate.stored.is_none() && self.catalog.at(&candidate.path).await?.is_some() {
             return Ok(Vec::new());
         }
         let record = candidate.stored.is_some().then(|| candidate.clone());
@@ -166,8 +248,4 @@ impl Tree {
         )?
         .unwrap_or_default())
     }
-}
-
-fn depth(root: &Resource, descendant: &Resource) -> usize {
-    descendant.path.split('/').count() - root.path.split_terminator('/').count()
 }

@@ -6,6 +6,7 @@ mod changes;
 mod discovery;
 mod notifications;
 mod resource;
+mod walk;
 
 use std::{str::FromStr, sync::Arc};
 
@@ -14,14 +15,14 @@ use heronry_gateway::{ErrorKind, History, Session};
 
 pub(crate) use self::{
     access::{EVERYONE, Right, Rule},
-    discovery::{CONTENT_BYTES_MAX, Filter},
+    discovery::{Bookmarks, CONTENT_BYTES_MAX, Filter},
     notifications::{ANNOUNCEMENTS_MAX, run_job},
     resource::{Attributes, Event, Kind, LABEL, Resource, is_name, join},
 };
 use self::{catalog::Catalog, resource::split};
 use crate::{Config, Result, Service, not_found, unless};
 
-/// Catalog entries, and topics, that one request looks at.
+/// Catalog entries that one change looks at.
 const SEARCHED_MAX: usize = 10_000;
 /// Resources in one response, and the newest instances of a container that a request looks at.
 pub(crate) const LISTED_MAX: usize = 1000;

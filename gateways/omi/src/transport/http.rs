@@ -91,7 +91,7 @@ fn is_cross_origin(headers: &HeaderMap) -> bool {
 }
 
 /// The body is the document, or a form with it as `msg`. The content type does not tell: curl calls everything a form.
-fn document(body: &[u8]) -> Result<Element, XmlError> {
+pub(super) fn document(body: &[u8]) -> Result<Element, XmlError> {
     let field = body
         .split(|byte| *byte == b'&')
         .find_map(|field| field.strip_prefix(b"msg="));

@@ -1,6 +1,8 @@
 //! Transports: how envelopes come and go, and how their senders log in.
 
 mod discovery;
+#[cfg(test)]
+mod fuzz;
 pub(crate) mod http;
 pub(crate) mod websocket;
 pub(crate) mod xmpp;

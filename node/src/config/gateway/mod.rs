@@ -5,7 +5,7 @@ mod mqtt;
 use std::{net::SocketAddr, path::PathBuf};
 
 use heronry_client::Server;
-use heronry_gateway::{Callbacks, Secret};
+use heronry_gateway::{Callbacks, Secret, SecretText};
 use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,12 +22,15 @@ const SECRET_BYTES_MIN: usize = 16;
 pub struct Gateway {
     /// The secret of gateways, the same on all edges and for `heronry gateway`: at least 16 random characters. Tokens and standing subscriptions
     /// are void when it changes. When not set: one of the cluster's own, which is not in backups. `heronry config show` leaves it out.
-    #[serde(skip_serializing)]
+    #[serde(skip_serializing, deserialize_with = "heronry_gateway::units::secret")]
     #[schemars(with = "Option<String>")]
     pub secret: Option<SecretText>,
     /// Where an edge accepts `heronry gateway` processes. Needs `secret`.
     #[schemars(with = "Vec<units::Address>")]
     pub accept: Vec<SocketAddr>,
+    /// Where an edge accepts the gateways of its own process. When not set: a free port of 127.0.0.1.
+    #[schemars(with = "Option<units::Address>")]
+    pub accept_own: Option<SocketAddr>,
     /// For `heronry gateway`: the `accept` listeners of edges as `HOST:PORT`, tried in order.
     pub broker: Vec<String>,
     /// For `heronry gateway`: a PEM file that the edges' certificate is verified with. When not set: only SCRAM's channel binding authenticates
@@ -54,20 +57,11 @@ pub struct Gateway {
     pub amqp: heronry_amqp::Config,
 }
 
-/// A text that `Debug` does not show.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
-#[serde(transparent)]
-pub struct SecretText(String);
-
-impl std::fmt::Debug for SecretText {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("(hidden)")
-    }
-}
-
 impl Gateway {
     pub(crate) fn secret(&self) -> Option<Secret> {
-        self.secret.as_ref().map(|text| Secret::new(text.0.trim().as_bytes()))
+        self.secret
+            .as_ref()
+            .map(|text| Secret::new(text.expose().trim().as_bytes()))
     }
 
     pub(crate) fn brokers(&self) -> Vec<Server> {
@@ -81,13 +75,17 @@ impl Gateway {
             .collect()
     }
 
-    /// An edge's listeners for gateways. Those of its own process use the first, a free port on loopback.
+    /// An edge's listeners for gateways. Those of its own process use the first.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = (&'static str, Begins, SocketAddr)> {
+        let own = self.accept_own.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
         let own = gateways::enabled(self)
             .next()
-            .map(|_| SocketAddr::from(([127, 0, 0, 1], 0)));
-        let addresses = own.into_iter().chain(self.accept.iter().copied());
-        addresses.map(|address| ("gateway.accept", Begins::Gateway, address))
+            .map(|_| ("gateway.accept_own", Begins::Gateway, own));
+        let others = self
+            .accept
+            .iter()
+            .map(|address| ("gateway.accept", Begins::Gateway, *address));
+        own.into_iter().chain(others)
     }
 }
 
@@ -95,7 +93,7 @@ impl Gateway {
 pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     let gateway = &config.gateway;
     match &gateway.secret {
-        Some(text) if text.0.trim().len() < SECRET_BYTES_MIN => {
+        Some(text) if text.expose().trim().len() < SECRET_BYTES_MIN => {
             return Err((
                 "gateway.secret",
                 format!("has fewer than {SECRET_BYTES_MIN} characters"),
