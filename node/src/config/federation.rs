@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::{Config, Role, units};
 use crate::edge::{Begins, Network};
 
+/// In `blocked_networks`: all that callbacks may not reach by default.
+const NOT_PUBLIC: &str = "not-public";
+
 /// `[federation]`: stanzas to and from other servers. A domain in a list stands for its subdomains too; `*.example.org` is the subdomains alone, `*` every
 /// domain. Changes of the four lists of domains in the configuration file take effect without a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,7 +43,8 @@ pub struct Federation {
     pub dnssec: Option<bool>,
     /// Whether one connection may carry both directions (XEP-0288).
     pub bidirectional: bool,
-    /// Networks that are never connected to, whatever DNS says. With `allow = ["*"]` on the Internet, add loopback and your private networks.
+    /// Networks that are never connected to, whatever DNS says. With `allow = ["*"]` on the Internet, add `not-public`: loopback, private and
+    /// reserved networks, as for callbacks.
     pub blocked_networks: Vec<String>,
 }
 
@@ -85,7 +89,12 @@ impl Federation {
     }
 
     pub(crate) fn blocked_networks(&self) -> Vec<Network> {
-        parsed(&self.blocked_networks)
+        let entries = self.blocked_networks.iter();
+        let networks = entries.flat_map(|entry| match entry.as_str() {
+            NOT_PUBLIC => heronry_gateway::NOT_PUBLIC.split(' '),
+            network => network.split(' '),
+        });
+        networks.filter_map(|network| network.parse().ok()).collect()
     }
 }
 
@@ -113,7 +122,7 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     if let Some(entry) = federation
         .blocked_networks
         .iter()
-        .find(|entry| entry.parse::<Network>().is_err())
+        .find(|entry| *entry != NOT_PUBLIC && entry.parse::<Network>().is_err())
     {
         return Err((
             "federation.blocked_networks",

@@ -185,7 +185,12 @@ impl Resolver {
         };
         let contains =
             |network: &Network, ip: IpAddr| Network::new(ip.to_canonical(), network.prefix()) == Some(*network);
-        addresses.retain(|ip| !self.blocked.iter().any(|network| contains(network, *ip)));
+        // Behind NAT64, a network that is larger than the prefix says nothing about the host.
+        let blocks = |network: &Network, ip: IpAddr| match heronry_gateway::behind_nat64(ip) {
+            Some(host) => contains(network, host.into()) || (network.prefix() >= 96 && contains(network, ip)),
+            None => contains(network, ip),
+        };
+        addresses.retain(|ip| !self.blocked.iter().any(|network| blocks(network, *ip)));
         if addresses.is_empty() {
             return Err(Failure::permanent(
                 Step::Dns,
