@@ -113,13 +113,19 @@ def check_acme(bench: Bench) -> None:
     until(imported)
 
     exported = "heronry/plant/7/temp"
-    until(lambda: theirs.contents(exported) == [])
+
+    def exported_values(count: int) -> list[str] | None:
+        """ACME lists an instance before it has given it a `ct`, and counts it afterwards."""
+        until(lambda: (answer := theirs.attempt("GET", exported))[0] == 2000 and answer[1].get("cni") == count)
+        return theirs.contents(exported)
+
+    assert exported_values(0) == []
     ours.create("plant/7/temp", "cin", con="21.5")
     ours.create("plant/7/temp", "cin", con="/wA=", cnf="application/cbor:2")
-    until(lambda: theirs.contents(exported) == ["21.5", "/wA="])
+    assert exported_values(2) == ["21.5", "/wA="]
     theirs(2002, "DELETE", "heronry")
     ours.create("plant/7/temp", "cin", con="22")
-    until(lambda: theirs.contents(exported) == ["22"])
+    assert exported_values(1) == ["22"]
 
 
 run(globals())
