@@ -59,6 +59,13 @@ const checks = {
     assert.deepEqual([message.content_type, message.body.content], ["image/png", image]);
   },
 
+  async binary_properties_and_empty_arrays_are_taken() {
+    const body = rhea.types.wrap_list([rhea.types.wrap_array([], 0xa3), 1]);
+    assert.equal(await publish({ body, application_properties: { key: Buffer.from([0, 255]) } }), "accepted");
+    const message = await next();
+    assert.deepEqual([`${message.body.content}`, message.application_properties], ["[[],1]", { key: "AP8=" }]);
+  },
+
   async a_message_may_span_frames() {
     const small = connect("juliet", { max_frame_size: 512 });
     const [send, receive] = [await sender(small, "long"), await receiver(small, "long")];

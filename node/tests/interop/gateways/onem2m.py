@@ -63,6 +63,29 @@ def check_topics_are_containers(bench: Bench) -> None:
     coap("4.04", GET, "ps/plant/7/temp")
 
 
+def check_discovery_comes_to_an_end_and_lists_each_resource_once(bench: Bench) -> None:
+    single(bench, f"gateway.coap.listen={bench.host}:{COAP_PORT}")
+    mca, coap = Mca(bench), Udp(bench)
+    names = [f"plant/{number:03}" for number in range(230)]
+    mca.create("", "cnt", rn="plant")
+    for number, name in enumerate(names):
+        if number % 2:
+            mca.create("plant", "cnt", rn=name.removeprefix("plant/"))
+        else:
+            coap("2.04", PUT, f"ps/{name}", b"1")
+    coap("2.04", PUT, "ps/zone/1", b"1")
+    assert mca.get("?fu=1&lvl=1") == ["heronry/plant", "heronry/zone"] and "X-M2M-CTO" not in mca.response.headers
+
+    pages, offset = {}, "1"
+    while offset:
+        pages[offset] = mca.get(f"plant?fu=1&lim=70&ofst={offset}")
+        offset = mca.response.headers["X-M2M-CTO"]
+    assert list(pages) == ["1", "71", "141", "211"]
+    assert sorted(name for page in pages.values() for name in page) == [f"heronry/{name}" for name in names]
+    # A process that has not served the page before counts from the first.
+    assert mca.get("plant?fu=1&lim=70&ofst=141") == pages["141"]
+
+
 def check_policies_hold_over_other_protocols(bench: Bench) -> None:
     node = single(bench, f"gateway.coap.listen={bench.host}:{COAP_PORT}")
     juliet, romeo, coap = Mca(bench), Mca(bench, "romeo"), Udp(bench, login("romeo"))

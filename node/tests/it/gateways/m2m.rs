@@ -4,7 +4,7 @@ use super::checks;
 
 #[test]
 fn containers_policies_and_subscriptions_are_those_of_topics() {
-    checks("onem2m.py", 7);
+    checks("onem2m.py", 8);
 }
 
 #[test]

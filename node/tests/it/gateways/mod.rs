@@ -38,7 +38,12 @@ fn checks(script: &str, expected: usize) {
 
 #[test]
 fn one_value_is_the_same_over_all_six_protocols() {
-    checks("one_value.py", 1);
+    checks("one_value.py", 3);
+}
+
+#[test]
+fn a_message_stays_stored_until_it_is_accepted() {
+    checks("inboxes.py", 5);
 }
 
 #[test]
