@@ -6,6 +6,7 @@
 //! - [`jid`], [`xml`], [`stanza`]: addresses, framing and parsing with hard limits, the three kinds of stanza;
 //! - [`sasl`], [`stream`]: authentication and the negotiation of streams, both sides;
 //! - [`xep`]: the elements of extensions, read and written, a folder for each;
+//! - [`typed`]: names as phones type them;
 //! - [`spec`]: which documents are followed.
 
 pub mod jid;
@@ -15,5 +16,6 @@ pub mod secret;
 pub mod spec;
 pub mod stanza;
 pub mod stream;
+pub mod typed;
 pub mod xep;
 pub mod xml;

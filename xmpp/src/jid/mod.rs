@@ -10,6 +10,7 @@ mod slot;
 mod tests;
 
 pub use prepare::JidError;
+pub(crate) use prepare::mapped_resource as opaque_string;
 pub use slot::{SLOTS, slot};
 
 use std::borrow::Borrow;

@@ -1,7 +1,7 @@
 //! Preparation and enforcement of the three parts of an address.
 //!
 //! Each part has a fast path for what nearly all addresses are (lower-case ASCII), which borrows, and goes through PRECIS or
-//! IDNA otherwise.
+//! IDNA otherwise. A part that these refuse is tried again as it was [typed](crate::typed) to mean.
 
 use std::borrow::Cow;
 use std::net::Ipv6Addr;
@@ -12,6 +12,8 @@ use precis_profiles::precis_core::{DerivedPropertyValue, FreeformClass, Identifi
 use precis_profiles::{OpaqueString, UsernameCaseMapped};
 use unicode_normalization::UnicodeNormalization;
 use unicode_properties::{GeneralCategory, GeneralCategoryGroup, UnicodeGeneralCategory};
+
+use crate::typed::visible;
 
 /// Longest part of an address in bytes (RFC 7622 §3.1), after mapping.
 pub(super) const PART_BYTES_MAX: usize = 1023;
@@ -111,7 +113,11 @@ pub(super) fn local(text: &str) -> Result<Cow<'_, str>, JidError> {
 }
 
 fn mapped_local(text: &str) -> Result<Cow<'_, str>, JidError> {
-    let prepared = stable(text, JidError::BadLocal, |s| UsernameCaseMapped::enforce(s).ok())?;
+    // Some capitals are newer than the Unicode of precis-core, and their small letters are not.
+    let meant = |text: &str| visible(text).trim().to_lowercase();
+    let prepared = as_typed(text, meant, |text| {
+        stable(text, JidError::BadLocal, |s| UsernameCaseMapped::enforce(s).ok())
+    })?;
     // After mapping: U+FF20 FULLWIDTH COMMERCIAL AT becomes '@'.
     if prepared.bytes().any(is_excluded_from_local) {
         Err(JidError::BadLocal)
@@ -154,9 +160,28 @@ pub(super) fn resource(text: &str) -> Result<Cow<'_, str>, JidError> {
     within_length(prepared, JidError::EmptyResource)
 }
 
+/// PRECIS OpaqueString, which is also the profile of passwords.
+pub(crate) fn mapped_resource(text: &str) -> Result<Cow<'_, str>, JidError> {
+    as_typed(text, visible, opaque)
+}
+
+/// Prepares a text; if that fails, what is `meant` by it. The error is that of the text itself.
+fn as_typed<'a>(
+    text: &'a str,
+    meant: impl Fn(&str) -> String,
+    prepare: impl for<'s> Fn(&'s str) -> Result<Cow<'s, str>, JidError>,
+) -> Result<Cow<'a, str>, JidError> {
+    prepare(text).or_else(|error| {
+        let meant = (error != JidError::TooLong).then(|| meant(text));
+        let meant = meant.filter(|meant| !meant.is_empty()).ok_or(error)?;
+        let prepared = prepare(&meant).map_err(|_| error)?;
+        Ok(Cow::Owned(prepared.into_owned()))
+    })
+}
+
 /// What a newer Unicode has assigned is taken as the symbol it most likely is: precis-core knows Unicode 6.3, as the registry
 /// of IANA does, and would refuse each emoji since. PRECIS is meant to be applied to newer versions (RFC 8264 §11.1).
-fn mapped_resource(text: &str) -> Result<Cow<'_, str>, JidError> {
+fn opaque(text: &str) -> Result<Cow<'_, str>, JidError> {
     if text.len() > INPUT_BYTES_MAX {
         return Err(JidError::TooLong);
     }
@@ -168,7 +193,7 @@ fn mapped_resource(text: &str) -> Result<Cow<'_, str>, JidError> {
         .chars()
         .map(|c| if is_newer_than_precis(c) { SYMBOL } else { c })
         .collect();
-    mapped_resource(&old)?;
+    opaque(&old)?;
     // The profile's own mappings (RFC 8265 §4.2.2): other spaces become spaces, then NFC.
     let is_space = |c: char| c.general_category() == GeneralCategory::SpaceSeparator;
     let mapped = text.chars().map(|c| if is_space(c) { ' ' } else { c }).nfc().collect();
@@ -229,7 +254,11 @@ pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     if let Some(literal) = text.strip_prefix('[') {
         return ip_literal(literal.strip_suffix(']').ok_or(JidError::BadDomain)?).map(Cow::Owned);
     }
-    mapped_domain(text).map(Cow::Owned)
+    as_typed(
+        text,
+        |text| visible(text).trim().to_owned(),
+        |text| mapped_domain(text).map(Cow::Owned),
+    )
 }
 
 /// Lower-case NR-LDH labels within the DNS's lengths (RFC 1034 §3.1): nothing to map.

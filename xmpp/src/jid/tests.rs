@@ -81,6 +81,8 @@ fn localparts_are_case_mapped_usernames() {
         ("E\u{301}lan", "élan"),
         ("a!#$%()*+,-.;=?[\\]^_`{|}~9", "a!#$%()*+,-.;=?[\\]^_`{|}~9"),
         ("שלום", "שלום"),
+        ("a\u{200D}b", "ab"),
+        ("\u{212B}", "å"),                          // ANGSTROM SIGN is composed first (RFC 8264 §7)
         ("दि\u{94D}\u{200D}", "दि\u{94D}\u{200D}"), // ZWJ after a virama: RFC 5892 A.2
     ] {
         assert_eq!(local(from).as_deref(), Ok(to), "{from}");
@@ -92,19 +94,7 @@ fn localparts_are_case_mapped_usernames() {
         assert_eq!(local(&format!("a{excluded}b")), Err(JidError::BadLocal), "{excluded}");
     }
     for bad in [
-        "a b",
-        "a\tb",
-        "\0",
-        "\u{7F}",
-        "\u{A0}",
-        "\u{200B}",
-        "\u{AD}",
-        "ﬁ",
-        "\u{E000}",
-        "אa",
-        "a\u{200D}b",
-        "\u{FFFE}",
-        "\u{212B}", // ANGSTROM SIGN has a compatibility equivalent
+        "a b", "a\tb", "\0", "\u{7F}", "\u{A0}", "\u{200B}", "\u{AD}", "ﬁ", "\u{E000}", "אa", "\u{FFFE}",
     ] {
         assert_eq!(local(bad), Err(JidError::BadLocal), "{bad:?}");
     }
@@ -146,6 +136,7 @@ fn domainparts_are_names_with_u_labels() {
         ("xn--bcher-kva.example", "bücher.example"), // RFC 7622 §3.2.1: A-labels become U-labels
         ("XN--BCHER-KVA.example", "bücher.example"),
         ("faß.example", "faß.example"),
+        ("a\u{200D}b.example", "ab.example"),
         ("ｅｘａｍｐｌｅ．com", "example.com"),
         ("例え。テスト", "例え.テスト"),
         ("例え。テスト。", "例え.テスト"),
@@ -171,7 +162,6 @@ fn domainparts_are_names_with_u_labels() {
         "xn--example-.com",
         "☕.example",
         "xn--53h.example",
-        "a\u{200D}b.example",
         "ex\u{AD}ample\u{0}",
         "l·a.example",
         "a:5222",

@@ -1,8 +1,8 @@
 //! Passwords: prepared once, wiped when dropped, never printed.
 
-use precis_profiles::OpaqueString;
-use precis_profiles::precis_core::profile::Profile as _;
 use zeroize::Zeroizing;
+
+use crate::jid::opaque_string;
 
 /// The longest password we take, in bytes (RFC 4616 §2 asks for 255 at least).
 const BYTES_MAX: usize = 1024;
@@ -29,9 +29,7 @@ impl Password {
         if typed.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
             return Ok(Self(Zeroizing::new(typed.to_owned())));
         }
-        let prepared = OpaqueString::new()
-            .enforce(typed)
-            .map_err(|_| PasswordError::Forbidden)?;
+        let prepared = opaque_string(typed).map_err(|_| PasswordError::Forbidden)?;
         Ok(Self(Zeroizing::new(prepared.into_owned())))
     }
 

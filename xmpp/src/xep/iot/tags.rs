@@ -98,7 +98,7 @@ impl Tags {
     }
 
     pub(super) fn name(name: &str) -> Result<String, StanzaError> {
-        let name = name.to_uppercase();
+        let name = name.trim().to_uppercase();
         if name.is_empty() || name.chars().count() > NAME_CHARS_MAX {
             return Err(malformed(format!("a tag name has 1 to {NAME_CHARS_MAX} characters")));
         }
