@@ -45,6 +45,11 @@ const FEATURES: &[&str] = &[
 
 const ROOM_FEATURES: &[&str] = &[
     registration::NS,
+    // The forms that a room takes or gives (§16.3).
+    super::registration::FORM,
+    super::roles::FORM_REQUEST,
+    "http://jabber.org/protocol/muc#roomconfig",
+    FORM_INFO,
     commands::NS,
     hats::NS,
     stanza_ids::NS,
@@ -52,6 +57,8 @@ const ROOM_FEATURES: &[&str] = &[
     "urn:xmpp:message-retract:1#tombstone",
     retraction::NS_MODERATE,
 ];
+
+const FORM_INFO: &str = "http://jabber.org/protocol/muc#roominfo";
 
 const HOUR_MICROS: u64 = 3_600_000_000;
 
@@ -138,7 +145,7 @@ impl Room<'_> {
         let config = &self.row.config;
         let text = |var, label, value: &dyn ToString| field(FieldType::TextSingle, var, label, [value.to_string()]);
         let switch = |var, label, on: bool| field(FieldType::Boolean, var, label, [u8::from(on)]);
-        let mut form = Form::new(Kind::Result, "http://jabber.org/protocol/muc#roominfo")
+        let mut form = Form::new(Kind::Result, FORM_INFO)
             .with(text("muc#roominfo_description", "Description", &config.description))
             .with(text("muc#roominfo_lang", "Language", &config.language))
             .with(text("muc#roominfo_occupants", "Occupants", &self.state.occupants))

@@ -56,6 +56,8 @@ pub(crate) static OF_NODES: &[&str] = &[
 pub(super) static OF_SERVICES: &[&str] = &[
     "http://jabber.org/protocol/disco#info",
     "http://jabber.org/protocol/disco#items",
+    "http://jabber.org/protocol/pubsub#last-published",
+    crate::account::ping::NS,
 ];
 
 #[cfg(test)]

@@ -197,10 +197,11 @@ impl Request {
             };
         };
         match (interface, type_, self.payload.name()) {
-            (Registry, Set, "register" | "unregister") => own(registry::change),
-            (Registry, Set, "update") if self.payload.attr("jid").is_none() => own(registry::change),
-            (Registry, Set, "update" | "remove" | "disown") => owned(registry::change),
-            (Registry, Set, "mine") => Ok(Route::LookUp(vec![registry::claim_term(self)?], registry::claim)),
+            // XEP-0347 has these in an iq set; Smack sends most of them in an iq get.
+            (Registry, _, "register" | "unregister") => own(registry::change),
+            (Registry, _, "update") if self.payload.attr("jid").is_none() => own(registry::change),
+            (Registry, _, "update" | "remove" | "disown") => owned(registry::change),
+            (Registry, _, "mine") => Ok(Route::LookUp(registry::claim_terms(self)?, registry::claim)),
             (Registry, Get, "search") if iot::flag(&self.payload, "distributed")? != Some(true) => {
                 Ok(Route::List(search::public))
             }

@@ -7,7 +7,7 @@ use std::{
 
 use heronry_xmpp::{
     jid::{BareJid, Jid},
-    stanza::{ErrorType, StanzaError},
+    stanza::{Condition, ErrorType, StanzaError},
     xep::iot::{
         Generation, Selection,
         provisioning::{Action, Query},
@@ -116,6 +116,11 @@ impl Access {
                 .await;
             let mut state = self.state();
             state.caller = None;
+            if matches!(&answer, Err(RequestError::Refused(error)) if error.condition == Condition::RegistrationRequired)
+            {
+                // No owner allows anything before the thing has registered.
+                return Ok(None);
+            }
             let decision = answer?
                 .and_then(|answer| Query::parse_decision(&answer).ok())
                 .ok_or(RequestError::Malformed)?;

@@ -10,9 +10,8 @@ pub(super) mod twin;
 
 use super::calls::{self, CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply};
-use super::registry::RecordRow;
 use super::route::Request;
-use super::{Activity, Result, notices, provisioning};
+use super::{Activity, Result, notices, provisioning, registry};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::Query;
 use heronry_xmpp::xep::iot::{self, Generation};
@@ -64,9 +63,7 @@ pub(super) fn accept(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
             ));
         }
     };
-    if cx.all::<RecordRow>("", 1)?.is_empty() {
-        return Err(StanzaError::registration_required().with_text("the thing is not in the registry"));
-    }
+    registry::check_registered(cx)?;
     if cx.device()?.bridge.is_empty() != name.is_empty() {
         notices::clear_cache(cx)?;
     }

@@ -7,7 +7,7 @@ pub(super) mod tokens;
 use std::collections::BTreeSet;
 
 use super::evaluation::{Evaluation, Reply, at_most};
-use super::registry::{RecordRow, owner_term};
+use super::registry::{RecordRow, check_registered, owner_term};
 use super::route::{LABEL, Request};
 use super::{Activity, Result};
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
@@ -38,6 +38,8 @@ enum Verdict {
 /// A device's `<isFriend/>`, `<canRead/>` or `<canControl/>`.
 pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let query = Query::parse(&request.payload)?;
+    // Smack asks about every subscription request of any account, and takes a denial as final.
+    check_registered(cx)?;
     if cx.device()?.asks_in != Some(request.generation as u32) {
         cx.change_device(|device| {
             device.speaks_from(request);

@@ -19,8 +19,9 @@ use super::{Activity, Result, notices};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, StanzaError};
+use heronry_xmpp::typed::as_printed;
 use heronry_xmpp::xep::iot::registry::{Notice, Request as Change};
-use heronry_xmpp::xep::iot::{self, Generation, NodeRef, Tags};
+use heronry_xmpp::xep::iot::{self, Generation, NodeRef, TagValue, Tags};
 use heronry_xmpp::xml::Element;
 
 /// Bytes of the id, source and partition of a node together: they are part of each of its index entries.
@@ -69,13 +70,26 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     }
 }
 
-/// What finds the thing that a request claims.
-pub(super) fn claim_term(request: &Request) -> Result<Term> {
-    match Change::parse(&request.payload)? {
-        Change::Claim { tags, .. } => Ok(Term::new(By::Claim)
-            .text(request.domain())
-            .bytes(&record::digest(&tags))),
-        _ => Err(StanzaError::bad_request()),
+/// What finds the thing that a request claims: its tags as they are, then as a label would have them if a phone has typed them.
+pub(super) fn claim_terms(request: &Request) -> Result<Vec<Term>> {
+    let Change::Claim { tags, .. } = Change::parse(&request.payload)? else {
+        return Err(StanzaError::bad_request());
+    };
+    let printed = tags.iter().map(|(name, value)| match value {
+        TagValue::Text(text) => (as_printed(name), TagValue::Text(as_printed(text))),
+        TagValue::Number(_) => (as_printed(name), value.clone()),
+    });
+    let term = |tags: &Tags| Term::new(By::Claim).text(request.domain()).bytes(&record::digest(tags));
+    let mut terms = vec![term(&tags), term(&printed.collect())];
+    terms.dedup();
+    Ok(terms)
+}
+
+/// Refuses an account that has no record: it is no thing, and no owner could ever decide for it.
+pub(super) fn check_registered(cx: &Evaluation<'_>) -> Result<()> {
+    match cx.all::<RecordRow>("", 1)?.is_empty() {
+        true => Err(StanzaError::registration_required().with_text("the thing is not in the registry")),
+        false => Ok(()),
     }
 }
 

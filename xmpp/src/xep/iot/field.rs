@@ -107,7 +107,13 @@ impl Value {
         generation: Generation,
         interface: Interface,
     ) -> Result<(String, Self), StanzaError> {
-        let is_named = |type_: &ValueType| type_.name(generation, interface) == element.name();
+        // Smack's name for it.
+        let name = if element.name() == "bool" {
+            "boolean"
+        } else {
+            element.name()
+        };
+        let is_named = |type_: &ValueType| type_.name(generation, interface) == name;
         let value = Self {
             type_: ValueType::ALL
                 .into_iter()
