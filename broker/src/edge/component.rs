@@ -40,6 +40,8 @@ pub(super) fn stanza(
     }
     if stanza.to.is_none() {
         error.get_or_insert_with(|| StanzaError::bad_request().with_text("a stanza of a component needs a 'to'"));
+        // The error is from the server.
+        stanza.to = config.responder.domains.first().map(Jid::from);
     }
     Ok((
         without_forged_by(domain, stanza, &config.responder.domains),

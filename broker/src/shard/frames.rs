@@ -468,7 +468,12 @@ impl Shard {
         reply: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let reply = relay::resolve(&self.config, &reply).unwrap_or(reply);
+        let mut reply = relay::resolve(&self.config, &reply).unwrap_or(reply);
+        if reply.from.is_none() && reply.kind.is_error() {
+            // RFC 6120 §10.3, §8.1.2.1: a stanza without `to` is answered on behalf of the sender's account.
+            let account = self.sessions.get(place).map(|session| session.full.bare());
+            Arc::make_mut(&mut reply).from = account.map(Jid::from);
+        }
         if self.sessions.get(place).is_some_and(|session| session.is_domain()) {
             return self.answer_domain(transaction, place, frame, reply, io);
         }

@@ -132,7 +132,13 @@ impl Bound {
                 None => self.stanza(conn, without_forged(stanza, &config.responder.domains), None, io),
                 Some(change) => self.change_password(conn, change, io),
             },
-            Ok(Parsed::Refused { head, error }) => self.stanza(conn, head, Some(Finding::Refused(error)), io),
+            Ok(Parsed::Refused { mut head, error }) => {
+                if error.condition == Condition::JidMalformed {
+                    // RFC 6120 §8.3.1: the error does not repeat what is no address, so it is from the server.
+                    head.to = Some(self.full.bare().to_domain().into());
+                }
+                self.stanza(conn, head, Some(Finding::Refused(error)), io)
+            }
             Ok(Parsed::Other(element)) => match Nonza::parse(&element) {
                 Some(Ok(nonza)) => self.nonza(conn, nonza, io),
                 // XEP-0198 §6: what is wrong with these the client may mend.
@@ -189,6 +195,8 @@ impl Bound {
         }
         let stanza = Arc::new(stanza);
         match stanza.kind {
+            // A refused presence changes nothing, also when the next leader hears of this session.
+            _ if finding.is_some() => {}
             Kind::Presence(PresenceType::Available) if stanza.to.is_none() => self.presence = Some(Arc::clone(&stanza)),
             Kind::Presence(PresenceType::Unavailable) if stanza.to.is_none() => self.presence = None,
             _ => {}

@@ -60,7 +60,7 @@ impl Binding {
     ) -> Option<Result<BindRequest, Vec<u8>>> {
         let bind = iq.child("bind", BIND).filter(|_| iq.name() == "iq")?;
         let id = iq.attr("id").map(Box::from);
-        let refuse = |error: StanzaError| Some(Err(Self::Asked { id: id.clone() }.refused(&error)));
+        let refuse = |error: StanzaError| Some(Err(Self::Asked { id: id.clone() }.refused(account.domain(), &error)));
         match iq.attr("type") {
             Some("set") if iq.children().count() == 1 && id.is_some() => {}
             // A stanza of type error or result is never answered (RFC 6120 §8.2.3).
@@ -88,12 +88,12 @@ impl Binding {
     /// The answer to the iq that asked.
     pub(super) fn bound(&self, jid: &FullJid) -> Vec<u8> {
         let jid = Element::new("jid", BIND).with_text(jid.as_str());
-        self.answer("result", Element::new("bind", BIND).with_child(jid))
+        self.answer("result", None, Element::new("bind", BIND).with_child(jid))
     }
 
-    /// The other answer.
-    pub(super) fn refused(self, error: &StanzaError) -> Vec<u8> {
-        self.answer("error", error.to_element())
+    /// The other answer, from the stream's domain.
+    pub(super) fn refused(self, host: &str, error: &StanzaError) -> Vec<u8> {
+        self.answer("error", Some(host), error.to_element())
     }
 
     pub(super) fn resumed(&self, h: sm::Counter) -> Vec<u8> {
@@ -107,10 +107,13 @@ impl Binding {
         }
     }
 
-    fn answer(&self, type_: &'static str, payload: Element) -> Vec<u8> {
+    fn answer(&self, type_: &'static str, from: Option<&str>, payload: Element) -> Vec<u8> {
         let mut iq = Element::new("iq", CLIENT).with_attr("type", type_);
         if let Self::Asked { id: Some(id) } = self {
             iq.set_attr("id", &**id);
+        }
+        if let Some(from) = from {
+            iq.set_attr("from", from);
         }
         let mut send = Vec::new();
         iq.with_child(payload).write(&mut send, CLIENT);

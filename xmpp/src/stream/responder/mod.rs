@@ -245,7 +245,7 @@ impl Responder {
                 }
                 vec![Output::Send(registering.done())]
             }
-            Err(error) => self.attempt_failed(registering.refused(&error), random),
+            Err(error) => self.attempt_failed(registering.refused(self.stream.host(), &error), random),
         }
     }
 
@@ -268,7 +268,7 @@ impl Responder {
     /// The other answer to [`Output::Bind`]: the client may try again, but not for ever (RFC 6120 §7.7.3).
     pub fn bind_refused(&mut self, error: &StanzaError, random: &mut dyn Random) -> Vec<Output> {
         let send = match &mut self.phase {
-            Phase::Binding(binding) => std::mem::take(binding).refused(error),
+            Phase::Binding(binding) => std::mem::take(binding).refused(self.stream.host(), error),
             Phase::ComponentBinding => {
                 let text = error.text.as_deref().unwrap_or("the component cannot be served now");
                 return self.error(StreamError::resource_constraint().with_text(text.to_owned()), random);

@@ -63,7 +63,7 @@ pub(super) fn request(
         .child("query", registration::NS)
         .or(preauth)
         .filter(|_| iq.name() == "iq")?;
-    let host = stream.host();
+    let host = stream.host().to_owned();
     let registering = Registering {
         id: iq.attr("id").map(Box::from),
         to: iq.attr("to").map(Box::from),
@@ -74,7 +74,7 @@ pub(super) fn request(
         Some("set") => true,
         _ => return None,
     };
-    let refuse = |error: StanzaError| Some(Step::Refused(registering.refused(&error)));
+    let refuse = |error: StanzaError| Some(Step::Refused(registering.refused(&host, &error)));
     let is_ours = |to: &str| Jid::parse(to).is_ok_and(|to| to == *host);
     if !registering.to.as_deref().is_none_or(is_ours) {
         return refuse(StanzaError::service_unavailable());
@@ -89,9 +89,11 @@ pub(super) fn request(
         };
     }
     if !set {
-        return Some(Step::Send(
-            registering.answer("result", Some(fields(config, stream, random))),
-        ));
+        return Some(Step::Send(registering.answer(
+            "result",
+            None,
+            Some(fields(config, stream, random)),
+        )));
     }
     if registration::is_removal(query) {
         // §3.2: nobody in particular asks.
@@ -137,20 +139,21 @@ fn submitted(query: &Element, config: &ResponderConfig, stream: &Opened) -> Resu
 
 impl Registering {
     pub(super) fn done(&self) -> Vec<u8> {
-        self.answer("result", None)
+        self.answer("result", None, None)
     }
 
-    pub(super) fn refused(&self, error: &StanzaError) -> Vec<u8> {
-        self.answer("error", Some(error.to_element()))
+    /// The error is from `host` unless the request has named an address.
+    pub(super) fn refused(&self, host: &str, error: &StanzaError) -> Vec<u8> {
+        self.answer("error", Some(host), Some(error.to_element()))
     }
 
-    fn answer(&self, type_: &'static str, payload: Option<Element>) -> Vec<u8> {
+    fn answer(&self, type_: &'static str, host: Option<&str>, payload: Option<Element>) -> Vec<u8> {
         let mut iq = Element::new("iq", CLIENT).with_attr("type", type_);
         if let Some(id) = &self.id {
             iq.set_attr("id", &**id);
         }
-        if let Some(to) = &self.to {
-            iq.set_attr("from", &**to);
+        if let Some(from) = self.to.as_deref().filter(|to| Jid::parse(to).is_ok()).or(host) {
+            iq.set_attr("from", from);
         }
         let mut send = Vec::new();
         iq.with_children(payload).write(&mut send, CLIENT);

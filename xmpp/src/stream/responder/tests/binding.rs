@@ -76,7 +76,7 @@ fn a_malformed_request_is_a_bad_request() {
 fn a_refused_client_may_try_again_but_not_for_ever() {
     let mut talk = Talk::authenticated();
     talk.refuse_bind = Some(StanzaError::resource_constraint());
-    let refused = "<iq type='error' id='tn281v37'><error type='wait'><resource-constraint \
+    let refused = "<iq type='error' id='tn281v37' from='im.example.com'><error type='wait'><resource-constraint \
                    xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error></iq>";
     for _ in 0..5 {
         assert_eq!(talk.say(BIND), refused);
