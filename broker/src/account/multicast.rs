@@ -54,6 +54,11 @@ pub(crate) fn is_request(stanza: &Stanza) -> bool {
 }
 
 impl Multicasts {
+    /// Whether copies of this frame are not answered.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.0.contains_key(&(session, frame))
+    }
+
     /// Takes an answer. Returns the real session and all replies when its frame is done: at once, unless the answer is for a copy.
     pub(crate) fn gather(&mut self, alias: SessionId, frame: u64, replies: Replies) -> Option<(SessionId, Replies)> {
         let session = SessionId {

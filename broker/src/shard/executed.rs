@@ -57,7 +57,37 @@ impl Shard {
         frame: u64,
         io: &Io<'_>,
     ) -> Option<Vec<Arc<Stanza>>> {
-        let row = self.executed_row(&executed_key(entity, session), io)?;
+        self.noted_replies(&executed_key(entity, session), frame, io)
+    }
+
+    /// What this shard answered to its part of a request that changes several shards, if the request is a repeat and the part was done.
+    pub(crate) fn executed_part(&self, request: &Forward, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
+        let key = request.repeat.then(|| self.part_key(request.session))?;
+        self.noted_replies(&key, request.frame, io)
+    }
+
+    /// Notes that this shard has done its part of a request.
+    pub(crate) fn note_executed_part(
+        &mut self,
+        transaction: &mut Transaction,
+        request: &Forward,
+        replies: &[Arc<Stanza>],
+        io: &mut Io<'_>,
+    ) {
+        let part = ExecutedFrame {
+            frame: request.frame,
+            replies: replies.iter().map(|reply| reply.encode()).collect(),
+        };
+        self.note(transaction, self.part_key(request.session), part, request.settled, io);
+    }
+
+    /// The key of the note of parts. They belong to no entity.
+    fn part_key(&self, session: SessionId) -> Key {
+        shard_key(Table::Executed, self.id.0, &session.to_bytes())
+    }
+
+    fn noted_replies(&self, key: &Key, frame: u64, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
+        let row = self.executed_row(key, io)?;
         let executed = row.frames.into_iter().find(|executed| executed.frame == frame)?;
         let replies = executed
             .replies

@@ -75,6 +75,10 @@ impl Shard {
         // Presence that the former leader heard all of is said once.
         let said_before = repeat || session.inbound.is_resent(frame);
         let repeat = repeat || session.inbound.is_repeat(frame);
+        if repeat && self.visits_shards(session.id, frame) {
+            // Answers of shards name no more than the frame: a second run would take those of the first.
+            return;
+        }
         if session.is_domain() {
             return self.domain_sent(place, frame, repeat, stanza, io);
         }
@@ -377,6 +381,16 @@ impl Shard {
         };
         transaction.effects.push(Effect::Forward(to, forward));
         self.finish(transaction, io);
+    }
+
+    /// Whether a frame is a request to several shards that waits for some of them. Its answer also settles a repeat of it.
+    /// Each kind that [`Self::answered`] gathers is here.
+    fn visits_shards(&self, session: SessionId, frame: u64) -> bool {
+        self.multicasts.awaits(session, frame)
+            || self.commands.awaits(session, frame)
+            || self.rooms.awaits(session, frame)
+            || self.things.awaits(session, frame)
+            || self.pubsub.awaits(session, frame)
     }
 
     /// The recipient's side has taken responsibility for a frame of one of our sessions.

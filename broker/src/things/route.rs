@@ -107,6 +107,11 @@ impl Request {
         self.payload.children().next_back()?.children().next()
     }
 
+    /// The name that [`Route::After`] has given to the request. A repeat has the same.
+    pub(super) fn tour_id(&self) -> Option<&str> {
+        self.payload.children().next_back()?.attr("id")
+    }
+
     pub(super) fn route(&self, config: &Config) -> Result<Route> {
         let is_answer = !self.stanza.kind.is_request() && self.stanza.kind.is_iq();
         let is_readout = self.stanza.kind.is_message() && self.interface == Some(Interface::SensorData);

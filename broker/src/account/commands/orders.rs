@@ -1,6 +1,7 @@
 //! Commands of administrators (XEP-0133): the shard of who asks gives an order to the shards that it concerns, and makes one answer of theirs.
 //!
-//! Each part is done again when it comes again after a failover: what is done already stays as it is and counts as done.
+//! A part that changes something is noted with its answer, which a repeat gets. If a failover has lost the note, the part is done again: what is
+//! done already stays as it is and counts as done.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -69,6 +70,13 @@ struct Gathering {
     parts: Vec<Outcome>,
     /// Why a shard has done nothing (XEP-0133 §5).
     conflict: Option<StanzaError>,
+}
+
+impl Commands {
+    /// Whether the command in this frame waits for shards.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.gatherings.contains_key(&(session, frame))
+    }
 }
 
 impl Shard {
@@ -220,15 +228,24 @@ impl Shard {
 
     /// Does this shard's part of an order.
     pub(crate) fn ordered(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) {
-        let reply = match self.outcome(forward, io) {
-            Ok(Part::Done(outcome)) => Some(forward.stanza.result(Some(&outcome.to_element()))),
-            Ok(Part::ToRead(subject)) => return self.scan(receipt, forward.clone(), subject, io),
-            Err(error) => forward.stanza.error(&error),
-        };
-        // Whatever it did is in batches of several accounts.
+        // Whatever it does is in batches of several accounts.
         let mut transaction = Transaction::of_shard();
-        let replies: Vec<Arc<Stanza>> = reply.map(Arc::new).into_iter().collect();
-        if is_removal(&forward.stanza) {
+        let task = task_of(&forward.stanza);
+        let replies = match self.executed_part(forward, io) {
+            Some(replies) => replies,
+            None => match self.outcome(task, forward, io) {
+                Ok(Part::ToRead(subject)) => return self.scan(receipt, forward.clone(), subject, io),
+                Ok(Part::Done(outcome)) => {
+                    let replies = vec![Arc::new(forward.stanza.result(Some(&outcome.to_element())))];
+                    if !matches!(task.map(act), Some(Act::ReadAccount | Act::ListAccounts)) {
+                        self.note_executed_part(&mut transaction, forward, &replies, io);
+                    }
+                    replies
+                }
+                Err(error) => forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
+            },
+        };
+        if task == Some(Task::DeleteUser) {
             // Pubsub nodes let in nobody any more because of the account's roster.
             let answer = || Effect::Answer(receipt, replies.clone());
             self.answer_when_all_is_heard(&mut transaction, answer(), answer(), io);
@@ -238,13 +255,12 @@ impl Shard {
         self.finish(transaction, io);
     }
 
-    fn outcome(&mut self, forward: &Forward, io: &mut Io<'_>) -> Result<Part, StanzaError> {
+    fn outcome(&mut self, task: Option<Task>, forward: &Forward, io: &mut Io<'_>) -> Result<Part, StanzaError> {
         let stanza = &forward.stanza;
         if !stanza.from.as_ref().is_some_and(|from| self.config.is_admin(from)) {
             return Err(StanzaError::forbidden());
         }
         let command = stanza.payload_element().map_err(|_| StanzaError::bad_request())?;
-        let task = Task::all().find(|task| command.attr("node") == Some(&task.node()));
         let task = task
             .filter(|_| commands::is_command(stanza))
             .ok_or_else(StanzaError::item_not_found)?;
@@ -484,10 +500,10 @@ impl Shard {
     }
 }
 
-/// Whether an order removes accounts (XEP-0133 §4.2).
-fn is_removal(order: &Stanza) -> bool {
-    let node = order.payload_element().ok();
-    node.is_some_and(|command| command.attr("node") == Some(&Task::DeleteUser.node()))
+/// The task that an order names.
+fn task_of(order: &Stanza) -> Option<Task> {
+    let command = order.payload_element().ok()?;
+    Task::all().find(|task| command.attr("node") == Some(&task.node()))
 }
 
 fn part_of(reply: &Stanza) -> Outcome {

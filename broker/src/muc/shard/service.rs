@@ -24,6 +24,13 @@ pub(super) struct Search {
     shards_left: u16,
 }
 
+impl super::Rooms {
+    /// Whether the query in this frame waits for shards.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.searches.contains_key(&(session, frame))
+    }
+}
+
 impl Shard {
     pub(super) fn room_service_request(
         &mut self,
@@ -64,12 +71,9 @@ impl Shard {
     ) -> Result {
         let (limits, shards) = (&self.config.limits, self.config.map.shards());
         let results = Ok(Results::new(Query::parse(query, &limits.muc)?));
-        // A frame that is submitted again is answered once.
-        let session = self
-            .sessions
-            .get(sender)
-            .filter(|session| !self.rooms.searches.contains_key(&(session.id, frame)));
-        let Some(session) = session else { return Ok(()) };
+        let Some(session) = self.sessions.get(sender) else {
+            return Ok(());
+        };
         if self.rooms.searches.len() >= limits.muc.searches_max
             || self.peers.forwards() + usize::from(shards) > limits.forwards_max
         {

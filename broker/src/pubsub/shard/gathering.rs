@@ -39,6 +39,15 @@ impl Gathering {
     }
 }
 
+impl super::Pubsub {
+    /// Whether the request in this frame waits for shards, or for partners.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        let mut at_partners = self.partner_searches.values().map(|search| &search.request);
+        self.gatherings.contains_key(&(session, frame))
+            || at_partners.any(|request| (request.session, request.frame) == (session, frame))
+    }
+}
+
 impl Shard {
     /// The replies to a frame: of one that asks all shards there are none before the last one has answered.
     pub(crate) fn gathered(

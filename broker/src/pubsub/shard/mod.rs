@@ -168,9 +168,7 @@ impl Shard {
                     return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
                 }
                 let shards: Vec<ShardId> = (0..self.config.map.shards()).map(ShardId).collect();
-                // What has been asked before is answered once.
-                let is_asked = self.pubsub.gatherings.contains_key(&(session, frame));
-                if is_asked || !self.has_room_for(place, &forward, &shards, io) {
+                if !self.has_room_for(place, &forward, &shards, io) {
                     return;
                 }
                 forward.query = None;

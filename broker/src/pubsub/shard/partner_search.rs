@@ -29,7 +29,7 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// A search that waits for partners.
 #[derive(Debug)]
 pub(super) struct PartnerSearch {
-    request: Forward,
+    pub(super) request: Forward,
     /// The result of the service itself.
     own: Element,
     waiting: BTreeSet<Jid>,

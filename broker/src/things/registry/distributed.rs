@@ -128,7 +128,12 @@ fn spread(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let of_peer = request.payload.name() == "query";
     let [id, created, source] = match of_peer {
         true => ["qid", "created", "source"].map(|name| iot::required(&request.payload, name).map(str::to_owned)),
-        false => [random::token(cx.random), date_time(cx.now), cx.home.as_str().to_owned()].map(Ok),
+        false => {
+            let id = request
+                .tour_id()
+                .map_or_else(|| random::token(cx.random), str::to_owned);
+            [id, date_time(cx.now), cx.home.as_str().to_owned()].map(Ok)
+        }
     };
     let (id, created) = (id?, created?);
     at_most(128, "bytes in a qid", id.len())?;
@@ -136,7 +141,8 @@ fn spread(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
         .ok_or_else(|| iot::malformed("created is not a time"))?
         .abs_diff(cx.now);
     let key = cx.key::<SearchRow>(format!("search/{id}"));
-    if age > LIFETIME || cx.get::<SearchRow>(&key)?.is_some() {
+    let is_known = cx.get::<SearchRow>(&key)?.is_some();
+    if age > LIFETIME || (is_known && of_peer) {
         return Ok(Reply::Done);
     }
     let search = SearchRow {
@@ -145,13 +151,16 @@ fn spread(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
         of_peer,
         results: 0,
     };
-    cx.put(&key, &search)?;
-    let query = request
-        .element("query")
-        .with_attr("qid", &id)
-        .with_attr("created", created)
-        .with_attr("source", source?);
-    ask_peers(cx, &request.sender, &id, &query.with_child(search_in(request)?))?;
+    // A client's search that is repeated gets its answer again; peers have been asked.
+    if !is_known {
+        cx.put(&key, &search)?;
+        let query = request
+            .element("query")
+            .with_attr("qid", &id)
+            .with_attr("created", created)
+            .with_attr("source", source?);
+        ask_peers(cx, &request.sender, &id, &query.with_child(search_in(request)?))?;
+    }
     let result = request
         .element("result")
         .with_attr("qid", &id)

@@ -48,6 +48,13 @@ pub(crate) struct Things {
     in_use: Option<bool>,
 }
 
+impl Things {
+    /// Whether the request in this frame is on a tour.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.tours.contains_key(&(session, frame))
+    }
+}
+
 impl Service for ThingsService {
     fn domains(&self, config: &Config) -> Vec<Box<str>> {
         let domains = config.domains.iter().filter(|_| config.things.enabled);
@@ -136,6 +143,8 @@ impl Shard {
             // Rows still take it for the removed account that had its address.
             return Err(StanzaError::recipient_unavailable());
         }
+        // What it sees may be in a batch of any home.
+        let mut transaction = Transaction::of_shard();
         let part = match request.route(&self.config)? {
             Route::Home(home, handler) | Route::After(_, home, handler) => {
                 self.answer_at_home(receipt, forward, &home, &request, handler, io);
@@ -147,10 +156,16 @@ impl Shard {
                 return Ok(());
             }
             Route::LookUp(terms, finder) => self.look_up_thing(&request, &terms, finder, io)?,
-            Route::Sweep(term, change) => self.sweep_things(&request, &term, change, io)?,
+            Route::Sweep(..) if self.executed_part(forward, io).is_some() => None,
+            Route::Sweep(term, change) => {
+                let before = self.pipeline.waits_for(None);
+                let next = self.sweep_things(&request, &term, change, io)?;
+                if next.is_none() && self.pipeline.waits_for(None) != before {
+                    self.note_executed_part(&mut transaction, forward, &[], io);
+                }
+                next
+            }
         };
-        // What it has seen may be in a batch of any home.
-        let mut transaction = Transaction::of_shard();
         transaction.answer(receipt, vec![Arc::new(request.stanza.result(part.as_ref()))]);
         self.finish(transaction, io);
         Ok(())

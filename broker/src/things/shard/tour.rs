@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
+use sha2::{Digest, Sha256};
+
 use super::count_refusal;
 use crate::link::{Forward, SessionId, ShardId};
 use crate::shard::{Config, Effect, Io, Shard, Transaction};
@@ -43,6 +47,8 @@ enum Progress {
     List(Page),
     /// Where the shard goes on; empty for its beginning.
     Sweep(String),
+    /// The shards have answered, and the request is at its home.
+    Home,
 }
 
 impl Tour {
@@ -89,6 +95,15 @@ impl Tour {
         })
     }
 
+    /// Names the request among those of all brokers, and is the same for a repeat.
+    fn id(&self) -> String {
+        let digest = Sha256::new()
+            .chain_update(self.forward.session.to_bytes())
+            .chain_update(self.forward.frame.to_be_bytes())
+            .chain_update(self.request.from.as_str());
+        BASE64_URL.encode(&digest.finalize()[..15])
+    }
+
     /// The frame with another payload.
     fn forward(&self, stanza: &Stanza, payload: Element) -> Forward {
         Forward {
@@ -112,7 +127,7 @@ impl Tour {
                 *cursor = next.map(|next| next.text()).unwrap_or_default();
                 false
             }
-            (_, None) => false,
+            (Progress::Home, _) | (_, None) => false,
             (Progress::LookUp, found) => {
                 self.result = Ok(found);
                 true
@@ -163,7 +178,7 @@ impl Shard {
         let payload = match &tour.progress {
             Progress::List(page) => page.onto(payload),
             Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
-            Progress::LookUp => payload,
+            Progress::LookUp | Progress::Home => payload,
         };
         let mut transaction = Transaction::of(&tour.account);
         transaction.effects.push(Effect::Forward(
@@ -187,7 +202,8 @@ impl Shard {
         if self.things.tours.is_empty() {
             return Some(replies);
         }
-        let Some(mut tour) = self.things.tours.remove(&(session, frame)) else {
+        let tour = self.things.tours.remove(&(session, frame));
+        let Some(mut tour) = tour.filter(|tour| !matches!(tour.progress, Progress::Home)) else {
             return Some(replies);
         };
         if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.shard < self.config.map.shards() {
@@ -197,12 +213,16 @@ impl Shard {
         let stanza = &tour.request.stanza;
         let reply = match (&tour.result, &tour.home) {
             (Ok(found), Some(home)) => {
-                let attachment = Element::new("attachment", NS_HERONRY).with_children(found.clone());
+                let attachment = Element::new("attachment", NS_HERONRY)
+                    .with_attr("id", tour.id())
+                    .with_children(found.clone());
                 let forward = tour.forward(stanza, Element::clone(&tour.request.payload).with_child(attachment));
                 let mut transaction = Transaction::of(&tour.account);
                 transaction
                     .effects
                     .push(Effect::Forward(self.config.shard_of(home.as_str()), forward));
+                tour.progress = Progress::Home;
+                self.things.tours.insert((session, frame), tour);
                 self.finish(transaction, io);
                 return None;
             }
