@@ -3,15 +3,16 @@
 //! The sources of an aggregator are its children, as if it were a collection (XEP-0248), so each publish reaches it exactly once, as a durable effect.
 //! The batch that notes the effect also changes the reduction, and the batch that closes a window also publishes it: a failover changes no figure.
 //!
-//! `samples`: the numbers in an item; `reduction`: the functions; `windows`: rows, and when they are published.
+//! `samples`: the numbers in an item; `reduction`: the functions; `windows`: rows, and when they are published; `item`: what is published.
 
+mod item;
 mod reduction;
 mod samples;
 mod windows;
 
 pub(crate) use reduction::Function;
 
-use super::config::{Config, NodeType};
+use super::config::{AggregateFormat, Config, NodeType};
 use super::{Evaluation, Node, errors};
 use heronry_xmpp::stanza::StanzaError;
 
@@ -20,6 +21,9 @@ pub(crate) const NS: &str = "urn:heronry:aggregate:0";
 
 /// The feature level from which there are aggregators.
 const FEATURE_LEVEL: u32 = 8;
+
+/// The feature level from which they may publish JSON.
+const JSON_LEVEL: u32 = 10;
 
 /// Bytes of a tag by which sources are grouped. Longer tags are not sent with each publish.
 const TAG_BYTES_MAX: usize = 128;
@@ -80,6 +84,9 @@ impl Evaluation<'_> {
     pub(crate) fn may_aggregate(&self, config: &Config) -> Result<(), StanzaError> {
         if config.is_aggregator() && self.feature_level < FEATURE_LEVEL {
             return Err(StanzaError::feature_not_implemented().with_text("aggregators need feature level 8"));
+        }
+        if config.aggregate_format() == AggregateFormat::Json && self.feature_level < JSON_LEVEL {
+            return Err(StanzaError::feature_not_implemented().with_text("aggregates in JSON need feature level 10"));
         }
         if config.is_aggregator() && config.node_type() == NodeType::Collection {
             return Err(StanzaError::not_acceptable().with_text("an aggregator has items: it is no collection"));

@@ -1,15 +1,75 @@
 //! Samples: the numbers that an item has for a field.
 
-use heronry_xmpp::xml::Element;
+use heronry_xmpp::xep::payload::Payload;
+use heronry_xmpp::xml::{Element, Limits};
+use serde_json::Value;
 
-/// The attributes for the name and the value of a field: in XEP-0323, in its successors, in Sensor-Over-XMPP.
+/// The attributes for the name and the value of a field: in XEP-0323, in its successors and SenML (RFC 8428), in Sensor-Over-XMPP.
 const NAMED_VALUES: [(&str, &str); 3] = [("name", "value"), ("n", "v"), ("id", "typedValue")];
 
 /// No sum of numbers up to this magnitude overflows.
 const MAGNITUDE_MAX: f64 = 1e280;
 
-/// The numbers for `field` in a payload, in document order: of sensor fields, elements and attributes of that name. Without a name, the payload's text.
+/// The numbers for `field` in the payload of an item. Bytes of another protocol are read as XML or JSON, whatever their media type says.
 pub(super) fn samples(payload: &Element, field: &str) -> Vec<f64> {
+    let found = Payload::unwrapped(payload).and_then(|content| in_content(content.text()?, field));
+    // The wrapper has the user properties of MQTT.
+    found
+        .filter(|found| !found.is_empty())
+        .unwrap_or_else(|| in_xml(payload, field))
+}
+
+fn in_content(text: &str, field: &str) -> Option<Vec<f64>> {
+    let text = text.trim_start_matches('\u{FEFF}').trim();
+    if text.starts_with('<') {
+        let declared = text.strip_prefix("<?xml").and_then(|rest| rest.split_once("?>"));
+        let root = declared.map_or(text, |(_, root)| root.trim_start());
+        return Some(in_xml(&Element::parse(root, &Limits::trusted()).ok()?, field));
+    }
+    let json = serde_json::from_str(text).ok()?;
+    Some(match field {
+        "" => numbers(&json).collect(),
+        _ => in_json(&json, field),
+    })
+}
+
+/// Of members and SenML records of that name, at any depth. A name with dots is also a path from any object.
+fn in_json(json: &Value, field: &str) -> Vec<f64> {
+    let (mut samples, mut ahead) = (Vec::new(), vec![json]);
+    while let Some(value) = ahead.pop() {
+        let named = NAMED_VALUES
+            .iter()
+            .find_map(|(name, number)| value.get(number).filter(|_| value[name] == field));
+        let at_path = || {
+            field.split('.').try_fold(value, |value, step| match value {
+                Value::Array(values) => values.get(step.parse::<usize>().ok()?),
+                _ => value.get(step),
+            })
+        };
+        let found = named.or_else(|| value.get(field)).or_else(at_path);
+        samples.extend(found.into_iter().flat_map(numbers));
+        match value {
+            Value::Object(members) => ahead.extend(members.values().rev()),
+            Value::Array(values) => ahead.extend(values.iter().rev()),
+            _ => {}
+        }
+    }
+    samples
+}
+
+/// The number that a value is, or those of an array.
+fn numbers(value: &Value) -> impl Iterator<Item = f64> {
+    let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    values.iter().filter_map(|value| match value {
+        Value::Number(number) => number.as_f64().filter(is_summable),
+        Value::Bool(is) => Some(f64::from(*is)),
+        Value::String(text) => number(text),
+        _ => None,
+    })
+}
+
+/// In document order: of sensor fields, elements and attributes of that name. Without a name, the payload's text.
+fn in_xml(payload: &Element, field: &str) -> Vec<f64> {
     if field.is_empty() {
         return Vec::from_iter(number(&payload.text()));
     }
@@ -32,18 +92,62 @@ fn number(text: &str) -> Option<f64> {
     match text.trim() {
         "true" => Some(1.0),
         "false" => Some(0.0),
-        text => text.parse().ok().filter(|number: &f64| number.abs() <= MAGNITUDE_MAX),
+        text => text.parse().ok().filter(is_summable),
     }
+}
+
+fn is_summable(number: &f64) -> bool {
+    number.abs() <= MAGNITUDE_MAX
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use heronry_xmpp::xml::Limits;
+
+    #[test]
+    fn a_field_is_found_in_the_bytes_of_other_protocols() {
+        let table: [(&str, &str, &[f64]); 15] = [
+            ("21.5\n", "", &[21.5]),
+            ("+.5", "", &[0.5]),
+            (r#""21.5""#, "", &[21.5]),
+            ("<t>21.5</t>", "", &[21.5]),
+            (r#"{"t":21.5,"u":40}"#, "t", &[21.5]),
+            (
+                r#"[{"t":"1"},{"t":true},{"t":[2,3]},{"t":null}]"#,
+                "t",
+                &[1.0, 1.0, 2.0, 3.0],
+            ),
+            (r#"{"in":{"t":1},"out":{"t":2}}"#, "t", &[1.0, 2.0]),
+            (r#"{"in":{"t":1},"out":{"t":2}}"#, "out.t", &[2.0]),
+            (r#"{"a.b":1,"phases":[4,5]}"#, "a.b", &[1.0]),
+            (r#"{"a.b":1,"phases":[4,5]}"#, "phases.1", &[5.0]),
+            (r#"[{"n":"t","v":1},{"n":"u","v":2}]"#, "t", &[1.0]),
+            ("\u{FEFF}<?xml version='1.0'?>\n<r><t>21.5</t></r>\n", "t", &[21.5]),
+            (r#"{"t":1e308}"#, "t", &[]),
+            (r#"{"t":21.5"#, "t", &[]),
+            ("<r><t>21.5</t>", "t", &[]),
+        ];
+        for (text, field, expected) in table {
+            assert_eq!(
+                samples(&Payload::new(text, None).to_element(), field),
+                expected,
+                "{text}"
+            );
+        }
+        for nested in ["[", "<a>"] {
+            assert!(samples(&Payload::new(nested.repeat(100_000), None).to_element(), "t").is_empty());
+        }
+    }
 
     #[test]
     fn a_field_is_found_in_each_format() {
-        let table: [(&str, &str, &[f64]); 7] = [
+        let table: [(&str, &str, &[f64]); 9] = [
+            (r#"<json xmlns='urn:xmpp:json:0'>{"t":1}</json>"#, "t", &[1.0]),
+            (
+                "<payload xmlns='urn:heronry:payload:0'>{}<property name='t' value='1'/></payload>",
+                "t",
+                &[1.0],
+            ),
             ("<t> 21.5 </t>", "", &[21.5]),
             ("<r t='1'><t>2</t><u>3</u></r>", "t", &[1.0, 2.0]),
             (

@@ -3,9 +3,10 @@
 //! A sample belongs to the window in which its source committed it. A published window is kept for [`LATENESS_MAX`]: a sample that a failover has
 //! held up opens it again, and its item is published again under the same id.
 
+use super::Provenance;
+use super::item::{self, Member};
 use super::reduction::{Function, Reduction};
 use super::samples::samples;
-use super::{NS, Provenance};
 use crate::pubsub::collection_nodes::DEPTH_MAX;
 use crate::pubsub::collection_nodes::notice::Event;
 use crate::pubsub::evaluation::decode;
@@ -155,28 +156,28 @@ impl Evaluation<'_> {
         group: &str,
         reduction: &Reduction,
     ) -> Result<(), StanzaError> {
-        let (mut id, mut aggregate) = ("total".to_owned(), Element::new("aggregate", NS));
+        let (mut id, mut members) = ("total".to_owned(), Vec::new());
         if end > 0 {
             id = date_time(end.saturating_sub(u64::from(node.config.aggregate_window) * SECOND));
-            aggregate = aggregate.with_attr("start", &*id).with_attr("end", date_time(end));
+            members.extend([
+                ("start", Member::Text(id.clone())),
+                ("end", Member::Text(date_time(end))),
+            ]);
         }
         if !group.is_empty() {
             id = format!("{id}/{group}");
-            aggregate.set_attr("group", group);
+            members.push(("group", Member::Text(group.to_owned())));
         }
-        for (name, function) in functions(node) {
-            if let Some(value) = reduction.value(function) {
-                aggregate.set_attr(name.to_owned(), value.to_string());
-            }
-        }
+        let values = functions(node).filter_map(|(name, function)| Some((name, reduction.value(function)?)));
+        members.extend(values.map(|(name, value)| (name, Member::Literal(value.to_string()))));
         if reduction.skipped > 0 {
-            aggregate.set_attr("skipped", reduction.skipped.to_string());
+            members.push(("skipped", Member::Literal(reduction.skipped.to_string())));
         }
         if reduction.is_rounded() {
-            aggregate.set_attr("rounded", "true");
+            members.push(("rounded", Member::Literal(true.to_string())));
         }
         let mut payload = String::new();
-        aggregate.write_str(&mut payload, "");
+        item::payload(node.config.aggregate_format(), members).write_str(&mut payload, "");
         self.put_own_item(node, &id, payload)
     }
 

@@ -2,9 +2,9 @@
 
 use super::super::limits::Limits;
 use super::values::{
-    AccessModel, Addresses, AssociationPolicy, Flag, Functions, Groups, ItemReply, Items, Language, Lines, Location,
-    Milliseconds, NodeType, Nodes, NotificationType, PayloadBytes, PublishModel, Seconds, SendLast, SlowSubscribers,
-    Text, Value, WhenFull, Window,
+    AccessModel, Addresses, AggregateFormat, AssociationPolicy, Flag, Functions, Groups, ItemReply, Items, Language,
+    Lines, Location, Milliseconds, NodeType, Nodes, NotificationType, PayloadBytes, PublishModel, Seconds, SendLast,
+    SlowSubscribers, Text, Value, WhenFull, Window,
 };
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Kind};
 
@@ -242,6 +242,9 @@ fields! {
     aggregate_by: String as Text(
         "heronry#aggregate_by", "The key of the sources' tags key=value by which they are grouped, or #node", told
     );
+
+    #[prost(enumeration = "AggregateFormat", tag = "50")]
+    aggregate_format: i32 as AggregateFormat("heronry#aggregate_format", "The format of the aggregator's items");
 
     #[prost(bool, tag = "80")]
     topic: bool as Flag("heronry#topic", "Whether `open` means the accounts of the service's own domain");

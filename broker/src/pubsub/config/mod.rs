@@ -8,8 +8,8 @@ mod values;
 pub(crate) use fields::Config;
 use fields::FIELDS;
 pub(crate) use values::{
-    AccessModel, AssociationPolicy, ItemReply, NodeType, NotificationType, PublishModel, SendLast, SlowSubscribers,
-    WhenFull,
+    AccessModel, AggregateFormat, AssociationPolicy, ItemReply, NodeType, NotificationType, PublishModel, SendLast,
+    SlowSubscribers, WhenFull,
 };
 
 use std::time::Duration;

@@ -144,6 +144,16 @@ choices! {
 }
 
 choices! {
+    /// The payload of an aggregator's items.
+    AggregateFormat {
+        /// An element with attributes.
+        Xml = 0 "xml",
+        /// An object with members of the same names.
+        Json = 1 "json",
+    }
+}
+
+choices! {
     /// What a node has (XEP-0248 §3).
     NodeType {
         /// Items.

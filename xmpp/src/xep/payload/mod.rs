@@ -133,7 +133,8 @@ impl Payload {
             .unwrap_or_else(|| Self::new(xml.to_owned(), (!xml.is_empty()).then_some("application/xml")))
     }
 
-    fn unwrapped(element: &Element) -> Option<Self> {
+    /// The content of a `<payload/>` or the JSON of XEP-0335; `None` for other elements.
+    pub fn unwrapped(element: &Element) -> Option<Self> {
         if element.is("json", NS_JSON) {
             return Some(Self::new(element.text(), Some("application/json")));
         }
