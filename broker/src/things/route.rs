@@ -22,9 +22,6 @@ use heronry_xmpp::xml::Element;
 /// What the domain of a service begins with.
 pub(super) const LABEL: &str = "things.";
 
-/// The attribute that tells a shard where a [sweep](Route::Sweep) goes on.
-pub(super) const CURSOR: &str = "cursor";
-
 /// Evaluates a request at its home.
 pub(super) type Handler = fn(&mut Evaluation<'_>, &Request) -> Result<Reply>;
 

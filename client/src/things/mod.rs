@@ -22,7 +22,7 @@ pub use heronry_xmpp::xep::iot::{
 
 pub use self::{
     device::Parameter,
-    owner::Owner,
+    owner::{Listed, Owner},
     remote::{Order, Report, Reports, Trigger, Watch},
     thing::{RunningThing, Thing, ThingError},
 };

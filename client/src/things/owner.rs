@@ -6,10 +6,10 @@ use heronry_xmpp::{
     jid::BareJid,
     stanza::{Stanza, StanzaError},
     xep::iot::{
-        Generation, Interface, NodeRef, Tags,
+        self, Generation, Interface, NodeRef, Tags,
         provisioning::{Question, Rule},
         registry::{self, Notice},
-        search::{Found, Page, Search},
+        search::{CURSOR, Found, FoundThing, Page, Search},
     },
     xml::Element,
 };
@@ -29,6 +29,15 @@ pub struct Owner {
     questions: Arc<Mutex<Route>>,
     /// The client tracks presence while there is a reader.
     _presences: Arc<Presences>,
+}
+
+/// A page of a list that is read with a cursor.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Listed<T> {
+    /// What is on the page.
+    pub items: Vec<T>,
+    /// The cursor of the next page; `None` on the last.
+    pub next: Option<String>,
 }
 
 impl Owner {
@@ -123,6 +132,23 @@ impl Owner {
         self.query(search.to_element(Generation::Xep), Found::parse).await
     }
 
+    /// A page of this account's things, of `max_count` or as many as the service gives. `cursor` is empty for the first page, then
+    /// [`Listed::next`]. Things that are claimed or disowned meanwhile do not shift the others.
+    pub async fn things_from(
+        &self,
+        cursor: &str,
+        max_count: Option<usize>,
+    ) -> Result<Listed<FoundThing>, RequestError> {
+        let request = Page { offset: 0, max_count }.onto(list("getDevices", 0));
+        self.query(request.with_attr(CURSOR, cursor), listed_things).await
+    }
+
+    /// As [`search`](Self::search), from a cursor as in [`things_from`](Self::things_from).
+    pub async fn search_from(&self, cursor: &str, search: &Search) -> Result<Listed<FoundThing>, RequestError> {
+        let request = search.to_element(Generation::Xep);
+        self.query(request.with_attr(CURSOR, cursor), listed_things).await
+    }
+
     /// Sets a rule, such as the [answer](Question::answer) to a question.
     pub async fn set_rule(&self, rule: &Rule) -> Result<(), RequestError> {
         self.change(rule.to_element(Generation::Xep)).await
@@ -152,6 +178,14 @@ impl Owner {
     pub async fn open_questions(&self, offset: usize) -> Result<Vec<Question>, RequestError> {
         self.query(list("getQuestions", offset), |page| {
             page.children().map(Question::parse).collect()
+        })
+        .await
+    }
+
+    /// As [`open_questions`](Self::open_questions), from a cursor as in [`things_from`](Self::things_from).
+    pub async fn open_questions_from(&self, cursor: &str) -> Result<Listed<Question>, RequestError> {
+        self.query(list("getQuestions", 0).with_attr(CURSOR, cursor), |page| {
+            listed(page, page.children().map(Question::parse).collect::<Result<_, _>>()?)
         })
         .await
     }
@@ -186,6 +220,17 @@ impl Owner {
             .and_then(|result| parse(&result).ok())
             .ok_or(RequestError::Malformed)
     }
+}
+
+fn listed_things(page: &Element) -> Result<Listed<FoundThing>, StanzaError> {
+    listed(page, Found::parse(page)?.things)
+}
+
+/// A registry that knows no cursors has more and names none: its first page must not pass for the whole list.
+fn listed<T>(page: &Element, items: Vec<T>) -> Result<Listed<T>, StanzaError> {
+    let next = (iot::flag(page, "more")? == Some(true)).then(|| iot::required(page, CURSOR));
+    let next = next.transpose()?.map(str::to_owned);
+    Ok(Listed { items, next })
 }
 
 fn list(name: &'static str, offset: usize) -> Element {

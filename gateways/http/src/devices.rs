@@ -1,17 +1,19 @@
-//! `/v1/messages` and `/v1/things`: messages to devices, read-outs (XEP-0323), control (XEP-0325) and commands (XEP-0050).
+//! `/v1/messages` and `/v1/things`: messages to devices, an owner's things, read-outs (XEP-0323), control (XEP-0325) and commands (XEP-0050).
 
 use axum::{
     extract::Path,
     http::{HeaderMap, StatusCode, Uri},
 };
 use bytes::Bytes;
-use heronry_client::things::{Field, Order, Value};
+use heronry_client::things::{Field, FoundThing, Order, TagValue, Value};
+use heronry_gateway::Error;
 use heronry_xmpp::{xep::iot::ValueType, xml::are_chars};
 use serde_json::{Map, Value as JsonValue, json};
 
 use crate::{
     problem::{Answer, Json, Problem},
     request::{Caller, Query, address, json_body, payload},
+    topics::limit,
 };
 
 /// Bounds that keep a request within the broker's limits for a stanza.
@@ -40,6 +42,20 @@ pub(crate) async fn send(
 ) -> Answer<StatusCode> {
     session.send(address(&session, &to)?, &payload(&headers, body)?).await?;
     Ok(StatusCode::ACCEPTED)
+}
+
+pub(crate) async fn list(Caller(session): Caller, uri: Uri) -> Answer {
+    let query = Query::of(&uri, &["cursor", "limit"])?;
+    let cursor: String = query.get("cursor")?.unwrap_or_default();
+    if cursor.len() > ORDER_BYTES_MAX || !are_chars(&cursor) {
+        return Err(Problem::bad_request("`cursor` is not one of this list"));
+    }
+    let page = session.things().things_from(&cursor, Some(limit(&query)?)).await;
+    let page = page.map_err(Error::from)?;
+    let things: Vec<_> = page.items.iter().map(thing).collect();
+    Ok(Json(
+        json!({"things": things, "more": page.next.is_some(), "cursor": page.next}),
+    ))
 }
 
 pub(crate) async fn read(Caller(session): Caller, Path(thing): Path<String>, uri: Uri) -> Answer {
@@ -80,6 +96,14 @@ pub(crate) async fn execute(
         .control(address(&session, &thing)?, Order::command(&name, &arguments))
         .await?;
     Ok(Json(json!({"notes": notes})))
+}
+
+fn thing(thing: &FoundThing) -> JsonValue {
+    let tags = thing.tags.iter().map(|(name, value)| match value {
+        TagValue::Text(text) => (name.to_owned(), json!(text)),
+        TagValue::Number(number) => (name.to_owned(), json!(number)),
+    });
+    json!({"jid": thing.jid.as_str(), "node": thing.node.id, "tags": tags.collect::<Map<_, _>>()})
 }
 
 fn field(field: &Field) -> JsonValue {

@@ -72,6 +72,7 @@ fn router(api: Api) -> Router {
         .route("/v1/events", get(stream::open))
         .route("/v1/inbox/{receipt}", delete(inbox::accept))
         .route("/v1/messages/{*jid}", post(devices::send))
+        .route("/v1/things", get(devices::list))
         .route("/v1/things/{jid}", get(devices::read).patch(devices::set))
         .route("/v1/things/{jid}/commands/{name}", post(devices::execute))
         .route("/v1/webhooks", get(webhooks::list))

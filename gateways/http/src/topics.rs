@@ -96,7 +96,7 @@ pub(crate) async fn history(Caller(session): Caller, Path(name): Path<String>, u
     ))
 }
 
-fn limit(query: &Query) -> Answer<usize> {
+pub(crate) fn limit(query: &Query) -> Answer<usize> {
     match query.get("limit")?.unwrap_or(LIMIT_DEFAULT) {
         limit @ 1..=LIMIT_MAX => Ok(limit),
         _ => Err(Problem::bad_request(format!(

@@ -92,6 +92,9 @@ async fn an_owner_reads_sets_and_watches_at_the_twin_and_directly() {
     let broker = Broker::start().await;
     let (owner, _thing, lamp) = claimed(&broker).await;
     assert_eq!(owner.things(0).await.unwrap().things[0].jid, lamp);
+    let empty = owner.things_from("", Some(0)).await.unwrap();
+    let listed = owner.things_from(&empty.next.unwrap(), None).await.unwrap();
+    assert_eq!((&listed.items[0].jid, listed.next), (&lamp, None));
     assert_eq!(
         owner
             .search(&Search::from_uri("iotdisco:SN=lamp").unwrap().0)

@@ -3,6 +3,7 @@
 mod bridge;
 mod faults;
 mod lifecycle;
+mod pages;
 mod search;
 mod tokens;
 

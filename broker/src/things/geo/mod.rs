@@ -167,6 +167,7 @@ pub(super) fn search(request: &Request, _: &Config) -> Result<Query> {
         root,
         sources: area.sources(request.domain()),
         filter: Box::new(filter),
+        is_exact: false,
     })
 }
 

@@ -131,6 +131,7 @@ pub(in crate::things) fn list(request: &Request, _: &Config) -> Result<List> {
         root: request.element("questions"),
         sources,
         filter: Box::new(filter),
+        is_exact: true,
     })
 }
 

@@ -163,6 +163,7 @@ pub(in crate::things) fn public(request: &Request, config: &Config) -> Result<Qu
         root: request.element("found"),
         sources,
         filter: Box::new(filter),
+        is_exact: false,
     })
 }
 
@@ -180,6 +181,7 @@ pub(in crate::things) fn owned(request: &Request, _: &Config) -> Result<Query> {
         root: request.element("found"),
         sources,
         filter: Box::new(filter),
+        is_exact: true,
     })
 }
 

@@ -1,5 +1,6 @@
 //! The things service in the engine: a request goes to the shard of its home, and its evaluation becomes a transaction.
 
+mod bookmarks;
 mod housekeeping;
 mod tour;
 
@@ -11,7 +12,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::evaluation::{Evaluation, Reply};
 use super::index::{Term, deadline_of};
-use super::route::{CURSOR, Finder, Handler, LABEL, Request, Route, Sweeper};
+use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
 use super::row::{damaged, home_of};
 use super::{Activity, FEATURE_LEVEL, Listing, Result};
 use crate::link::{Durable, Forward, SessionId};
@@ -19,9 +20,11 @@ use crate::services::Service;
 use crate::session::Receipt;
 use crate::shard::scans::Subject;
 use crate::shard::{Config, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use bookmarks::Bookmarks;
 use heronry_rows::{Rows, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::search::CURSOR;
 use heronry_xmpp::xml::Element;
 use tour::Tour;
 
@@ -42,6 +45,7 @@ pub(crate) struct ThingsService;
 pub(crate) struct Things {
     /// By the frame that waits for it. Full (`searches_max`): `resource-constraint`.
     tours: HashMap<(SessionId, u64), Tour>,
+    bookmarks: Bookmarks,
     /// No deadline is earlier.
     next_deadline: u64,
     /// Whether the shard has an index, once that is read.

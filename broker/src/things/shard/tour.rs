@@ -2,6 +2,8 @@
 //!
 //! A page is the shards' parts in the order of the shards, so nothing is merged and no shard reads rows that are not returned. A claim stops
 //! at the first thing that it gets. A tour is not stored: after a failover the edge repeats its frame.
+//!
+//! A cursor is the number of a shard, a dot, and the position of an item in that shard's [listing](crate::things::listing).
 
 use std::sync::Arc;
 
@@ -13,13 +15,16 @@ use super::count_refusal;
 use crate::link::{Forward, SessionId, ShardId};
 use crate::shard::{Config, Effect, Io, Shard, Transaction};
 use crate::things::Result;
-use crate::things::listing::PAGE_BYTES;
-use crate::things::route::{CURSOR, Request, Route};
+use crate::things::listing::{PAGE_BYTES, POSITIONS, unknown_cursor};
+use crate::things::route::{Request, Route};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
-use heronry_xmpp::xep::iot::search::Page;
+use heronry_xmpp::xep::iot::search::{CURSOR, Page};
 use heronry_xmpp::xep::iot::{self, NS_HERONRY};
 use heronry_xmpp::xml::Element;
+
+/// The feature level from which all shards go on from a cursor.
+const CURSOR_LEVEL: u32 = 10;
 
 /// A request on its way through the shards.
 #[derive(Debug)]
@@ -34,6 +39,8 @@ pub(super) struct Tour {
     home: Option<BareJid>,
     shard: u16,
     progress: Progress,
+    /// Where a page ends so far; empty before the first item of a list. `None`: not all shards know cursors.
+    cursor: Option<String>,
     bytes: usize,
     /// The result if the tour ends here.
     result: Result<Option<Element>>,
@@ -90,6 +97,7 @@ impl Tour {
             home,
             shard: 0,
             progress,
+            cursor: None,
             bytes: 0,
             result,
         })
@@ -149,6 +157,8 @@ impl Tour {
             }
             list
         });
+        let positions = part.attr(POSITIONS).unwrap_or_default().to_owned();
+        let mut positions = positions.split_whitespace();
         for item in part.into_children() {
             self.bytes += item.to_bytes().len();
             if self.bytes > PAGE_BYTES && !list.nodes().is_empty() {
@@ -157,6 +167,9 @@ impl Tour {
             }
             page.max_count = page.max_count.map(|count| count.saturating_sub(1));
             list.push_child(item);
+            if let Some(position) = positions.next() {
+                self.cursor = Some(format!("{}.{position}", self.shard - 1));
+            }
         }
         self.progress = Progress::List(page);
         self.result = Ok(Some(list.with_attr("more", more.to_string())));
@@ -165,18 +178,70 @@ impl Tour {
 }
 
 impl Shard {
-    pub(super) fn begin_tour(&mut self, tour: Tour, io: &mut Io<'_>) -> Result<()> {
+    pub(super) fn begin_tour(&mut self, mut tour: Tour, io: &mut Io<'_>) -> Result<()> {
         if self.things.tours.len() >= self.config.limits.things.searches_max {
             return Err(StanzaError::resource_constraint().with_text("too many searches are under way"));
         }
+        self.open_list(&mut tour, io)?;
         self.visit(tour, io);
         Ok(())
+    }
+
+    /// Lets a page begin at the request's cursor, or at the bookmark for its offset.
+    fn open_list(&mut self, tour: &mut Tour, io: &Io<'_>) -> Result<()> {
+        let Progress::List(page) = &mut tour.progress else {
+            return Ok(());
+        };
+        let cursor = match (tour.question.payload.attr(CURSOR), self.feature_level >= CURSOR_LEVEL) {
+            (None, false) => return Ok(()),
+            (Some(_), false) => {
+                return Err(StanzaError::feature_not_implemented().with_text("cursors need feature level 10"));
+            }
+            (Some(cursor), true) => cursor.to_owned(),
+            (None, true) => {
+                let bookmark = self.things.bookmarks.take(&tour.question, page.offset, io.elapsed);
+                bookmark.inspect(|_| page.offset = 0).unwrap_or_default()
+            }
+        };
+        if !cursor.is_empty() {
+            let shard = split(&cursor).map(|(shard, _)| shard);
+            tour.shard = shard
+                .filter(|shard| *shard < self.config.map.shards())
+                .ok_or_else(unknown_cursor)?;
+        }
+        tour.cursor = Some(cursor);
+        Ok(())
+    }
+
+    /// Says where the next page begins: in the result if the request has a cursor, otherwise in a bookmark.
+    fn close_list(&mut self, tour: &mut Tour, io: &Io<'_>) {
+        let (Ok(Some(list)), Some(cursor)) = (&mut tour.result, tour.cursor.take()) else {
+            return;
+        };
+        if list.attr("more") != Some("true") {
+            return;
+        }
+        if tour.question.payload.attr(CURSOR).is_some() {
+            list.set_attr(CURSOR, cursor);
+        } else if let Ok(page) = Page::of(&tour.question.payload)
+            && !cursor.is_empty()
+        {
+            let next = page.offset.saturating_add(list.children().count());
+            self.things.bookmarks.put(&tour.question, next, cursor, io.elapsed);
+        }
     }
 
     fn visit(&mut self, tour: Tour, io: &mut Io<'_>) {
         let payload = Element::clone(&tour.question.payload);
         let payload = match &tour.progress {
-            Progress::List(page) => page.onto(payload),
+            Progress::List(page) => match &tour.cursor {
+                Some(cursor) => {
+                    let here = split(cursor).filter(|(shard, _)| *shard == tour.shard);
+                    page.onto(payload)
+                        .with_attr(CURSOR, here.map_or("", |(_, position)| position))
+                }
+                None => page.onto(payload),
+            },
             Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
             Progress::LookUp | Progress::Home => payload,
         };
@@ -210,6 +275,7 @@ impl Shard {
             self.visit(tour, io);
             return None;
         }
+        self.close_list(&mut tour, io);
         let stanza = &tour.request.stanza;
         let reply = match (&tour.result, &tour.home) {
             (Ok(found), Some(home)) => {
@@ -234,4 +300,10 @@ impl Shard {
         };
         Some(reply.map(Arc::new).into_iter().collect())
     }
+}
+
+/// The shard and the position in a cursor.
+fn split(cursor: &str) -> Option<(u16, &str)> {
+    let (shard, position) = cursor.split_once('.')?;
+    Some((shard.parse().ok()?, position))
 }

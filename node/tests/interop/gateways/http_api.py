@@ -62,6 +62,7 @@ def check_bad_input_is_refused_and_the_session_goes_on(bench: Bench) -> None:
         (400, "POST", "/v1/tokens", {"expires_in": 2**64 - 1}),
         (400, "POST", "/v1/messages/a%20b", b"1"),
         (400, "PATCH", "/v1/things/romeo", {"a": "\0"}),
+        (400, "GET", "/v1/things?cursor=x"),
         (404, "GET", "/v2"),
         (413, "PUT", "/v1/topics/t", b"x" * 100_000),
         (413, "PUT", "/v1/topics/t", b"&" * 90_000),
@@ -208,6 +209,15 @@ def check_things_are_read_set_and_commanded(bench: Bench) -> None:
         await to_thread(api, 204, "PATCH", "/v1/things/romeo", {"Level": 9})
         assert actuator._get_field_value("Level") == "9"
         assert (await to_thread(api, 200, "POST", "/v1/things/romeo/commands/blink")).json() == {"notes": ["done"]}
+
+        for name in "ab":
+            register = f"<register xmlns='urn:xmpp:iot:discovery' nodeId='{name}' selfOwned='true'><num name='V' value='2'/></register>"
+            await thing.make_iq_set(ElementTree.fromstring(register), ito="things.localhost").send()
+        romeo = api.as_user("romeo")
+        first = (await to_thread(romeo, 200, "GET", "/v1/things?limit=1")).json()
+        assert first["more"] and first["things"] == [{"jid": "romeo@localhost", "node": "a", "tags": {"V": 2}}], first
+        last = (await to_thread(romeo, 200, "GET", f"/v1/things?cursor={first['cursor']}")).json()
+        assert ([found["node"] for found in last["things"]], last["more"], last["cursor"]) == (["b"], False, None), last
         await thing.leave()
 
     asyncio.run(operate())
