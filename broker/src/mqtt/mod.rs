@@ -25,6 +25,7 @@ pub(crate) mod topic;
 pub use limits::Limits;
 pub(crate) use recovery::is_session_row;
 pub(crate) use rows::topic_of_retained;
+pub(crate) use session::Cause;
 
 use crate::link::{Conn, EdgeId, ShardId, ToPeer};
 use crate::shard::{Effect, Io, Shard};
@@ -68,6 +69,10 @@ pub(crate) enum Task {
     DeliverOnce(Box<Deliver>),
     /// The connections of an account end; the text is for metrics.
     Expel(BareJid, &'static str),
+    /// It is the turn of this client to end.
+    End(std::sync::Arc<str>, Cause),
+    /// The earliest deadline of a session has come.
+    Expire,
     /// Another shard has installed routes that a call waited for.
     RoutesInstalled,
     /// Time has passed.
@@ -103,6 +108,8 @@ impl Shard {
             Task::Expel(account, why) => {
                 self.disconnect_clients(&account.into(), why, io);
             }
+            Task::End(client, cause) => self.end_client(&client, cause, io),
+            Task::Expire => self.settle_first_deadline(io),
             Task::RoutesInstalled => self.release_calls(),
             Task::Tick => {
                 self.retry_parked_publishes(io);

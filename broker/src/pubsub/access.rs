@@ -5,6 +5,7 @@ use super::config::{AccessModel, Config, PublishModel};
 use super::errors;
 use super::evaluation::{Evaluation, Node, Refusal, RosterRelation};
 use super::rows::{Affiliation, SubscriptionRow, subscriber_of, subscription_key, subscriptions_prefix};
+use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
@@ -196,6 +197,25 @@ impl Evaluation<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// Whether the account of an address, or any of its resources, has a subscription.
+    pub(super) fn has_subscriptions(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
+        let key = |jid: &str| subscription_key(self.address, node.incarnation(), jid, "");
+        let prefix = subscriptions_prefix(self.address, node.incarnation());
+        let resources = Key::from([&prefix[..], jid.bare_str().as_bytes(), b"/"].concat());
+        let (bare, own) = (key(jid.bare_str()), key(jid.as_str()));
+        // Where a slice ends one after the other, the next is found without passing over those that it has ended.
+        for (of, from) in [
+            (&resources, (&own).max(&resources)),
+            (&bare, &bare),
+            (&resources, &resources),
+        ] {
+            if !self.scan(of, from, 1)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Subscriptions that the resources of one account may have together.

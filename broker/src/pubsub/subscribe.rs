@@ -239,8 +239,7 @@ impl Evaluation<'_> {
     /// Takes the node out of an entity's list when nothing connects them any more.
     pub(crate) fn forget_entity(&mut self, node: &Node, jid: &Jid) -> Result<(), StanzaError> {
         let entity = jid.to_bare();
-        let connected =
-            self.affiliation(node, &entity)? != Affiliation::None || !self.subscriptions_of(node, &entity)?.is_empty();
+        let connected = self.affiliation(node, &entity)? != Affiliation::None || self.has_subscriptions(node, jid)?;
         if !connected {
             self.delete(entity_key(self.shard(), self.address, node.incarnation(), &entity));
         }

@@ -1,10 +1,12 @@
 //! The rows of a shard as its entities see them: what is applied, and over it what is evaluated and not yet committed.
 
+mod counted;
 mod deleted;
 mod overlay;
 mod ranges;
 mod recent;
 mod working;
 
+pub(crate) use counted::Counted;
 pub use overlay::{Overlay, View};
 pub use working::WorkingRows;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use prost::Message;
 
+use super::endings::Subject;
 use super::former_leader::FormerLeaders;
 use super::{Effect, Io, Output, Role, SUCCESSION_LEVEL, SessionIndex, Shard, Transaction};
 use crate::account::presence;
@@ -227,6 +228,7 @@ impl Shard {
     pub(super) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
         for attachment in sessions {
             let (session, conn) = (attachment.session, attachment.conn);
+            self.end_now(&Subject::Session(session), io);
             if self.sessions.at(session, edge, conn).is_some() {
                 continue;
             }
@@ -325,18 +327,8 @@ impl Shard {
                     self.recover(place, attachment, io);
                     continue;
                 }
-                if self.alone {
-                    self.lose(place, io);
-                    continue;
-                }
             }
-            self.restore_kept(place);
-            let Some(session) = self.sessions.get(place) else {
-                continue;
-            };
-            let mut transaction = Transaction::of(&session.full.bare());
-            self.end(&mut transaction, place, "edge-lost", io);
-            self.finish(transaction, io);
+            self.end_unattached(place, io);
         }
         for place in regained {
             let Some(session) = self.sessions.get(place) else {

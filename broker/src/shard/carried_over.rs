@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::endings::Subject;
 use super::{BatchNo, Effect, Io, Output, Role, SessionIndex, Sessions, Shard, Transaction};
 use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use crate::session::{Queued, Session};
@@ -80,6 +81,11 @@ impl CarriedOver {
             _ => session.outbound.unreleased().collect(),
         };
         Some(session.attachment(unreleased))
+    }
+
+    /// Whether stanzas were under way to a session that are in no row.
+    pub(super) fn has_under_way(&self, session: SessionId) -> bool {
+        self.under_way.contains_key(&session)
     }
 
     /// Whether another replica is known to have begun to lead after that term.
@@ -201,6 +207,7 @@ impl Shard {
             Role::Leading => {}
         }
         for UnderWay { session, deliveries } in sessions {
+            self.end_now(&Subject::Session(session), io);
             let Some(full) = self.kept.lost.remove(&session) else {
                 continue;
             };

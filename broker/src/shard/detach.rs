@@ -9,12 +9,13 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::deliver::is_stored;
+use super::endings::Detach;
 use super::executed::executed_key;
 use super::{BatchNo, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use crate::account::delivery::Disposition;
 use crate::account::last_activity;
 use crate::account::stored::{Lateness, is_storable, lateness};
-use crate::link::{Conn, EdgeId, SessionId, ToEdge};
+use crate::link::{SessionId, ToEdge};
 use crate::session::{Drain, Item, QueueRow, Queued, Session, Stage, queue_key, queue_prefix, session_key};
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
@@ -25,22 +26,17 @@ use heronry_xmpp::stream::StreamError;
 /// Rows of a session's queue that are looked at when it ends; `session_queue_bytes_max` keeps them far fewer.
 const QUEUE_ROWS: usize = 65_536;
 
-/// Detached sessions ended in one tick.
-const ENDED: usize = 256;
-
 impl Shard {
     /// The edge says that a session's socket is gone.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(super) fn socket_gone(
-        &mut self,
-        edge: EdgeId,
-        conn: Conn,
-        session: SessionId,
-        released: u64,
-        voided: &[u64],
-        clean: bool,
-        io: &mut Io<'_>,
-    ) {
+    pub(super) fn socket_gone(&mut self, detach: &Detach, io: &mut Io<'_>) {
+        let Detach {
+            edge,
+            conn,
+            session,
+            released,
+            ref voided,
+            clean,
+        } = *detach;
         let Some(place) = self.sessions.at(session, edge, conn) else {
             let message = ToEdge::Detached { conn };
             return io.out.push(Output::Edge {
@@ -430,20 +426,34 @@ impl Shard {
         }
     }
 
-    /// Ends detached sessions whose time is over.
-    pub(super) fn end_overdue(&mut self, io: &mut Io<'_>) {
-        for _ in 0..ENDED {
-            let Some(place) = self.sessions.overdue(io.now.0) else {
-                return;
-            };
-            let Some(session) = self.sessions.get(place) else {
-                return;
-            };
-            self.gone.note(session);
-            let mut transaction = Transaction::of(&session.full.bare());
-            self.end(&mut transaction, place, "not-resumed", io);
-            self.finish(transaction, io);
+    /// No edge has attached a session to this term, and nobody knows how far it had come.
+    pub(super) fn give_up_session(&mut self, place: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        if let Some(drain) = &mut session.drain {
+            drain.detached_until = None;
         }
+        if session.is_resumable() && self.alone {
+            return self.lose(place, io);
+        }
+        let mut transaction = Transaction::of(&session.full.bare());
+        self.restore_kept(place);
+        self.end(&mut transaction, place, "edge-lost", io);
+        self.finish(transaction, io);
+    }
+
+    /// Ends a detached session whose time is over; says whether there was one.
+    pub(super) fn end_overdue(&mut self, io: &mut Io<'_>) -> bool {
+        let place = self.sessions.overdue(io.now.0);
+        let Some((place, session)) = place.and_then(|place| Some((place, self.sessions.get(place)?))) else {
+            return false;
+        };
+        self.gone.note(session);
+        let mut transaction = Transaction::of(&session.full.bare());
+        self.end(&mut transaction, place, "not-resumed", io);
+        self.finish(transaction, io);
+        true
     }
 }
 

@@ -12,7 +12,8 @@
 //!
 //! Each evaluation is a [`turn::Transaction`]: its writes become one batch, its effects wait for that batch, or for the
 //! entity's last one, to be committed ([`pipeline`]). [`attach`] is how a new term begins, [`negotiation`] is bind, resume
-//! and enable, [`detach`] how sessions lose their socket and end, [`displacement`] which of them make room for others, [`handover`] who gets what their devices
+//! and enable, [`detach`] how sessions lose their socket and end, [`endings`] when,
+//! [`displacement`] which of them make room for others, [`handover`] who gets what their devices
 //! have not confirmed, [`peers`] what is owed to and by other shards, [`scans`] what takes many rows,
 //! [`presence`] who sees whom, [`capabilities`] who wants to be notified of what, [`subscriptions`] how they come to, [`consequences`] what a feature may cause,
 //! [`heard`] which answers wait for other shards.
@@ -28,6 +29,7 @@ mod detach;
 mod displacement;
 mod drain;
 pub(crate) mod durable;
+pub(crate) mod endings;
 mod executed;
 mod former_leader;
 mod frames;
@@ -94,6 +96,7 @@ use crate::rows::WorkingRows;
 use crate::things::Things;
 use attach::CatchingUp;
 use carried_over::CarriedOver;
+use endings::{Detach, Ending, Endings, Subject};
 use gone::Gone;
 use heard::Heard;
 use heronry_rows::{Key, RowsError, Timestamp, Value};
@@ -145,6 +148,8 @@ pub struct Shard {
     pub(crate) late_unavailable: BTreeSet<(BareJid, SessionId)>,
     /// Stanzas for other servers.
     pub(crate) federation: Queues,
+    /// Connections and sessions that wait for their turn to end.
+    endings: Endings,
     /// How far sessions had come that are over.
     gone: Gone,
     /// Answers that wait until pubsub nodes have heard of a roster.
@@ -196,6 +201,7 @@ impl Shard {
             telling: HashMap::new(),
             late_unavailable: BTreeSet::new(),
             federation: Queues::default(),
+            endings: Endings::default(),
             gone: Gone::default(),
             heard: Heard::default(),
             archive_expiry: archive::Expiry::default(),
@@ -353,6 +359,7 @@ impl Shard {
                     enable,
                     carbons,
                 };
+                self.end_before_login(&account, io);
                 self.bind(edge, conn, &account, version, &wanted, io);
             }
             ToShard::Resume {
@@ -362,6 +369,7 @@ impl Shard {
                 previd,
                 h,
             } => {
+                self.end_before_login(&account, io);
                 let resumption = Resumption {
                     edge,
                     conn,
@@ -432,9 +440,17 @@ impl Shard {
                 voided,
                 clean,
             } => {
-                self.socket_gone(edge, conn, session, released, &voided, clean, io);
+                let detach = Box::new(Detach {
+                    edge,
+                    conn,
+                    session,
+                    released,
+                    voided,
+                    clean,
+                });
+                self.end_in_turn([(Subject::Session(session), Ending::Detach(detach))], io);
             }
-            ToShard::Mqtt { conn, request } => self.run_mqtt(mqtt::Task::Request(edge, conn, request), io),
+            ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
             ToShard::Federation { conn, report } => self.stream_reported(edge, conn, *report, io),
             ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
         }
@@ -513,6 +529,7 @@ impl Shard {
         self.overload.committed(no, &self.config.limits, io.elapsed);
         self.ready.extend(released);
         self.perform_ready(io);
+        self.endings_committed(io);
     }
 
     /// Answers [`Output::Read`].
@@ -538,9 +555,8 @@ impl Shard {
             Role::Leading => {
                 self.federation.edge_died(edge);
                 self.mqtt_edge_died(edge, io);
-                for place in self.sessions.of_edge(edge) {
-                    self.socket_lost(place, io);
-                }
+                let lost = |(session, conn)| (Subject::Session(session), Ending::EdgeLost(session, edge, conn));
+                self.end_in_turn(self.sessions.of_edge(edge).into_iter().map(lost), io);
             }
         }
     }
@@ -556,7 +572,6 @@ impl Shard {
                 self.try_to_lead(io);
             }
             Role::Leading => {
-                self.end_overdue(io);
                 self.expire_forwards(io);
                 self.tick_federation(io);
                 self.commit_overdue_notifications(io);
@@ -571,6 +586,7 @@ impl Shard {
                 self.tick_components(io);
                 self.tick_pubsub(io);
                 self.run_mqtt(mqtt::Task::Tick, io);
+                self.tick_endings(io);
                 self.tick_commands(io);
                 self.answer_late(io);
                 self.write_losses(io);
@@ -631,6 +647,7 @@ impl Shard {
         self.telling.clear();
         self.late_unavailable.clear();
         self.federation = Queues::default();
+        self.endings = Endings::default();
         self.gone = Gone::default();
         self.heard = Heard::default();
         self.components = Components::default();

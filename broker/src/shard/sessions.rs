@@ -30,6 +30,9 @@ pub(crate) struct Sessions {
     until: BTreeSet<(u64, SessionIndex)>,
     /// Sessions that remember what their devices were given, and when that is looked at next.
     remembering: VecDeque<(Duration, SessionId)>,
+    /// Those that have been looked up since the test kit counted them.
+    #[cfg(test)]
+    pub(crate) touched: std::cell::RefCell<hashbrown::HashSet<SessionIndex>>,
 }
 
 /// How often is looked at what devices were given.
@@ -93,10 +96,14 @@ impl Sessions {
     }
 
     pub(crate) fn get(&self, place: SessionIndex) -> Option<&Session> {
+        #[cfg(test)]
+        self.touched.borrow_mut().insert(place);
         self.slab.get(place.0 as usize)?.as_deref()
     }
 
     pub(crate) fn get_mut(&mut self, place: SessionIndex) -> Option<&mut Session> {
+        #[cfg(test)]
+        self.touched.get_mut().insert(place);
         self.slab.get_mut(place.0 as usize)?.as_deref_mut()
     }
 
@@ -158,12 +165,12 @@ impl Sessions {
         })
     }
 
-    /// The sessions an edge holds.
-    pub(super) fn of_edge(&self, edge: EdgeId) -> Vec<SessionIndex> {
+    /// The sessions an edge holds, with their connections.
+    pub(super) fn of_edge(&self, edge: EdgeId) -> Vec<(SessionId, Conn)> {
         let held = self
             .iter()
             .filter(|(_, session)| session.edge == edge && session.is_attached());
-        held.map(|(place, _)| place).collect()
+        held.map(|(_, session)| (session.id, session.conn)).collect()
     }
 
     /// The session's device has been given these, and has confirmed it.

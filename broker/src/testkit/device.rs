@@ -1,6 +1,6 @@
 //! A device: logs in, does what its script says, manages its stream, comes back when its socket is cut.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::OnceLock;
 
 use super::Seed;
@@ -96,6 +96,8 @@ pub(super) struct Device {
     framer: Framer,
     /// Which socket it is on, from 1.
     pub(super) socket: u32,
+    /// How often it has come to prefer another edge.
+    pub(super) roams: usize,
     pub(super) script: VecDeque<Act>,
     pub(super) log: Log,
     /// Which session it is in, from 1.
@@ -120,6 +122,8 @@ struct ScriptedDevice {
     comes: bool,
     /// What it has heard and nobody has taken.
     heard: VecDeque<Element>,
+    /// The id of each iq that it has sent, with the address that an error for it must be from.
+    asked: BTreeSet<(String, Jid)>,
 }
 
 /// XEP-0198 as a client keeps it.
@@ -159,6 +163,7 @@ impl Device {
             phase: Phase::Offline,
             framer: Framer::new(),
             socket: 0,
+            roams: 0,
             script: script.into(),
             log: Log::default(),
             session: 0,
@@ -245,6 +250,12 @@ impl Device {
     pub(super) fn say(&mut self, element: &Element, wishes: &mut Vec<Wish>) {
         let mut text = String::new();
         element.write_str(&mut text, CLIENT);
+        if let Some(id) = element.attr("id").filter(|_| element.name() == "iq") {
+            // RFC 6120 §8.3.1, §10.3.3: the address itself, the server for what is none, the account for no address.
+            let to = element.attr("to").map_or(Ok((&self.account).into()), Jid::parse);
+            let to = to.unwrap_or_else(|_| self.account.to_domain().into());
+            self.told.get_or_insert_default().asked.insert((id.to_owned(), to));
+        }
         if element.ns() == CLIENT {
             self.send_bytes(text.into_bytes(), None, wishes);
         } else {
@@ -445,7 +456,24 @@ impl Device {
         self.uncounted(parsed, wishes);
     }
 
+    /// An error for an iq is from the address that was asked: libraries drop any other.
+    fn check_sender(&self, error: &Stanza) {
+        let (Some(told), Some(id)) = (self.told.as_ref().filter(|_| !self.is_component()), &error.id) else {
+            return;
+        };
+        let is_asked = |from: &Jid| told.asked.contains(&(id.to_string(), from.clone()));
+        assert!(
+            error.from.as_ref().is_some_and(is_asked),
+            "an error is from another address: {error:?}"
+        );
+    }
+
     fn uncounted(&mut self, parsed: Parsed, wishes: &mut Vec<Wish>) {
+        if let Parsed::Stanza(stanza) = &parsed
+            && stanza.kind == Kind::Iq(IqType::Error)
+        {
+            self.check_sender(stanza);
+        }
         match parsed {
             Parsed::Stanza(stanza) | Parsed::Refused { head: stanza, .. } if self.told.is_some() => {
                 let element = stanza.root_element().expect("the broker sends stanzas");

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Seed;
-use super::disk::{Counted, Disk};
+use super::disk::Disk;
+use super::{Seed, step};
 use crate::edge::{self, Attach, Connection, Shards};
 use crate::federation::{Pair, Report};
 use crate::link::{Conn, EdgeId, ShardId, Term, ToEdge, ToShard};
@@ -412,21 +412,21 @@ impl Lone {
 
     fn with_shard(&mut self, step: impl FnOnce(&mut Shard, &mut shard::Io<'_>)) {
         let mut out = Vec::new();
-        let rows = Counted::new(&self.disk);
         let own = self.edge();
         let mut io = shard::Io {
-            rows: &rows,
+            rows: &self.disk,
             now: Timestamp(BEGINNING + self.elapsed.as_micros() as u64),
             elapsed: self.elapsed,
             random: &mut self.seed,
             out: &mut out,
         };
-        step(&mut self.shard, &mut io);
-        if self.shard.has_shed() {
-            self.shard.consult(&mut self.relief, self.elapsed);
-        }
-        self.shard.flush(&mut io);
-        self.rows_read_max = self.rows_read_max.max(rows.read());
+        let work = step::take(&mut self.shard, &mut io, |shard, io| {
+            step(shard, io);
+            if shard.has_shed() {
+                shard.consult(&mut self.relief, self.elapsed);
+            }
+        });
+        self.rows_read_max = self.rows_read_max.max(work.rows_read);
         for output in out {
             match output {
                 Output::Propose { no, batch } => self.proposed.push_back((no, batch)),

@@ -4,7 +4,7 @@
 //! [`World`] takes one step at a time: a message arrives, a batch is committed, a page is read, a device does the next thing
 //! of its script. Which step comes next is drawn from a seed, so a run can be repeated, and stopped anywhere for a
 //! [`Fault`]. [`World::verdict`] reads what the devices saw and says which promise was broken. [`conversation`]s are played
-//! in it, and on other stages, word by word.
+//! in it, and on other stages, word by word. Each `step` of a shard is checked for the amount of its work.
 
 #![cfg_attr(
     not(test),
@@ -19,6 +19,7 @@ pub(crate) mod disk;
 mod lone;
 mod network;
 mod staged;
+mod step;
 mod verdict;
 mod world;
 
@@ -29,6 +30,8 @@ mod archive_tests;
 #[cfg(test)]
 mod component_tests;
 #[cfg(test)]
+mod crowd_tests;
+#[cfg(test)]
 mod lost_sessions_tests;
 #[cfg(test)]
 mod mqtt;
@@ -36,6 +39,8 @@ mod mqtt;
 mod notification_tests;
 #[cfg(test)]
 mod presence_tests;
+#[cfg(test)]
+mod repeat_tests;
 #[cfg(test)]
 mod restart_tests;
 #[cfg(test)]

@@ -16,7 +16,9 @@ use crate::account::notices::headline;
 use crate::account::roster::long::RosterListing;
 use crate::account::roster::row::{RosterRow, roster_key};
 use crate::link::{Forward, Origin, SessionId, ShardId};
+use crate::mqtt::Cause;
 use crate::session::Receipt;
+use crate::shard::endings::Ending;
 use crate::shard::scans::Subject;
 use crate::shard::{Act, Audit, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use heronry_rows::Rows;
@@ -58,6 +60,8 @@ enum Part {
     Done(Outcome),
     /// The answer is in many rows.
     ToRead(Subject),
+    /// These accounts have many MQTT clients, which end first.
+    AfterClients(Vec<Jid>, Cause),
 }
 
 /// Answers of shards.
@@ -235,6 +239,15 @@ impl Shard {
             Some(replies) => replies,
             None => match self.outcome(task, forward, io) {
                 Ok(Part::ToRead(subject)) => return self.scan(receipt, forward.clone(), subject, io),
+                Ok(Part::AfterClients(accounts, cause)) => {
+                    // It is begun: that an account has no session any more is no failure.
+                    let order = Box::new(Forward {
+                        repeat: true,
+                        ..forward.clone()
+                    });
+                    let accounts: Vec<&str> = accounts.iter().map(Jid::as_str).collect();
+                    return self.end_clients_before(Ending::Order(receipt, order), &accounts, cause, io);
+                }
                 Ok(Part::Done(outcome)) => {
                     let replies = vec![Arc::new(forward.stanza.result(Some(&outcome.to_element())))];
                     if !matches!(task.map(act), Some(Act::ReadAccount | Act::ListAccounts)) {
@@ -310,6 +323,13 @@ impl Shard {
                     let accounts = subjects.iter().map(Jid::to_bare).collect();
                     let listing = RosterListing::new(accounts, self.config.limits.roster_items_max);
                     return Ok(Part::ToRead(Subject::Rosters(listing)));
+                }
+                if let Some(cause) = ends_clients(task) {
+                    let is_crowded = |jid: &&Jid| jid.is_bare() && self.has_many_clients(jid.as_str(), cause);
+                    let crowded: Vec<Jid> = subjects.iter().filter(is_crowded).cloned().collect();
+                    if !crowded.is_empty() {
+                        return Ok(Part::AfterClients(crowded, cause));
+                    }
                 }
                 for subject in subjects {
                     self.deal_with(&order, &subject, forward.repeat, &mut outcome, io);
@@ -504,6 +524,17 @@ impl Shard {
 fn task_of(order: &Stanza) -> Option<Task> {
     let command = order.payload_element().ok()?;
     Task::all().find(|task| command.attr("node") == Some(&task.node()))
+}
+
+/// Why a task ends the MQTT clients of its accounts, if it does.
+fn ends_clients(task: Task) -> Option<Cause> {
+    match task {
+        Task::DeleteUser => Some(Cause::Removed),
+        Task::DisableUser => Some(Cause::Expelled("account-disabled")),
+        Task::ChangeUserPassword => Some(Cause::Expelled("password-changed")),
+        Task::EndUserSession => Some(Cause::Ended("ended-by-admin")),
+        _ => None,
+    }
 }
 
 fn part_of(reply: &Stanza) -> Outcome {

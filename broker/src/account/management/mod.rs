@@ -17,6 +17,8 @@ pub(crate) use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
 use crate::account::registration::keys::{KeyCommand, RegistrationKey};
+use crate::mqtt::Cause;
+use crate::shard::endings::Ending;
 use crate::shard::{Effect, Findings, HeldToken, Inspect, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
 use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -169,6 +171,16 @@ pub enum Administered {
 }
 
 impl Administer {
+    /// The account whose MQTT clients it ends, and why.
+    fn ends_clients(&self) -> Option<(BareJid, Cause)> {
+        match self {
+            Self::Delete(jid) => Some((jid.clone(), Cause::Removed)),
+            Self::Disable(jid) => Some((jid.clone(), Cause::Expelled("account-disabled"))),
+            Self::SetKeys(account) => Some((account.jid.clone(), Cause::Expelled("password-changed"))),
+            _ => None,
+        }
+    }
+
     /// The one account it is about; `None` of a request about many.
     fn account(&self) -> Option<&BareJid> {
         match self {
@@ -201,6 +213,12 @@ impl Shard {
         if !self.is_leading() || self.restoring && !matches!(request, Administer::Restore(_)) {
             let result = Administered::Unavailable;
             return io.out.push(Output::Administered { ticket, result });
+        }
+        if let Some((account, cause)) = request.ends_clients()
+            && self.has_many_clients(account.as_str(), cause)
+        {
+            let request = Ending::Administer(ticket, Box::new(request));
+            return self.end_clients_before(request, &[account.as_str()], cause, io);
         }
         match request {
             Administer::Restore(step) => self.restore(ticket, step, io),

@@ -6,18 +6,24 @@ use super::Administered;
 use crate::archive::Archive;
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{OnRemoval, Table, account_key};
-use heronry_rows::Rows;
+use heronry_rows::{Rows, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::stream::StreamError;
 
-/// Rows of one table that are removed with an account; its limits keep them fewer.
+/// Rows of one table that are deleted one by one; more are deleted as a range.
+const FEW_ROWS: usize = 64;
+
+/// The feature level from which there are range deletions.
+const RANGES_LEVEL: u32 = 8;
+
+/// Rows of one table that are deleted below that level; the account's limits keep them fewer.
 const ROWS: usize = 65_536;
 
 impl Shard {
     /// Removes the account of this turn.
     pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
-        self.remove_clients(account, io);
+        self.remove_clients(&account.into(), io);
         self.end_all(
             transaction,
             account,
@@ -35,12 +41,19 @@ impl Shard {
             return Administered::Unavailable;
         }
         let deleted = |table: &&Table| table.on_removal() == OnRemoval::Deleted;
+        let has_ranges = self.feature_level >= RANGES_LEVEL;
         for table in Table::ALL.iter().filter(deleted) {
             let prefix = account_key(*table, account.as_str(), &[]);
-            let Ok(rows) = view.scan(&prefix, &prefix, ROWS) else {
+            let Ok(rows) = view.scan(&prefix, &prefix, if has_ranges { FEW_ROWS } else { ROWS }) else {
                 return Administered::Unavailable;
             };
-            rows.into_iter().for_each(|(key, _)| transaction.delete(key));
+            if has_ranges && rows.len() == FEW_ROWS {
+                // The prefix ends with a zero byte.
+                let end = [&prefix[..prefix.len() - 1], &[1]].concat().into();
+                transaction.writes.push(Write::DeleteRange(prefix, end));
+            } else {
+                rows.into_iter().for_each(|(key, _)| transaction.delete(key));
+            }
         }
         self.part_from_contacts(transaction, account, io);
         self.part_from_nodes(transaction, account, io);

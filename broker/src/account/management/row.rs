@@ -223,7 +223,8 @@ pub fn accounts_beginning(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testkit::disk::{Counted, Disk};
+    use crate::rows::Counted;
+    use crate::testkit::disk::Disk;
     use heronry_rows::{Batch, Write};
 
     #[test]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{Client, State, TICK_MAX, Ticket, notice_to, transaction_of};
+use super::{State, Ticket, notice_to, transaction_of};
 use crate::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::link::{Conn, EdgeId};
 use crate::mqtt::link::{Connect, Connected, Disconnect, Notice};
-use crate::mqtt::rows::{SessionRow, client_key, end_of, session_key};
+use crate::mqtt::rows::{SessionRow, account_of, client_key, end_of, session_key};
 use crate::mqtt::{FEATURE_LEVEL, Task};
 use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
 use crate::tables::Table;
@@ -35,7 +35,7 @@ impl Ending {
     }
 
     /// The same, with the grace period for its will if the cause is an outage of the broker.
-    fn in_outage(mut self, is_outage: bool) -> Self {
+    pub(super) fn in_outage(mut self, is_outage: bool) -> Self {
         self.wish.is_outage = is_outage;
         self
     }
@@ -89,7 +89,7 @@ impl Shard {
     }
 
     fn admit_client(&self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Result<BareJid, Reason> {
-        if self.feature_level < FEATURE_LEVEL || self.restoring {
+        if self.feature_level < FEATURE_LEVEL || self.restoring || self.is_closing(account_of(name)) {
             return Err(Reason::SERVER_UNAVAILABLE);
         }
         let account = FullJid::parse(name)
@@ -297,16 +297,13 @@ impl Shard {
         if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
             self.lose_clients(|client| client.state == State::Inherited, io);
         }
-        for _ in 0..TICK_MAX {
-            let deadlines = &mut self.mqtt.sessions.deadlines;
-            if self.restoring || deadlines.first().is_none_or(|(at, _)| *at > io.now.0) {
-                return;
-            }
-            if let Some((_, name)) = deadlines.pop_first()
-                && let Some(row) = self.take_disconnected(&name, io)
-            {
-                self.settle_session(&name, row, transaction_of(&name), io);
-            }
+    }
+
+    pub(in crate::mqtt) fn settle_first_deadline(&mut self, io: &mut Io<'_>) {
+        if let Some((_, name)) = self.mqtt.sessions.deadlines.pop_first()
+            && let Some(row) = self.take_disconnected(&name, io)
+        {
+            self.settle_session(&name, row, transaction_of(&name), io);
         }
     }
 
@@ -322,25 +319,16 @@ impl Shard {
         self.lose_clients(|client| client.edge == edge, io);
     }
 
-    fn lose_clients(&mut self, is_lost: impl Fn(&Client) -> bool, io: &mut Io<'_>) {
-        let clients = self.mqtt.sessions.clients.iter();
-        let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client));
-        for name in lost.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.disconnect_client(
-                &name,
-                Ending::forced(Reason::SERVER_BUSY, "edge-lost").in_outage(true),
-                io,
-            );
-        }
-    }
-
     /// The clients of a bare JID, or the one of a full JID.
     fn clients_at(&self, jid: &Jid) -> Vec<String> {
-        let names = self.mqtt.sessions.of_account(jid.bare_str()).map(|(name, _)| name);
-        names
-            .filter(|name| jid.is_bare() || *name == jid.as_str())
-            .map(str::to_owned)
-            .collect()
+        let sessions = &self.mqtt.sessions;
+        match jid.is_bare() {
+            true => sessions
+                .of_account(jid.as_str())
+                .map(|(name, _)| name.to_owned())
+                .collect(),
+            false => Vec::from_iter(sessions.contains(jid.as_str()).then(|| jid.to_string())),
+        }
     }
 
     /// Ends the connections at an address, each in a batch of its own; their sessions stay. Says whether there is any session.
@@ -398,14 +386,14 @@ impl Shard {
         }
     }
 
-    /// Ends the sessions of an account that is removed, each in batches of its own. Their wills are not published.
-    pub(crate) fn remove_clients(&mut self, account: &BareJid, io: &mut Io<'_>) {
+    /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not published.
+    pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
         let mut ending = Ending::forced(Reason::NOT_AUTHORIZED, "account-removed");
         ending.wish.discard_will = true;
-        for name in self.clients_at(&account.into()) {
+        for name in self.clients_at(jid) {
             self.disconnect_client(&name, ending, io);
             if self.take_disconnected(&name, io).is_some() {
-                self.settle_session(&name, SessionRow::default(), Transaction::of(account), io);
+                self.settle_session(&name, SessionRow::default(), transaction_of(&name), io);
             }
         }
     }

@@ -3,10 +3,11 @@
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills` keeps wills true.
 //! `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
 //! `delivering` finds a message's subscribers, `queue` has what they have not acknowledged, `retained` fetches retained values.
-//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do.
+//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do, `in_turn` how many end at once.
 
 mod delivering;
 mod frames;
+mod in_turn;
 mod inspection;
 mod lifecycle;
 mod messages;
@@ -22,6 +23,7 @@ mod wills;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub(crate) use in_turn::Cause;
 pub(crate) use queue::Queued;
 
 use super::credit::Credit;

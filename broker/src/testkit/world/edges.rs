@@ -328,7 +328,7 @@ impl World {
         let place = open
             .iter()
             .copied()
-            .find(|place| *place == device % 2)
+            .find(|place| *place == (device + self.devices[device].roams) % 2)
             .unwrap_or(open[0]);
         let opening = self.devices[device].connect();
         let number = self.devices[device].socket;

@@ -315,6 +315,14 @@ impl World {
         }
     }
 
+    /// Lets everything happen but that shards hear each other.
+    pub(super) fn run_with_stalled_peers(&mut self) {
+        let is_stalled = |event: &Event| matches!(event, Event::Arrive((Party::Shard(_), Party::Shard(_))));
+        while let Some(event) = self.events().into_iter().find(|event| !is_stalled(event)) {
+            self.happen(event);
+        }
+    }
+
     fn events(&self) -> Vec<Event> {
         let is_open = |(from, to): &(Party, Party)| !self.stalled.contains(from) && !self.stalled.contains(to);
         let mut events: Vec<Event> = self.network.busy().filter(is_open).map(Event::Arrive).collect();

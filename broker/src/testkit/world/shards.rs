@@ -9,6 +9,7 @@ use crate::link::{EdgeId, NodeId, ShardId, Term};
 use crate::shard::{self, BatchNo, Config, Output, Read, Scan, Shard};
 use crate::testkit::disk::Disk;
 use crate::testkit::network::{Parcel, Party};
+use crate::testkit::step;
 use heronry_rows::{Batch, Timestamp};
 
 /// The wall clock when the world begins, in microseconds.
@@ -131,8 +132,7 @@ impl World {
             random: &mut self.seed,
             out: &mut out,
         };
-        step(shard, &mut io);
-        shard.flush(&mut io);
+        step::take(shard, &mut io, step);
         for output in out {
             match (former, output) {
                 (Some(replica), Output::Replica { term, message, .. }) => {

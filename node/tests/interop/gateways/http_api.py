@@ -212,7 +212,7 @@ def check_things_are_read_set_and_commanded(bench: Bench) -> None:
 
         for name in "ab":
             register = f"<register xmlns='urn:xmpp:iot:discovery' nodeId='{name}' selfOwned='true'><num name='V' value='2'/></register>"
-            await thing.make_iq_set(ElementTree.fromstring(register), ito="things.localhost").send()
+            await ask(thing, "set", SERVICE, register)
         romeo = api.as_user("romeo")
         first = (await to_thread(romeo, 200, "GET", "/v1/things?limit=1")).json()
         assert first["more"] and first["things"] == [{"jid": "romeo@localhost", "node": "a", "tags": {"V": 2}}], first
