@@ -17,7 +17,8 @@ pub fn as_printed(text: &str) -> String {
     visible(text).nfkc().collect::<String>().trim().to_owned()
 }
 
-const fn is_invisible(c: char) -> bool {
+/// Whether a character is one of those that are dropped.
+pub const fn is_invisible(c: char) -> bool {
     matches!(
         c,
         // Soft hyphen, zero-width spaces and joiners.

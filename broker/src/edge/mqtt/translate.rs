@@ -9,6 +9,7 @@ use heronry_mqtt::{
 };
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::random::token;
+use heronry_xmpp::typed::is_invisible;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::Limits;
@@ -105,13 +106,20 @@ impl Terms {
 
 /// The JID of a client. An identifier that is no valid resource, such as one that ends in a line feed, is percent-encoded.
 pub(super) fn client(account: &BareJid, id: &str) -> Result<FullJid, Error> {
-    let encoded = |_| account.with_resource(&utf8_percent_encode(id, CONTROLS).to_string());
-    account.with_resource(id).or_else(encoded).map_err(|_| {
-        Error::new(
-            Reason::CLIENT_IDENTIFIER_NOT_VALID,
-            "the client identifier is longer than 1023 bytes",
-        )
-    })
+    let encoded = || account.with_resource(&utf8_percent_encode(id, CONTROLS).to_string());
+    // A resource may lose invisible characters; identifiers that differ in them are those of two clients.
+    let is_whole = |client: &FullJid| client.resource().contains(is_invisible) == id.contains(is_invisible);
+    account
+        .with_resource(id)
+        .ok()
+        .filter(is_whole)
+        .map_or_else(encoded, Ok)
+        .map_err(|_| {
+            Error::new(
+                Reason::CLIENT_IDENTIFIER_NOT_VALID,
+                "the client identifier is longer than 1023 bytes",
+            )
+        })
 }
 
 fn session_request(connect: &Connect) -> Result<link::Connect, Error> {
@@ -240,5 +248,17 @@ pub(super) fn disconnect(packet: &Outcome) -> Disconnect {
             _ => None,
         }),
         is_outage: false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identifiers_that_differ_in_invisible_characters_are_two_clients() {
+        let account = BareJid::parse("fleet@example.org").unwrap();
+        let names = ["a", "a\u{200B}"].map(|id| client(&account, id).ok().map(|client| client.resource().to_owned()));
+        assert_eq!(names, [Some("a".to_owned()), Some("a%E2%80%8B".to_owned())]);
     }
 }
