@@ -26,6 +26,8 @@ needed=(g++ make curl ca-certificates clang libclang-dev)
 [ "${1:-}" != tests ] || needed+=(mosquitto-clients libcoap3-bin libxml2-utils valgrind)
 # Reads the log with the filter of the manual.
 [ "${1:-}" != tests ] || needed+=(fail2ban)
+# TLS libraries of small devices.
+[ "${1:-}" != tests ] || needed+=(libbearssl-dev libmbedtls-dev)
 # A chat client in a terminal, for rooms.
 [ "${1:-}" != tests ] || needed+=(profanity tmux)
 if command -v dpkg-query >/dev/null; then

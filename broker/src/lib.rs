@@ -34,6 +34,7 @@ pub mod rows;
 mod services;
 mod session;
 pub mod shard;
+pub mod sizes;
 pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     /// Set when the session is to end.
     pub(crate) closing: CancellationToken,
     next_id: AtomicU64,
+    /// The largest stanza that the server of this session takes.
+    pub(crate) server_bytes_max: AtomicUsize,
     /// Of the first login.
     keys: Option<ClientKeys>,
     /// Permits for requests that wait.
@@ -125,6 +127,13 @@ impl Request {
 }
 
 impl Client {
+    /// The largest stanza that may be sent: a server ends the stream over one beyond its own limit. Up to 256 KiB,
+    /// which servers commonly take, the server is left to judge.
+    pub(crate) fn stanza_bytes_max(&self) -> usize {
+        let of_server = self.shared.server_bytes_max.load(Ordering::Relaxed).max(256 << 10);
+        of_server.min(self.shared.options.limits.stanza_bytes_max)
+    }
+
     /// Connects, authenticates, binds a resource, and enables stream management when the server offers it. Must be called
     /// inside a tokio runtime.
     ///
@@ -138,6 +147,7 @@ impl Client {
         };
         let closing = CancellationToken::new();
         let shared = Arc::new(Shared {
+            server_bytes_max: session.stanza_bytes_max.into(),
             jid: Mutex::new(session.jid.clone()),
             closing: closing.clone(),
             next_id: AtomicU64::new(0),
@@ -182,7 +192,7 @@ impl Client {
     /// [`SendError::Disconnected`] without a connection, unless one is being made
     /// ([`Reconnect::Automatic`](crate::Reconnect::Automatic)): then it waits for that.
     pub async fn send(&self, stanza: Stanza) -> Result<(), SendError> {
-        if stanza.size() > self.shared.options.limits.stanza_bytes_max {
+        if stanza.size() > self.stanza_bytes_max() {
             return Err(SendError::TooLong);
         }
         let (accepted, acceptance) = oneshot::channel();
@@ -214,7 +224,7 @@ impl Client {
         let timeout = request.timeout.unwrap_or(self.shared.options.request_timeout);
         let mut stanza = Stanza::iq(request.type_, self.shared.next_id(), Some(&request.payload));
         stanza.to = request.to;
-        if stanza.size() > self.shared.options.limits.stanza_bytes_max {
+        if stanza.size() > self.stanza_bytes_max() {
             return Err(RequestError::TooLong);
         }
         let answer = tokio::time::timeout(timeout, async {

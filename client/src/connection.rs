@@ -157,6 +157,8 @@ pub(crate) struct Session {
     pub(crate) roster_versions: bool,
     /// The server listens when we say whether somebody looks at the device (XEP-0352).
     pub(crate) client_state: bool,
+    /// The largest stanza that the server says it takes (XEP-0478), or `usize::MAX`.
+    pub(crate) stanza_bytes_max: usize,
 }
 
 /// Stream management of a session (XEP-0198).
@@ -379,6 +381,7 @@ struct Negotiation {
     encryption: Encryption,
     learned: Learned,
     jid: Option<FullJid>,
+    stanza_bytes_max: usize,
     roster_versions: bool,
     client_state: bool,
     management: Option<Management>,
@@ -410,6 +413,7 @@ impl Negotiation {
             encryption,
             learned: Learned::default(),
             jid: None,
+            stanza_bytes_max: usize::MAX,
             roster_versions: false,
             client_state: false,
             management: None,
@@ -430,6 +434,9 @@ impl Negotiation {
                 let element = features.element.as_deref();
                 let has = |name, ns| element.is_some_and(|element: &Element| element.child(name, ns).is_some());
                 self.roster_versions = has("ver", "urn:xmpp:features:rosterver");
+                self.stanza_bytes_max = element
+                    .and_then(heronry_xmpp::xep::stream_limits::bytes_max)
+                    .unwrap_or(usize::MAX);
                 self.client_state = has("csi", csi::NS);
             }
             InitiatorOutput::Bound(jid) => self.jid = Some(jid),
@@ -464,6 +471,7 @@ impl Negotiation {
         let session = Session {
             jid,
             management: self.management.take(),
+            stanza_bytes_max: self.stanza_bytes_max,
             roster_versions: self.roster_versions,
             client_state: self.client_state,
         };

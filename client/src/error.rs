@@ -171,7 +171,8 @@ pub enum SendError {
     /// There is no connection, and none is being made.
     #[error("disconnected")]
     Disconnected,
-    /// The stanza is longer than [`Limits::stanza_bytes_max`](crate::Limits::stanza_bytes_max).
+    /// The stanza is longer than [`Limits::stanza_bytes_max`](crate::Limits::stanza_bytes_max), or than both
+    /// 256 KiB and what the server takes (XEP-0478).
     #[error("the stanza is too long")]
     TooLong,
 }
@@ -188,7 +189,8 @@ pub enum RequestError {
     /// There is no connection, or the session was lost before an answer came. Whether the request was carried out is unknown.
     #[error("disconnected")]
     Disconnected,
-    /// The request is longer than [`Limits::stanza_bytes_max`](crate::Limits::stanza_bytes_max).
+    /// The request is longer than [`Limits::stanza_bytes_max`](crate::Limits::stanza_bytes_max), or than both
+    /// 256 KiB and what the server takes (XEP-0478).
     #[error("the request is too long")]
     TooLong,
     /// The answer cannot be read.

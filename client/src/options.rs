@@ -140,7 +140,8 @@ pub struct Limits {
     pub changes_max: usize,
     /// Nodes in a collection that is followed whose notifications are checked for gaps. Full: gaps of others are not noticed.
     pub followed_below_max: usize,
-    /// Bytes of one stanza, and of everything written and not yet taken by the network before sending waits.
+    /// Bytes of one stanza. The default is that of the broker's `limits.stanza_bytes_max`, which carries a payload of
+    /// 1 MiB. Sending waits while so much, or 256 KiB, is written and not yet taken by the network.
     pub stanza_bytes_max: usize,
 }
 
@@ -158,7 +159,7 @@ impl Default for Limits {
             presences_max: 4096,
             changes_max: 256,
             followed_below_max: 1024,
-            stanza_bytes_max: 256 * 1024,
+            stanza_bytes_max: 2176 * 1024,
         }
     }
 }

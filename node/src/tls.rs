@@ -26,6 +26,9 @@ mod accept;
 mod both_sides;
 mod certificate;
 mod clients;
+pub(crate) mod failure;
+#[cfg(test)]
+mod fuzz;
 mod key_exchange;
 mod record;
 mod self_signed;
@@ -168,6 +171,7 @@ impl TlsMaterial {
         } = clients::clients(&config.tls)?;
         // Each remembers sessions of its own: who goes on with one is bound to the certificate it saw then.
         let sessions = config.limits.edge.tls_sessions().div_ceil(certificates.len());
+        let max_fragment_size = Some(config.tls.record_bytes_max + record::HEADER_BYTES);
         let mut shown = Vec::with_capacity(certificates.len());
         for certificate in &certificates {
             let key = SingleCertAndKey::from(Arc::clone(&certificate.key));
@@ -177,6 +181,7 @@ impl TlsMaterial {
             // Of TLS 1.2 only with extended master secret (RFC 9325 §3.5): without it a channel has no exporter to bind to
             // (RFC 9266 §4.2). There is no renegotiation, no compression and no early data.
             starttls.require_ems = true;
+            starttls.max_fragment_size = max_fragment_size;
             // A session is remembered here and its ticket good for once (RFC 8446 §C.4). The memory goes with the certificate.
             starttls.session_storage = sessions::Sessions::new(sessions);
             starttls.send_tls13_tickets = 1;
@@ -189,14 +194,17 @@ impl TlsMaterial {
         direct.alpn_protocols = vec![b"xmpp-client".to_vec()];
         let not_after = certificates.iter().map(|certificate| certificate.not_after).min();
         // A session is gone on with under the server's name that it began with, so its certificate is the same.
-        direct.cert_resolver = Arc::new(ByName(certificates));
+        direct.cert_resolver = Arc::new(ByName(certificates.clone()));
+        // MQTT and HTTP bind nothing to the channel, nor to its certificate.
         let mut mqtt = direct.clone();
+        mqtt.cert_resolver = Arc::new(ByNameAndKey(ByName(certificates)));
+        mqtt.require_ems = config.tls.extended_master_secret_required;
         mqtt.alpn_protocols = vec![b"mqtt".to_vec()];
         let mut https = builder(config)?
             .with_no_client_auth()
-            .with_cert_resolver(Arc::clone(&direct.cert_resolver));
+            .with_cert_resolver(Arc::clone(&mqtt.cert_resolver));
         https.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
-        https.require_ems = true;
+        (https.require_ems, https.max_fragment_size) = (mqtt.require_ems, max_fragment_size);
         https.session_storage = sessions::Sessions::new(sessions);
         let mut files: Vec<_> = files
             .into_iter()
@@ -245,6 +253,31 @@ impl ResolvesServerCert for ByName {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let certificate = self.0.get(chosen(self.0.iter(), hello.server_name()))?;
         Some(Arc::clone(&certificate.key))
+    }
+}
+
+/// As [`ByName`], but a client that cannot verify that certificate's kind of key sees the first one that it can. Small
+/// devices are often built with RSA alone.
+#[derive(Debug)]
+struct ByNameAndKey(ByName);
+
+impl ResolvesServerCert for ByNameAndKey {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let certificates = &self.0.0;
+        let first = certificates.get(chosen(certificates.iter(), hello.server_name()))?;
+        let is_usable = |certificate: &&Certificate| {
+            let key = &certificate.key.key;
+            let mut suites = rustls::crypto::ring::ALL_CIPHER_SUITES.iter();
+            key.choose_scheme(hello.signature_schemes()).is_some()
+                && suites.any(|suite| {
+                    hello.cipher_suites().contains(&suite.suite())
+                        && suite.usable_for_signature_algorithm(key.algorithm())
+                })
+        };
+        let others = certificates.iter();
+        let others = others.filter(|other| hello.server_name().is_none_or(|name| other.is_for(name)));
+        let usable = std::iter::once(first).chain(others).find(is_usable);
+        Some(Arc::clone(&usable.unwrap_or(first).key))
     }
 }
 

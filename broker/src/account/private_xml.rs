@@ -67,7 +67,8 @@ fn set(context: &mut Context<'_>, query: &Element) -> Result<(), StanzaError> {
         .collect();
     let keys: BTreeSet<Key> = elements.iter().map(|element| element_key(context, element)).collect();
     if stored.union(&keys).count() > max {
-        return Err(StanzaError::resource_constraint().with_text("this account stores too many elements"));
+        return Err(StanzaError::resource_constraint()
+            .with_text("this account stores too many elements (limits.shard.private_elements_max)"));
     }
     for element in elements {
         context.put(element_key(context, element), element.to_bytes());
@@ -84,7 +85,7 @@ fn get(context: &Context<'_>, query: &Element) -> Result<Element, StanzaError> {
         return Err(unqualified());
     }
     let stored = match context.row(&element_key(context, asked))? {
-        Some(xml) => Element::parse(&xml, &Limits::after_auth()).map_err(|_| StanzaError::internal_server_error())?,
+        Some(xml) => Element::parse(&xml, &Limits::trusted()).map_err(|_| StanzaError::internal_server_error())?,
         None => Element::new(asked.name().to_owned(), asked.ns().to_owned()),
     };
     Ok(Element::new("query", NS).with_child(stored))

@@ -75,6 +75,6 @@ fn stored(context: &Context<'_>) -> Result<Option<Element>, StanzaError> {
     let Some(xml) = context.row(&account_key(Table::Vcard, context.account.as_str(), &[]))? else {
         return Ok(None);
     };
-    let vcard = Element::parse(&xml, &Limits::after_auth());
+    let vcard = Element::parse(&xml, &Limits::trusted());
     vcard.map(Some).map_err(|_| StanzaError::internal_server_error())
 }

@@ -51,7 +51,9 @@ pub(super) fn answer(context: &mut Context<'_>, request: &Stanza) -> Result<Elem
     let preferences = Preferences::parse(&request.payload_element().map_err(|_| StanzaError::bad_request())?)?;
     let max = context.config.limits.archive.preferences_max;
     if preferences.always.len() + preferences.never.len() > max {
-        return Err(StanzaError::resource_constraint().with_text(format!("preferences may list {max} addresses")));
+        return Err(StanzaError::resource_constraint().with_text(format!(
+            "preferences may list {max} addresses (limits.archive.preferences_max)"
+        )));
     }
     let texts = |list: &[Jid]| list.iter().map(|jid| jid.as_str().to_owned()).collect();
     let row = PreferencesRow {

@@ -17,10 +17,9 @@ pub(super) fn stanza(
     prefixes: &StreamPrefixes,
     config: &Config,
 ) -> Result<(Stanza, Option<Finding>), End> {
-    let limits = &config.responder.limits_after_auth;
-    let parsed = match Stanza::parse(frame.clone(), limits, prefixes) {
+    let parsed = match config.parse(frame.clone(), prefixes) {
         // Libraries that serve clients too leave some stanzas in jabber:client.
-        Err(XmlError::InvalidNamespace(_)) => Stanza::parse(frame, limits, &StreamPrefixes::client()),
+        Err(XmlError::InvalidNamespace(_)) => config.parse(frame, &StreamPrefixes::client()),
         parsed => parsed,
     };
     let (mut stanza, mut error) = match parsed.map_err(StreamError::from)? {

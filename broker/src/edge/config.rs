@@ -1,9 +1,15 @@
 //! Edge configuration: what all connections of a listener share, their limits and timeouts.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
+use heronry_xmpp::stanza::{Parsed, Stanza};
+use heronry_xmpp::xml::{StreamPrefixes, XmlError};
+
 use crate::link::Conn;
+use crate::sizes::Bound;
 use heronry_xmpp::stream::{NegotiationPhase, ResponderConfig};
 
 /// What an edge's connections share.
@@ -24,6 +30,8 @@ pub struct EdgeLimits {
     pub frames_max: usize,
     /// Bytes of those frames. Full: the socket is not read.
     pub frames_bytes_max: usize,
+    /// Bytes of a stanza or MQTT packet below [`crate::sizes::FEATURE_LEVEL`]. A larger one is refused.
+    pub former_stanza_bytes_max: usize,
     /// Bytes released before the shard is told at once; a tick tells it otherwise.
     pub progress_bytes: usize,
     /// How long the device may take for each part of a negotiation.
@@ -49,11 +57,26 @@ pub struct EdgeLimits {
     pub ping_timeout: Duration,
 }
 
+impl Config {
+    /// Reads a top-level element of an authenticated stream, within what the cluster's feature level allows.
+    pub(super) fn parse(&self, frame: Bytes, prefixes: &StreamPrefixes) -> Result<Parsed, XmlError> {
+        let (limits, former) = (&self.responder.limits_after_auth, self.limits.former_stanza_bytes_max);
+        let bytes = frame.len();
+        if bytes <= former {
+            return Stanza::parse(frame, limits, prefixes);
+        }
+        let level = self.responder.feature_level.load(Ordering::Relaxed);
+        let bound = Bound::stanza(limits.stanza_bytes_max, former, level);
+        Ok(bound.applied_to(Stanza::parse(frame, limits, prefixes)?, bytes))
+    }
+}
+
 impl Default for EdgeLimits {
     fn default() -> Self {
         Self {
             frames_max: 32,
             frames_bytes_max: 32 << 10,
+            former_stanza_bytes_max: crate::sizes::FORMER_STANZA_BYTES,
             progress_bytes: 16 << 10,
             patience: Patience::default(),
             answer_timeout: Duration::from_secs(5),

@@ -127,10 +127,13 @@ impl Negotiating {
     /// Nobody works on the device's password.
     pub(super) fn password_refused(&mut self, io: &mut Io<'_>) -> Vec<stream::Output> {
         if self.registering.take().is_some() || self.redemption.take().is_some() {
-            let error = StanzaError::resource_constraint().with_text("too many accounts are being made; try later");
+            let text = "too many accounts are being made; try later \
+                    (limits.rate.registrations_per_address_per_hour, limits.rate.registrations_per_hour)";
+            let error = StanzaError::resource_constraint().with_text(text);
             return self.responder.registered(Err(error), io.random);
         }
-        let error = StreamError::resource_constraint().with_text("too many passwords are being verified");
+        let error = StreamError::resource_constraint()
+            .with_text("too many passwords are being verified (limits.edge.passwords_waiting_max)");
         self.responder.error(error, io.random)
     }
 

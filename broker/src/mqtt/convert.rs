@@ -1,6 +1,7 @@
 //! Conversions between MQTT and XMPP: messages and payloads, reason codes and stanza errors.
 
 use super::link::Message;
+use crate::sizes::Bound;
 use heronry_mqtt::{Properties, Property, Reason, topic};
 use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::xep::payload::Payload;
@@ -46,8 +47,16 @@ impl Message {
         payload
     }
 
+    /// The bound that it is beyond in whatever form it is stored: that on payloads, or that on an `item`.
+    pub(crate) fn exceeds(&self, payload_bytes_max: usize, item: Bound) -> Option<Bound> {
+        if self.payload.len() > payload_bytes_max {
+            return Some(Bound::new("a payload", "limits.payload_bytes_max", payload_bytes_max));
+        }
+        (self.payload.len() + self.properties.len() > item.bytes).then_some(item)
+    }
+
     /// As the payload of an item.
-    pub(super) fn to_xml(&self) -> String {
+    pub(crate) fn to_xml(&self) -> String {
         let mut xml = String::with_capacity(self.payload.len() + 64);
         self.to_payload().to_element().write_str(&mut xml, "");
         xml

@@ -3,6 +3,8 @@
 /// Bounds on what shards keep for MQTT.
 #[derive(Clone, Debug)]
 pub struct Limits {
+    /// Bytes of a message's payload. Beyond: *Quota exceeded*.
+    pub payload_bytes_max: usize,
     /// Sessions of one account, connected or not. Beyond: CONNECT gets *Quota exceeded*.
     pub sessions_per_account_max: usize,
     /// Subscriptions of one session. Beyond: the filter gets *Quota exceeded*.
@@ -22,8 +24,9 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            payload_bytes_max: heronry_xmpp::xep::payload::BYTES_MAX_DEFAULT,
             sessions_per_account_max: 100_000,
-            subscriptions_max: 2000,
+            subscriptions_max: 50_000,
             session_expiry_max: 90 * 24 * 3600,
             queue_bytes_max: 64 << 20,
             in_flight_max: 64,

@@ -52,6 +52,9 @@ pub struct Request {
 /// Unanswered frames of one connection at most.
 pub const FRAMES_MAX: usize = 128;
 
+/// Pages of retained values that a shard sends before [`Notice::Flush`].
+pub const RETAINED_PAGES: usize = 48;
+
 /// The Receive Maximum of the server. Unreleased packet identifiers are rows, so a client may use all of them.
 pub const RECEIVE_MAX: u16 = u16::MAX;
 

@@ -215,5 +215,5 @@ impl Room<'_> {
 }
 
 fn too_many() -> StanzaError {
-    StanzaError::policy_violation().with_text("the room has too many affiliations")
+    StanzaError::policy_violation().with_text("the room has too many affiliations (limits.muc.affiliations_max)")
 }

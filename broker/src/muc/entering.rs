@@ -99,7 +99,8 @@ impl Room<'_> {
                 .with_text("the room is full"));
         }
         if self.nicks_of(sender.user())?.len() >= self.broker.limits.sessions_per_account_max {
-            return Err(StanzaError::resource_constraint().with_text("too many of your clients are in the room"));
+            return Err(StanzaError::resource_constraint()
+                .with_text("too many of your clients are in the room (limits.shard.sessions_per_account_max)"));
         }
         Ok(())
     }

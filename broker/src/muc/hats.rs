@@ -212,7 +212,7 @@ impl Room<'_> {
                 id: self.now.0,
             });
         } else {
-            return Err(StanzaError::policy_violation().with_text("the room has too many hats"));
+            return Err(StanzaError::policy_violation().with_text("the room has too many hats (limits.muc.hats_max)"));
         }
         self.broadcast_statuses(&[Status::Reconfigured]);
         Ok(())

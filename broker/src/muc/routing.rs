@@ -58,7 +58,11 @@ impl Room<'_> {
         let sender = self.sender(client, stanza)?;
         let nick = stanza.to.as_ref().and_then(Jid::resource);
         if stanza.kind.is_message() || (stanza.kind.is_iq() && nick.is_some()) {
-            check_size("stanza", stanza.size(), self.limits.message_bytes_max)?;
+            check_size(
+                "stanza (limits.muc.message_bytes_max)",
+                stanza.size(),
+                self.limits.message_bytes_max,
+            )?;
         }
         let reply = match (stanza.kind, nick) {
             (Kind::Presence(PresenceType::Available), Some(nick)) => self.available(&sender, nick, stanza)?,

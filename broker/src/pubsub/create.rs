@@ -115,13 +115,14 @@ impl Evaluation<'_> {
         let (shard, service) = (self.shard(), &self.address.service);
         let count_key = node_count_key(shard, service);
         let nodes = self.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
-        let max = if self.address.is_of_account() {
-            self.limits().nodes_per_account_max
+        let (max, key) = if self.address.is_of_account() {
+            (self.limits().nodes_per_account_max, "nodes_per_account_max")
         } else {
-            self.limits().nodes_per_shard_max
+            (self.limits().nodes_per_shard_max, "nodes_per_shard_max")
         };
         if nodes >= max.saturating_add(self.waiver.excess_max()) {
-            return Err(StanzaError::resource_constraint().with_text("this service has too many nodes"));
+            let text = format!("this service has too many nodes (limits.pubsub.{key})");
+            return Err(StanzaError::resource_constraint().with_text(text));
         }
         self.put(count_key, &NodeCountRow { nodes: nodes + 1 });
         let incarnation = self.now.0;
@@ -138,6 +139,7 @@ impl Evaluation<'_> {
                 chain: None,
                 config: None,
                 creator: creator.to_string(),
+                has_own_payload_size: false,
                 incarnation,
                 owners: vec![creator.to_string()],
                 moved: None,

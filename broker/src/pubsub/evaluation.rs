@@ -298,7 +298,7 @@ impl<'a> Evaluation<'a> {
             return Err(errors::moved(moved));
         }
         Ok(Some(Node {
-            config: row.config.clone().unwrap_or_default(),
+            config: row.config_within(self.limits()),
             state: self.read(&state_key(self.address))?.unwrap_or_default(),
             row,
         }))
@@ -328,10 +328,7 @@ impl<'a> Evaluation<'a> {
 
     /// Keeps what has changed of the node itself.
     pub(crate) fn keep_node(&mut self, node: &Node) {
-        let row = NodeRow {
-            config: Some(node.config.known_at(self.feature_level)),
-            ..node.row.clone()
-        };
+        let row = node.row.with_config(&node.config, self.limits(), self.feature_level);
         self.put(node_key(self.address), &row);
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::sizes::{self, Bound};
+
 /// Bounds on what pubsub nodes keep and do.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -17,6 +19,8 @@ pub struct Limits {
     pub batch_items_max: usize,
     /// Bytes of one payload, whatever the node's configuration says. Beyond: `not-acceptable` with `payload-too-big`.
     pub payload_bytes_max: usize,
+    /// The same below [`sizes::FEATURE_LEVEL`], if it is less.
+    pub former_payload_bytes_max: usize,
     /// Subscriptions to one node. Beyond: `policy-violation` with `too-many-subscriptions`.
     pub subscriptions_per_node_max: u64,
     /// Subscriptions of one address to one node, each with options of its own. Beyond: likewise.
@@ -56,6 +60,13 @@ pub struct Limits {
     pub partner_timeout: Duration,
 }
 
+impl Limits {
+    /// The bound on the XML of a payload at a feature level.
+    pub(crate) fn payload_bound(&self, level: u32) -> Bound {
+        Bound::item(self.payload_bytes_max, self.former_payload_bytes_max, level)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
@@ -64,7 +75,8 @@ impl Default for Limits {
             items_per_node_max: 10_000,
             default_items: 100,
             batch_items_max: 64,
-            payload_bytes_max: 128 << 10,
+            payload_bytes_max: sizes::FORMER_ITEM_BYTES,
+            former_payload_bytes_max: sizes::FORMER_ITEM_BYTES,
             subscriptions_per_node_max: 1_000_000,
             subscriptions_per_jid_max: 8,
             pending_per_node_max: 1000,

@@ -88,8 +88,9 @@ impl Evaluation<'_> {
                 at: self.now.0,
                 place: place(number, position),
             };
-            if row.payload.len() > node.config.payload_bytes_max(self.limits()) && self.waiver != Waiver::All {
-                return Err(errors::payload_too_big());
+            let bound = node.config.payload_bound(self.limits(), self.feature_level);
+            if row.payload.len() > bound.bytes && self.waiver != Waiver::All {
+                return Err(errors::payload_too_big().with_text(bound.to_string()));
             }
             let id = match &item.id {
                 Some(id) => id.clone(),

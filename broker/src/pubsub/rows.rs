@@ -5,6 +5,7 @@ use super::chaining::ChainRow;
 use super::config::Config;
 use super::options::Options;
 use crate::pubsub::collection_nodes::rows::ParentRow;
+use crate::sizes::{self, FORMER_ITEM_BYTES};
 use crate::tables::{Table, named_key};
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -29,9 +30,38 @@ pub(crate) struct NodeRow {
     /// The collections it is in (XEP-0248).
     #[prost(message, repeated, tag = "6")]
     pub(crate) parents: Vec<ParentRow>,
+    /// An owner has chosen the size of payloads; see [`NodeRow::config_within`].
+    #[prost(bool, tag = "55")]
+    pub(crate) has_own_payload_size: bool,
     /// The remote node that it repeats (XEP-0253).
     #[prost(message, optional, tag = "60")]
     pub(crate) chain: Option<ChainRow>,
+}
+
+impl NodeRow {
+    /// The configuration. A size of payloads from the former default upwards stands for the service's limit, whatever
+    /// that is by now, unless the row says that an owner chose it.
+    pub(crate) fn config_within(&self, limits: &super::Limits) -> Config {
+        let mut config = self.config.clone().unwrap_or_default();
+        if !self.has_own_payload_size && config.max_payload_size >= FORMER_ITEM_BYTES as u64 {
+            config.max_payload_size = limits.payload_bytes_max as u64;
+        }
+        config
+    }
+
+    /// The row with a configuration, as [`Self::config_within`] reads it.
+    pub(crate) fn with_config(&self, config: &Config, limits: &super::Limits, feature_level: u32) -> Self {
+        let mut config = config.known_at(feature_level);
+        let is_own = config.max_payload_size != limits.payload_bytes_max as u64;
+        if !is_own {
+            config.max_payload_size = config.max_payload_size.max(FORMER_ITEM_BYTES as u64);
+        }
+        Self {
+            config: Some(config),
+            has_own_payload_size: is_own && feature_level >= sizes::FEATURE_LEVEL,
+            ..self.clone()
+        }
+    }
 }
 
 /// What changes with nearly every request that changes anything.

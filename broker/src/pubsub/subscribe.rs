@@ -53,11 +53,23 @@ impl Evaluation<'_> {
         }
         let limits = self.limits();
         let pending = entry == Entry::Pending;
-        let full = existing.len() >= limits.subscriptions_per_jid_max
-            || node.state.subscriptions >= limits.subscriptions_per_node_max
-            || (pending && node.state.pending >= limits.pending_per_node_max);
-        if full {
-            return Err(errors::too_many_subscriptions().into());
+        let bounds = [
+            (
+                existing.len() >= limits.subscriptions_per_jid_max,
+                "subscriptions_per_jid_max",
+            ),
+            (
+                node.state.subscriptions >= limits.subscriptions_per_node_max,
+                "subscriptions_per_node_max",
+            ),
+            (
+                pending && node.state.pending >= limits.pending_per_node_max,
+                "pending_per_node_max",
+            ),
+        ];
+        if let Some((_, key)) = bounds.into_iter().find(|(is_full, _)| *is_full) {
+            let text = format!("there are too many subscriptions (limits.pubsub.{key})");
+            return Err(errors::too_many_subscriptions().with_text(text).into());
         }
         let found = Found {
             jid: jid.clone(),

@@ -87,11 +87,22 @@ pub(crate) struct Drain {
     pub(crate) last_row_at: u64,
     /// Bytes of the rows written to the queue.
     pub(crate) queued_bytes: usize,
+    /// Those of them that are of large stanzas.
+    pub(crate) large_bytes: usize,
     /// Of pubsub nodes that want only their newest notification to wait: its row and its bytes. No more than there are rows.
     pub(crate) newest: HashMap<NodeAddress, (Key, usize)>,
 }
 
 impl Drain {
+    /// What a stanza of `bytes` adds to [`Self::large_bytes`].
+    pub(crate) fn if_large(bytes: usize) -> usize {
+        if bytes > crate::sizes::FORMER_ITEM_BYTES {
+            bytes
+        } else {
+            0
+        }
+    }
+
     /// Of a session whose rows a former leader may have written.
     pub(crate) fn inherited() -> Self {
         Self {

@@ -240,6 +240,8 @@ pub struct Limits {
     pub session_credit_bytes: usize,
     /// Bytes one session may have queued in rows. Beyond: it ends, and what is queued is stored for its account.
     pub session_queue_bytes_max: usize,
+    /// Further bytes of that queue for stanzas above [`crate::sizes::FORMER_ITEM_BYTES`].
+    pub session_queue_large_bytes_max: usize,
     /// Of components, in place of the bounds of a session.
     pub component: component::Limits,
     /// Messages stored for one account. Beyond: the sender gets `service-unavailable` (XEP-0160 §3).
@@ -319,6 +321,7 @@ impl Default for Limits {
             tokens_per_account_max: 16,
             session_credit_bytes: 64 << 10,
             session_queue_bytes_max: 512 << 10,
+            session_queue_large_bytes_max: 0,
             component: component::Limits::default(),
             stored_messages_max: 1000,
             stored_bytes_max: 4 << 20,

@@ -8,7 +8,7 @@ use crate::account::gateway_inbox::is_for_inbox;
 use crate::account::stored::{is_storable, stored_count_key};
 use crate::link::{Origin, ToEdge};
 use crate::pubsub::NodeAddress;
-use crate::session::{Item, QueueRow, Receipt, WAITING, queue_key};
+use crate::session::{Drain, Item, QueueRow, Receipt, WAITING, queue_key};
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -83,6 +83,7 @@ impl Shard {
             && !drain.may_have_read(&former)
         {
             drain.queued_bytes = drain.queued_bytes.saturating_sub(bytes);
+            drain.large_bytes = drain.large_bytes.saturating_sub(Drain::if_large(bytes));
             transaction.delete(former);
             let full = session.full.clone();
             self.count_loss(Loss::Superseded, full.as_str(), 1, io);
@@ -206,7 +207,8 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let stanza = &item.stanza;
-        let max = self.config.limits.session_queue_bytes_max;
+        let large = Drain::if_large(stanza.size());
+        let max = self.queue_bytes_max(place, large);
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
@@ -215,7 +217,8 @@ impl Shard {
         if is_component && drain.queued_bytes + stanza.size() > self.config.limits.component.queue_bytes_max {
             // To end the session would cut off everything that is behind it.
             io.out.push(Output::Count(Event::Refused("component-queue-full")));
-            let error = StanzaError::resource_constraint().with_text("the component does not keep up");
+            let error = StanzaError::resource_constraint()
+                .with_text("the component does not keep up (limits.component.queue_bytes_max)");
             return self.return_to_sender(transaction, stanza, owed, &error, io);
         }
         if !is_component && drain.queued_bytes + stanza.size() > max {
@@ -224,6 +227,7 @@ impl Shard {
             return self.overwhelmed(transaction, place, stanza, owed, io);
         }
         drain.queued_bytes += stanza.size();
+        drain.large_bytes += large;
         drain.uncommitted += 1;
         drain.last_row_at = drain.last_row_at.max(item.at.0);
         let row = QueueRow::new(item, false);
@@ -232,6 +236,18 @@ impl Shard {
         if let Some((receipt, settled)) = owed {
             self.safe_in_row(transaction, place, receipt, settled, io);
         }
+    }
+
+    /// Bytes that a session's queue may have when `large` bytes of large stanzas are added. These have room of their
+    /// own, so that a few of them fit and the number of rows stays small.
+    pub(super) fn queue_bytes_max(&self, place: SessionIndex, large: usize) -> usize {
+        let limits = &self.config.limits;
+        if self.feature_level < crate::sizes::FEATURE_LEVEL {
+            return limits.session_queue_bytes_max;
+        }
+        let drain = self.sessions.get(place).and_then(|session| session.drain.as_ref());
+        let large = large + drain.map_or(0, |drain| drain.large_bytes);
+        limits.session_queue_bytes_max + large.min(limits.session_queue_large_bytes_max)
     }
 
     /// The turn commits the stanza: that is noted against repeats, and then it is safe.
@@ -262,7 +278,14 @@ impl Shard {
         let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
             return;
         };
-        self.expel(transaction, place, StreamError::resource_constraint(), "too-slow", io);
+        let text = "the client does not keep up (limits.shard.session_queue_bytes_max)";
+        self.expel(
+            transaction,
+            place,
+            StreamError::resource_constraint().with_text(text),
+            "too-slow",
+            io,
+        );
         let at = self.stamp(io);
         let kept = is_storable(stanza) && self.store(transaction, &account, stanza, at, io);
         if kept {

@@ -109,8 +109,10 @@ impl Shard {
                 drain.last_row_at,
             )
         });
+        let large_bytes = drain.map_or(0, |drain| drain.large_bytes);
         transaction.effects.extend(until_in_rows(session));
         let under_way = session.outbound.take();
+        let sizes = || under_way.iter().map(|queued| queued.delivery.stanza.size());
         session.drain = Some(Box::new(Drain {
             detached_until: Some(until),
             stored,
@@ -118,11 +120,8 @@ impl Shard {
             uncommitted,
             stored_soon,
             last_row_at: if under_way.is_empty() { last_row_at } else { now },
-            queued_bytes: queued_bytes
-                + under_way
-                    .iter()
-                    .map(|queued| queued.delivery.stanza.size())
-                    .sum::<usize>(),
+            queued_bytes: queued_bytes + sizes().sum::<usize>(),
+            large_bytes: large_bytes + sizes().map(Drain::if_large).sum::<usize>(),
             ..Drain::default()
         }));
         let mut row = session.row();

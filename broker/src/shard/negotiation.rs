@@ -189,7 +189,8 @@ impl Shard {
         if !is_domain && !self.make_room_for_session(transaction, account, io) {
             io.out
                 .push(Output::Count(super::Event::Refused("sessions-per-account")));
-            return Err(StanzaError::resource_constraint().with_text("too many resources are bound to this account"));
+            return Err(StanzaError::resource_constraint()
+                .with_text("too many resources are bound to this account (limits.shard.sessions_per_account_max)"));
         }
         self.sessions_bound += 1;
         let id = SessionId {

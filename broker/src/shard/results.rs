@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use super::{Event, Io, Output, SessionIndex, Shard, Transaction};
 use crate::account::stored::is_result;
 use crate::link::Origin;
+use crate::session::Drain;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::mam;
 
@@ -35,9 +36,11 @@ impl Shard {
             // The request is a repeat, and its page has ended.
             return Vec::new();
         }
-        if replies.iter().map(|reply| reply.size()).sum::<usize>() > self.room_for_results(place) {
+        let sizes = || replies.iter().map(|reply| reply.size());
+        if sizes().sum::<usize>() > self.room_for_results(place, sizes().map(Drain::if_large).sum()) {
             io.out.push(Output::Count(Event::Refused("results-full")));
-            let text = "the results do not fit into the session's queue: ask for fewer at a time";
+            let text = "the results do not fit into the session's queue (limits.shard.session_queue_bytes_max): \
+                ask for fewer at a time";
             let mut refusal = answer.with_payload(&StanzaError::resource_constraint().with_text(text).to_element());
             refusal.kind = Kind::Iq(IqType::Error);
             return vec![Arc::new(refusal)];
@@ -56,10 +59,11 @@ impl Shard {
     }
 
     /// Bytes that a session can take, with an eighth of its queue left for other stanzas.
-    fn room_for_results(&self, place: SessionIndex) -> usize {
+    fn room_for_results(&self, place: SessionIndex, large: usize) -> usize {
         let queued = self.sessions.get(place).and_then(|session| session.drain.as_ref());
-        let max = self.config.limits.session_queue_bytes_max;
-        (max - max / 8).saturating_sub(queued.map_or(0, |drain| drain.queued_bytes))
+        let max = self.queue_bytes_max(place, large);
+        (max - self.config.limits.session_queue_bytes_max / 8)
+            .saturating_sub(queued.map_or(0, |drain| drain.queued_bytes))
     }
 }
 

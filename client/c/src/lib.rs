@@ -198,7 +198,10 @@ pub unsafe extern "C" fn heronry_reply(request: *mut IncomingRequest, payload: *
     let request = unsafe { Box::from_raw(request) };
     // SAFETY: promised by the caller.
     let payload = unsafe { borrowed(payload) };
-    let payload = payload.map(|xml| xml.map(|xml| Element::parse(xml, &Limits::after_auth())).transpose());
+    let payload = payload.map(|xml| {
+        xml.map(|xml| Element::parse(xml, &Limits::after_auth().of_any_size()))
+            .transpose()
+    });
     match payload {
         Ok(Ok(payload)) => {
             request.reply(payload.as_ref());

@@ -48,7 +48,7 @@ impl Client {
         resend_after: Option<Duration>,
     ) -> Result<Delivery, DeliveryError> {
         let deadline = tokio::time::Instant::now() + within;
-        if message.size() > self.options().limits.stanza_bytes_max {
+        if message.size() > self.stanza_bytes_max() {
             return Err(DeliveryError::TooLong);
         }
         let courier = self.courier();

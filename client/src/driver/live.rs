@@ -81,6 +81,10 @@ pub(super) fn write(stanza: &Stanza, output: &mut BytesMut) {
 pub(super) async fn write_some(writer: &mut (impl AsyncWrite + Unpin), output: &mut BytesMut) -> io::Result<Progress> {
     if output.is_empty() {
         writer.flush().await?;
+        if output.try_reclaim(super::OUTPUT_BYTES_MAX + 1) {
+            // An idle session does not keep the room of its largest stanza.
+            *output = BytesMut::new();
+        }
         return Ok(Progress::Flushed);
     }
     match writer.write_buf(output).await? {

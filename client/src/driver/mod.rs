@@ -45,6 +45,9 @@ use crate::{
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_BYTES: usize = 8 * 1024;
 
+/// Bytes that wait for the network before sending waits.
+const OUTPUT_BYTES_MAX: usize = 256 * 1024;
+
 /// What handles ask of the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
@@ -277,7 +280,8 @@ impl Driver {
     /// Whether more may be sent.
     fn has_room(&self, live: &Live) -> bool {
         let limits = &self.shared.options.limits;
-        live.output.len() < limits.stanza_bytes_max && self.acknowledgements.waiting() < limits.unacknowledged_max
+        live.output.len() < limits.stanza_bytes_max.min(OUTPUT_BYTES_MAX)
+            && self.acknowledgements.waiting() < limits.unacknowledged_max
     }
 
     /// Sends messages under way that are not sent in this session, or are to be sent again.

@@ -145,6 +145,8 @@ impl Driver {
         self.requests.fail_all();
         self.contacts.fail();
         self.flushes.clear();
+        let server_bytes_max = &self.shared.server_bytes_max;
+        server_bytes_max.store(session.stanza_bytes_max, std::sync::atomic::Ordering::Relaxed);
         self.session = session;
         self.begins = true;
         if let Some(visits) = self.shared.visits.get() {

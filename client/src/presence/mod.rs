@@ -289,7 +289,7 @@ impl Client {
     }
 
     async fn announce(&self, stanza: Stanza, again: bool) -> Result<(), SendError> {
-        if stanza.size() > self.options().limits.stanza_bytes_max {
+        if stanza.size() > self.stanza_bytes_max() {
             return Err(SendError::TooLong);
         }
         let (accepted, acceptance) = oneshot::channel();

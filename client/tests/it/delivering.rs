@@ -396,7 +396,7 @@ async fn a_message_to_nobody_is_not_accepted() {
         client.deliver(nobody, PATIENCE).await,
         Err(DeliveryError::Unsuitable(_))
     ));
-    let long = message(full("x"), &"x".repeat(300_000));
+    let long = message(full("x"), &"x".repeat(3_000_000));
     assert!(matches!(
         client.deliver(long, PATIENCE).await,
         Err(DeliveryError::TooLong)

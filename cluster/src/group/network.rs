@@ -121,7 +121,10 @@ impl RaftNetworkV2<Types> for Way {
             committed: rpc.leader_commit.as_ref().map(convert::log_id_to_proto),
             void_hand_overs: self.state.void_hand_overs(term),
         };
-        let answer: proto::Appended = self.call(proto::call::What::Append(append), option.soft_ttl()).await?;
+        // A second for each MiB, or a large entry would never cross a slow link.
+        let bytes: usize = append.entries.iter().map(bytes::Bytes::len).sum();
+        let timeout = option.soft_ttl() + Duration::from_secs(bytes as u64 >> 20);
+        let answer: proto::Appended = self.call(proto::call::What::Append(append), timeout).await?;
         if let Some(epoch) = answer.supports {
             let proto::Epoch { start, number } = epoch;
             self.state.supported_by(self.to, term, Epoch { start, number });

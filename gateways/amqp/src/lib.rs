@@ -63,9 +63,7 @@ pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError>
 }
 
 async fn serve_tls(gateway: Gateway, socket: TcpStream, peer: SocketAddr) {
-    if let Ok(tls) = gateway.tls(&[])
-        && let Ok(Ok(socket)) = timeout(connection::OPEN_TIMEOUT, tls.accept(socket)).await
-    {
+    if let Ok(Ok(socket)) = timeout(connection::OPEN_TIMEOUT, gateway.accept_tls(&[], socket)).await {
         connection::serve(gateway, Box::new(socket), peer.ip().to_canonical()).await;
     }
 }

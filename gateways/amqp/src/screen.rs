@@ -171,7 +171,7 @@ impl Screen {
         if link.partial.len() > bytes_max {
             return Err(error(
                 LinkError::MessageSizeExceeded,
-                format!("a message has more than {bytes_max} bytes"),
+                format!("a message has more than {bytes_max} bytes (limits.payload_bytes_max)"),
             ));
         }
         if transfer.aborted {

@@ -118,7 +118,10 @@ impl Failure {
     pub(crate) fn too_large(bytes_max: usize) -> Self {
         Self {
             size_max: bytes_max.try_into().ok(),
-            ..Self::of(ErrorKind::TooLarge, format!("the limit is {bytes_max} bytes"))
+            ..Self::of(
+                ErrorKind::TooLarge,
+                heronry_gateway::Error::payload_too_large(bytes_max).to_string(),
+            )
         }
     }
 

@@ -132,7 +132,10 @@ impl HttpClient {
         let (mut response, mut body) = (builder.send().await.map_err(failure)?, Vec::new());
         while let Some(chunk) = response.chunk().await.map_err(failure)? {
             if body.len() + chunk.len() > self.body_bytes_max {
-                return Err(Error::new(ErrorKind::TooLarge, "the response is too large"));
+                return Err(Error::new(
+                    ErrorKind::TooLarge,
+                    "the response is too large (limits.gateway.body_bytes_max)",
+                ));
             }
             body.extend_from_slice(&chunk);
         }

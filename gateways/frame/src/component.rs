@@ -52,6 +52,7 @@ pub struct Options {
 pub struct Component {
     domain: BareJid,
     outgoing: mpsc::Sender<Vec<u8>>,
+    stanza_bytes_max: usize,
 }
 
 /// The requests, messages and presence for any address at the component's domain. Results and errors are dropped.
@@ -74,6 +75,7 @@ impl Gateway {
         let component = Component {
             domain: options.domain.clone(),
             outgoing,
+            stanza_bytes_max: self.limits().stanza_bytes_max,
         };
         self.spawn(async move {
             let mut backoff = Backoff::up_to(RETRY_DELAY_MAX);
@@ -103,8 +105,8 @@ impl Component {
     pub async fn send(&self, stanza: Stanza) -> Result<(), Error> {
         let mut bytes = Vec::new();
         stanza.write(&mut bytes);
-        check_size(bytes.len())?;
-        Element::parse(&bytes, &Limits::after_auth())
+        check_size(bytes.len(), self.stanza_bytes_max)?;
+        Element::parse(&bytes, &Limits::after_auth().of_any_size())
             .map_err(|error| Error::new(ErrorKind::TooLarge, format!("it does not fit a stanza: {error}")))?;
         self.outgoing.send(bytes).await.map_err(|_| Error::disconnected())
     }
@@ -229,7 +231,7 @@ async fn connect(options: &Options) -> io::Result<(Reader, OwnedWriteHalf)> {
 impl Reader {
     async fn frame(&mut self) -> io::Result<Bytes> {
         let limits = Limits {
-            stanza_bytes_max: 16 << 20,
+            stanza_bytes_max: 32 << 20,
             ..Limits::trusted()
         };
         loop {

@@ -104,11 +104,12 @@ pub struct Limits {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub request_timeout: Duration,
-    /// Bytes of a value or a message; a larger one is refused. The default fits a pubsub item as base64.
+    /// Bytes of a value or a message; a larger one is refused. Follows `limits.payload_bytes_max`.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub payload_bytes_max: usize,
-    /// Bytes of the body of an HTTP request (status 413), or of the response to a callback.
+    /// Bytes of the body of an HTTP request (status 413), or of the response to a callback. Follows
+    /// `limits.payload_bytes_max`: six times that, for JSON and XML escapes, and 64 KiB.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub body_bytes_max: usize,
@@ -117,7 +118,7 @@ pub struct Limits {
     #[schemars(with = "units::Bytes")]
     pub bodies_bytes_max: usize,
     /// Bytes that wait for one slow reader or callback. Further values are read from their topic later, as far as it stores them; a stream of
-    /// messages or connection events ends.
+    /// messages or connection events ends. Follows `limits.payload_bytes_max`.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub queue_bytes_max: usize,
@@ -125,6 +126,9 @@ pub struct Limits {
     pub tokens_per_account_max: usize,
     /// Standing subscriptions, such as webhooks, of one account at each gateway; the next is refused.
     pub jobs_per_account_max: usize,
+    /// The broker's `limits.stanza_bytes_max`; no key of this section.
+    #[serde(skip)]
+    pub stanza_bytes_max: usize,
 }
 
 impl Default for Limits {
@@ -135,12 +139,13 @@ impl Default for Limits {
             sessions_max: 10_000,
             idle_timeout: Duration::from_secs(120),
             request_timeout: Duration::from_secs(30),
-            payload_bytes_max: 92 << 10,
-            body_bytes_max: 1 << 20,
+            payload_bytes_max: heronry_xmpp::xep::payload::BYTES_MAX_DEFAULT,
+            body_bytes_max: (6 << 20) + (64 << 10),
             bodies_bytes_max: 256 << 20,
             queue_bytes_max: 4 << 20,
             tokens_per_account_max: 100,
             jobs_per_account_max: 1000,
+            stanza_bytes_max: heronry_client::Limits::default().stanza_bytes_max,
         }
     }
 }

@@ -62,6 +62,15 @@ pub enum StartError {
 }
 
 impl Error {
+    /// The refusal of a payload above [`Limits::payload_bytes_max`](crate::Limits::payload_bytes_max).
+    pub fn payload_too_large(bytes_max: usize) -> Self {
+        let keys = "limits.payload_bytes_max, limits.gateway.payload_bytes_max";
+        Self::new(
+            ErrorKind::TooLarge,
+            format!("a payload has at most {bytes_max} bytes ({keys})"),
+        )
+    }
+
     /// An error with a sentence for the client.
     pub fn new(kind: ErrorKind, text: impl Into<String>) -> Self {
         Self {
@@ -114,6 +123,14 @@ impl From<&StanzaError> for Error {
             {
                 ErrorKind::TooLarge
             }
+            C::PolicyViolation
+                if error
+                    .text
+                    .as_deref()
+                    .is_some_and(|text| text.contains("stanza_bytes_max")) =>
+            {
+                ErrorKind::TooLarge
+            }
             C::BadRequest | C::JidMalformed | C::NotAcceptable | C::UnexpectedRequest => ErrorKind::BadRequest,
             C::Forbidden | C::NotAllowed | C::NotAuthorized | C::PolicyViolation => ErrorKind::Forbidden,
             C::RegistrationRequired | C::SubscriptionRequired => ErrorKind::Forbidden,
@@ -124,7 +141,10 @@ impl From<&StanzaError> for Error {
             C::RemoteServerTimeout => ErrorKind::Timeout,
             _ => ErrorKind::Unavailable,
         };
-        Self::new(kind, error.to_string())
+        match &error.text {
+            Some(text) => Self::new(kind, format!("{error}: {text}")),
+            None => Self::new(kind, error.to_string()),
+        }
     }
 }
 
@@ -134,7 +154,9 @@ impl From<RequestError> for Error {
             RequestError::Refused(refusal) => return Self::from(&**refusal),
             RequestError::Disconnected => return Self::disconnected(),
             RequestError::Timeout => ErrorKind::Timeout,
-            RequestError::TooLong => ErrorKind::TooLarge,
+            RequestError::TooLong => {
+                return Self::new(ErrorKind::TooLarge, "the request is too long (limits.stanza_bytes_max)");
+            }
             RequestError::Malformed => ErrorKind::Unavailable,
         };
         Self::new(kind, error.to_string())
@@ -145,7 +167,7 @@ impl From<SendError> for Error {
     fn from(error: SendError) -> Self {
         match error {
             SendError::Disconnected => Self::disconnected(),
-            SendError::TooLong => Self::new(ErrorKind::TooLarge, "the message is too long"),
+            SendError::TooLong => Self::new(ErrorKind::TooLarge, "the message is too long (limits.stanza_bytes_max)"),
         }
     }
 }

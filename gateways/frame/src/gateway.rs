@@ -9,7 +9,8 @@ use rustls::{
     sign::CertifiedKey,
 };
 use tokio::sync::Semaphore;
-use tokio_rustls::TlsAcceptor;
+use tokio::{io, net::TcpStream};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -106,12 +107,28 @@ impl Gateway {
     /// # Errors
     /// `Unsupported` when the process has no certificate.
     pub fn tls(&self, alpn: &[&[u8]]) -> Result<TlsAcceptor, Error> {
+        let mut config = self.tls_config(alpn)?;
+        // An acceptor cannot adapt to its client.
+        config.require_ems = true;
+        Ok(Arc::new(config).into())
+    }
+
+    /// The handshake of a TLS listener, as [`Self::tls`] and [adapted](crate::tls::Hello) to a small device. The caller
+    /// bounds its time.
+    ///
+    /// # Errors
+    /// The process has no certificate, or the handshake has failed.
+    pub async fn accept_tls(&self, alpn: &[&[u8]], socket: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        crate::tls::accept(socket, |_| self.tls_config(alpn).map_err(io::Error::other)).await
+    }
+
+    fn tls_config(&self, alpn: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {
         let source = self.0.config.tls.as_ref();
         let source = source.ok_or_else(|| Error::new(ErrorKind::Unsupported, "there is no certificate for TLS"))?;
         let mut config = rustls::ServerConfig::clone(&source());
         config.cert_resolver = Arc::new(CurrentCertificate(Arc::clone(source)));
         config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
-        Ok(Arc::new(config).into())
+        Ok(config)
     }
 
     /// Runs a task until it ends or the gateways stop.
@@ -132,7 +149,7 @@ impl Gateway {
     pub(crate) fn options(&self, account: BareJid, secret: heronry_client::Secret, origin: Origin) -> Options {
         let mut limits = heronry_client::Limits::default();
         // The broker adds addresses and stamps to stanzas of its own maximum size.
-        limits.stanza_bytes_max *= 4;
+        limits.stanza_bytes_max = 4 * limits.stanza_bytes_max.max(self.limits().stanza_bytes_max);
         Options::with_secret(account, secret)
             .servers(self.0.config.broker.iter().cloned())
             .preamble(self.secret().preamble(origin))

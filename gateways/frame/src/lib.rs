@@ -35,6 +35,7 @@ mod session;
 mod store;
 mod subscription;
 mod targets;
+pub mod tls;
 mod tokens;
 mod topic;
 pub mod units;

@@ -50,7 +50,8 @@ pub struct Connections {
 }
 
 impl Session {
-    /// Sends a message, and returns when the broker has routed it. Text is also its body, for chat clients.
+    /// Sends a message, and returns when the broker has routed it. Text is also its body, for chat clients, if both
+    /// fit.
     pub async fn send(&self, to: impl Into<Jid>, payload: &Payload) -> Result<(), Error> {
         self.send_expiring(to, payload, None).await
     }
@@ -67,9 +68,14 @@ impl Session {
         let body = payload
             .as_text()
             .map(|text| Element::new("body", CLIENT).with_text(text));
-        let message = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
+        let fits =
+            |message: &Stanza| crate::payload::check_size(message.size(), self.gateway.limits().stanza_bytes_max);
+        let mut message = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
+        if fits(&message).is_err() {
+            message = Stanza::message(MessageType::Chat, [&element]);
+        }
         let message = message.with_to(to.clone()).with_id(&*id);
-        crate::payload::check_size(message.size())?;
+        fits(&message)?;
         // Stanzas to one account keep their order, so a bounce comes before the answer to the query, and that before the echo.
         let echo = Stanza::message(MessageType::Headline, [])
             .with_to(self.jid())

@@ -8,8 +8,8 @@ use heronry_xmpp::{xep::payload, xml::are_chars};
 
 use crate::{Error, ErrorKind, Limits, Position};
 
-/// Below the broker's default for a stanza. A larger one would end the session that all requests of the account share.
-const XML_BYTES_MAX: usize = 248 << 10;
+/// What a stanza may have around a payload.
+const ENVELOPE_BYTES: usize = 8 << 10;
 
 /// Bytes with their media type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,8 +79,7 @@ impl Payload {
 
     pub(crate) fn to_element(&self, retain: bool, expiry: Option<Duration>, limits: &Limits) -> Result<Element, Error> {
         if self.bytes.len() > limits.payload_bytes_max {
-            let text = format!("a payload has at most {} bytes", limits.payload_bytes_max);
-            return Err(Error::new(ErrorKind::TooLarge, text));
+            return Err(Error::payload_too_large(limits.payload_bytes_max));
         }
         let mut element = payload::Payload {
             retain,
@@ -93,7 +92,7 @@ impl Payload {
             // A value of no bytes, and no deletion.
             element.set_attr("encoding", "base64");
         }
-        check_size(element.to_bytes().len())?;
+        check_size(element.to_bytes().len(), limits.stanza_bytes_max)?;
         Ok(element)
     }
 }
@@ -117,12 +116,12 @@ pub(crate) fn expiry(element: &Element) -> Option<Duration> {
     Some(Duration::from_secs(seconds.parse::<u32>().ok()?.max(1).into()))
 }
 
-pub(crate) fn check_size(xml_bytes: usize) -> Result<(), Error> {
-    if xml_bytes > XML_BYTES_MAX {
-        return Err(Error::new(
-            ErrorKind::TooLarge,
-            "the payload is too large once it is escaped as XML",
-        ));
+/// A stanza beyond the broker's limit would end the session that all requests of the account share.
+pub(crate) fn check_size(xml_bytes: usize, stanza_bytes_max: usize) -> Result<(), Error> {
+    let max = stanza_bytes_max.saturating_sub(ENVELOPE_BYTES);
+    if xml_bytes > max {
+        let text = format!("a payload as XML has at most {max} bytes (limits.stanza_bytes_max)");
+        return Err(Error::new(ErrorKind::TooLarge, text));
     }
     Ok(())
 }

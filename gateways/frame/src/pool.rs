@@ -261,7 +261,12 @@ impl Pool {
             .values()
             .filter(|entry| !entry.is_used())
             .min_by_key(|entry| entry.used);
-        let oldest = oldest.ok_or_else(|| Error::new(ErrorKind::Busy, "the gateway has too many sessions"))?;
+        let oldest = oldest.ok_or_else(|| {
+            Error::new(
+                ErrorKind::Busy,
+                "the gateway has too many sessions (limits.gateway.sessions_max)",
+            )
+        })?;
         let link = Arc::clone(&oldest.link);
         entries.remove(&link.account);
         link.closed.cancel();

@@ -83,7 +83,7 @@ impl Gateway {
         if !tls {
             return Some(Either::Left(stream));
         }
-        let handshake = self.tls(&[b"http/1.1"]).ok()?.accept(stream);
+        let handshake = self.accept_tls(&[b"http/1.1"], stream);
         let stream = timeout(self.limits().request_timeout, handshake).await.ok()?.ok()?;
         Some(Either::Right(Box::new(stream)))
     }
@@ -141,7 +141,12 @@ impl Gateway {
     async fn read_body(&self, mut body: Incoming) -> Result<(Body, SemaphorePermit<'_>), (StatusCode, &'static str)> {
         let reserve = |bytes: usize| {
             let room = self.0.bodies.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
-            room.map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, "too many requests are in progress\n"))
+            room.map_err(|_| {
+                (
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "too many requests are in progress (limits.gateway.bodies_bytes_max)\n",
+                )
+            })
         };
         let (mut bytes, mut room) = (Vec::new(), reserve(0)?);
         while body.size_hint().lower().saturating_add(bytes.len() as u64) <= self.limits().body_bytes_max as u64 {
@@ -156,7 +161,7 @@ impl Gateway {
         }
         Err((
             StatusCode::PAYLOAD_TOO_LARGE,
-            "the body exceeds limits.gateway.body_bytes_max\n",
+            "the body exceeds limits.gateway.body_bytes_max, which follows limits.payload_bytes_max\n",
         ))
     }
 

@@ -188,7 +188,17 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
         return refuse("telemetry.ca", problem);
     }
 
+    if !(512..=16 << 10).contains(&config.tls.record_bytes_max) {
+        return refuse(
+            "tls.record_bytes_max",
+            "must be between 512 bytes and 16 KiB".to_owned(),
+        );
+    }
+
     let limits = &config.limits;
+    if !super::limits::PAYLOAD_BYTES.contains(&limits.payload_bytes_max) {
+        return refuse("limits.payload_bytes_max", "must be between 1 KiB and 8 MiB".to_owned());
+    }
     let ladder = [
         (
             "limits.before_auth.stanza_bytes_max",

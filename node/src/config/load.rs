@@ -133,7 +133,7 @@ pub struct Loaded {
     pub config: Config,
     /// By key, for those that somebody set.
     sources: BTreeMap<String, Source>,
-    /// A sentence for each former name of a key that was used.
+    /// See [`Self::notices`].
     notices: BTreeSet<String>,
     /// What was read, to read it again.
     pub(crate) read_from: Sources,
@@ -166,9 +166,21 @@ impl Loaded {
         }
         given.expand_paths(&sources.environment)?;
         let mut loaded = given.merge(sources.clone())?;
+        loaded.follow_payload();
         check::prepare(&mut loaded)?;
         check::values(&loaded)?;
         Ok(loaded)
+    }
+
+    /// Sets the sizes that follow from `limits.payload_bytes_max`.
+    fn follow_payload(&mut self) {
+        let is_named = |key: &str| self.sources.contains_key(key);
+        let (limits, mqtt) = (&mut self.config.limits, &mut self.config.gateway.mqtt);
+        limits.follow_payload(&is_named);
+        if !is_named("gateway.mqtt.backlog_bytes_max") {
+            mqtt.backlog_bytes_max = mqtt.backlog_bytes_max.max(limits.payload_bytes_max.saturating_mul(4));
+        }
+        self.notices.extend(limits.payload_notice(&is_named));
     }
 
     /// Where the value of `key` came from.
@@ -176,7 +188,7 @@ impl Loaded {
         self.sources.get(key).cloned().unwrap_or(Source::Default)
     }
 
-    /// Sentences for the operator about keys that were written with a former name.
+    /// Sentences for the operator about keys that were written with a former name, or that hold payloads back.
     pub fn notices(&self) -> impl Iterator<Item = &str> {
         self.notices.iter().map(String::as_str)
     }

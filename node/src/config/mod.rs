@@ -185,8 +185,8 @@ pub struct Storage {
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
     /// Which lines are written: a level (`error`, `warn`, `info`, `debug`, `trace`), or levels by module such as
-    /// `warn,heronry_node=debug`. `--log` of `heronry run` goes before it. Of the library for Raft only errors are written, unless the filter
-    /// names it: `info,openraft=info`.
+    /// `warn,heronry_node=debug`. `--log` of `heronry run` goes before it. Of the libraries for Raft and TLS only
+    /// errors are written, unless the filter names them: `info,openraft=info`.
     pub filter: String,
     /// How they are written: `text` for people, `json` for machines, one object a line. `--log-format` goes before it.
     pub format: LogFormat,

@@ -20,12 +20,23 @@ pub struct Tls {
     #[schemars(with = "Option<units::Path>")]
     pub key: Option<PathBuf>,
     /// Files with further certificates, for `domains` that `certificate` is not for. Each holds a chain and its private key (PEM). A
-    /// client sees the first one for the domain that it wants, and `certificate` when there is none.
+    /// client sees the first one for the domain that it wants, and `certificate` when there is none. At the listeners
+    /// of MQTT, HTTPS and the gateways, a client that cannot verify that one's kind of key sees the first that it can,
+    /// such as one with RSA.
     #[schemars(with = "Vec<units::Path>")]
     pub further_certificates: Vec<PathBuf>,
     /// The oldest version of TLS that is spoken: `1.2` or `1.3`. Of 1.2 only what RFC 9325 recommends: forward secrecy,
-    /// authenticated encryption, extended master secret.
+    /// authenticated encryption.
     pub min_version: TlsVersion,
+    /// Whether clients of TLS 1.2 need the extended master secret (RFC 7627) at the listeners of MQTT, HTTPS and the
+    /// gateways, as they do for XMPP. BearSSL, the library of the ESP8266, lacks it. A client without it resumes no
+    /// session.
+    pub extended_master_secret_required: bool,
+    /// Most plaintext in a record to any client, from `512` to `16 KiB`: for devices with a small buffer that cannot
+    /// ask for less. One that asks (RFC 6066 §4, RFC 8449) gets the lower of both.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub record_bytes_max: usize,
     /// File with certificates (PEM) of authorities that vouch for clients. With it clients are asked for a certificate, and who shows one
     /// logs in without a password (SASL EXTERNAL): as the account that its `xmppAddr` names, or, without any, as `lamp@example.org` for
     /// the host name `lamp.example.org`. Its subject is not looked at. A certificate of anybody else ends the connection.
@@ -54,6 +65,8 @@ impl Default for Tls {
             key: None,
             further_certificates: Vec::new(),
             min_version: TlsVersion::Tls12,
+            extended_master_secret_required: false,
+            record_bytes_max: heronry_gateway::tls::PLAINTEXT_BYTES_MAX,
             client_ca: None,
             client_crl: None,
             client_crl_expired: ExpiredList::Accept,

@@ -306,8 +306,7 @@ pub(super) async fn handshake(edge: &Edge, config: Arc<ServerConfig>, stream: Tc
     let accepted = match handshake {
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {
-            tracing::debug!(%error, "a TLS handshake failed");
-            metrics::handshake_failed();
+            metrics::handshake_failed(&error);
             return None;
         }
         Err(_) => {

@@ -99,6 +99,13 @@ pub(crate) const METRICS: &[Metric] = &[
         ("version", "`1.2`, `1.3`, `none` (failed)"),
     ])
     .these(&[&["done", "1.2"], &["done", "1.3"], &["failed", "none"]]),
+    Metric::counter("heronry_edge_tls_handshake_failures_total", "TLS handshakes that failed")
+        .with(&[(
+            "reason",
+            "`version`, `extended-master-secret`, `algorithms` (no common cipher, group or kind of key), \
+             `client-certificate`, `alert` (of the client, most often about our certificate), `closed`, `protocol`",
+        )])
+        .each(&[crate::tls::failure::REASONS]),
     Metric::histogram("heronry_edge_tls_handshake_seconds", "Time of TLS handshakes that succeeded"),
     Metric::counter(
         "heronry_edge_negotiation_timeouts_total",
@@ -300,7 +307,9 @@ pub(super) fn handshake_done(version: Option<ProtocolVersion>, took: Duration) {
 }
 
 /// A TLS handshake has failed.
-pub(super) fn handshake_failed() {
+pub(super) fn handshake_failed(error: &std::io::Error) {
+    tracing::debug!(%error, "a TLS handshake failed");
+    counter!("heronry_edge_tls_handshake_failures_total", "reason" => crate::tls::failure::reason(error)).increment(1);
     counter!("heronry_edge_tls_handshakes_total", "result" => "failed", "version" => "none").increment(1);
 }
 

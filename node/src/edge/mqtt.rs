@@ -58,7 +58,7 @@ impl Edge {
                 edge: Arc::clone(&self.config),
                 limits: mqtt::Limits {
                     idle_orphan_timeout: config.limits.shard.resume_timeout_max / 2,
-                    ..settings.limits(config.limits.stanza_bytes_max)
+                    ..settings.limits(&config.limits)
                 },
             }),
             connections: gauge!("heronry_mqtt_connections"),

@@ -49,6 +49,7 @@ pub(super) struct Accounts {
     router: Arc<Router>,
     /// Bytes of one page of a shard: fits with its last account into an answer to another node.
     page_bytes: usize,
+    limits: crate::config::Limits,
     /// Absent while the node starts: nobody asks then.
     member: OnceLock<WeakMember>,
     pub(super) exports: Exports,
@@ -64,7 +65,9 @@ impl Accounts {
             map: routing.map.clone(),
             inboxes: Arc::clone(&routing.inboxes),
             router: Arc::clone(&routing.router),
-            page_bytes: config.limits.link.call_bytes_max / 2,
+            // A node below feature level 10 takes 8 MiB.
+            page_bytes: config.limits.link.call_bytes_max.min(8 << 20) / 2,
+            limits: config.limits.clone(),
             member: OnceLock::new(),
             exports: Exports::new(config),
             domains: config.domains.clone(),
@@ -79,6 +82,12 @@ impl Accounts {
 
     /// Has a shard do what an operator wants.
     pub(super) async fn administer(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
+        if let Administer::Send(stanza) | Administer::Pubsub(stanza) = &request
+            && let bound = self.limits.stanza_bound(self.router.feature_level())
+            && stanza.size() > bound.bytes
+        {
+            return Err(BrokerError::Refused(bound.to_string()));
+        }
         let timeout = timeout_of(&request);
         let answer = match self.led_elsewhere(shard) {
             Some(_) if matches!(request, Administer::Inspect(_)) && !self.are_others_inspected() => {

@@ -38,8 +38,8 @@ pub enum LogFormat {
 const MUTED: [&str; 5] = ["h2=info", "hyper=info", "hyper_util=info", "tonic=info", "rustls=info"];
 
 /// What a library says that tells of its own steps at every level: it is heard from this level on, unless the filter names it. What an
-/// operator needs to know of elections and replicas, this program says itself.
-const QUIET: [(&str, &str); 1] = [("openraft", "error")];
+/// operator needs to know of elections and replicas, this program says itself. rustls warns of what any stranger sends.
+const QUIET: [(&str, &str); 2] = [("openraft", "error"), ("rustls", "error")];
 
 /// The filter with what holds whatever it says, and what holds unless it says otherwise.
 fn complete(filter: &str) -> Result<EnvFilter, StartError> {
@@ -48,7 +48,7 @@ fn complete(filter: &str) -> Result<EnvFilter, StartError> {
     let names = |library: &str| filter.split(',').any(|directive| directive.starts_with(library));
     let quiet = QUIET.iter().filter(|(library, _)| !names(library));
     let quiet = quiet.map(|(library, level)| format!("{library}={level}"));
-    for directive in quiet.chain(MUTED.map(str::to_owned)) {
+    for directive in MUTED.map(str::to_owned).into_iter().chain(quiet) {
         let parsed = directive.parse();
         complete = complete.add_directive(parsed.map_err(|error| StartError::Failed(format!("{directive}: {error}")))?);
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
+use heronry_gateway::tls::{Hello, align_records};
 use heronry_xmpp::sasl::ChannelBindings;
 use rustls::{
     ContentType, KeyLog, NamedGroup, ProtocolVersion, ServerConfig, ServerConnection, crypto::tls13::OkmBlock,
@@ -39,6 +40,10 @@ struct Handshake {
     config: Arc<ServerConfig>,
     /// Reads the `ClientHello`.
     acceptor: Acceptor,
+    /// What that asks for. rustls gets no byte before this is known.
+    hello: Option<Hello>,
+    /// Bytes of plaintext in a record to the client.
+    record_bytes_max: usize,
     /// Does the rest.
     connection: Option<ServerConnection>,
     /// The groups that the `ClientHello` lists.
@@ -57,6 +62,8 @@ impl<S> Accept<S> {
         let handshake = Handshake {
             config,
             acceptor: Acceptor::default(),
+            hello: None,
+            record_bytes_max: record::PLAINTEXT_BYTES_MAX,
             connection: None,
             groups: Vec::new(),
             secrets: Arc::default(),
@@ -135,6 +142,10 @@ impl Handshake {
                 alert_error(alert)
             })?;
             let Some(length) = length else { break };
+            self.hello = self.hello.or_else(|| Hello::read(&wire.received));
+            if self.hello.is_none() {
+                break;
+            }
             self.read_record(&wire.received[..length])?;
             consume(&mut wire.received, length);
             self.answer(&mut wire.unsent)?;
@@ -157,9 +168,8 @@ impl Handshake {
 
     /// Appends to `out` what rustls answers, which is an alert when this fails.
     fn answer(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
-        if self.connection.is_none()
-            && let Err((error, mut alert)) = self.accept_hello()
-        {
+        let is_first = self.connection.is_none();
+        if is_first && let Err((error, mut alert)) = self.accept_hello() {
             alert.write_all(out)?;
             return Err(io::Error::other(error));
         }
@@ -169,6 +179,9 @@ impl Handshake {
         let processed = key_exchange::among(&self.groups, || connection.process_new_packets());
         while connection.wants_write() {
             connection.write_tls(out)?;
+        }
+        if is_first {
+            align_records(out, self.record_bytes_max);
         }
         processed.map(drop).map_err(io::Error::other)
     }
@@ -180,6 +193,7 @@ impl Handshake {
         };
         self.groups = hello.client_hello().named_groups().unwrap_or_default().to_vec();
         let mut config = ServerConfig::clone(&self.config);
+        self.record_bytes_max = self.hello.unwrap_or_default().adapt(&mut config);
         config.enable_secret_extraction = true;
         config.key_log = self.secrets.clone();
         self.connection = Some(key_exchange::among(&self.groups, || {
@@ -190,7 +204,8 @@ impl Handshake {
 
     fn finish<S>(self, wire: Wire<S>) -> Option<Accepted<S>> {
         let connection = self.connection?;
-        let bindings = bindings(&connection, self.unique)?;
+        let bindings = bindings(&connection, self.unique, self.hello?)?;
+        let record_bytes_max = self.record_bytes_max.try_into().ok()?;
         let server_name = connection.server_name().map(str::to_owned);
         let chain = connection.peer_certificates().unwrap_or_default().into();
         let suite = connection.negotiated_cipher_suite()?;
@@ -202,24 +217,25 @@ impl Handshake {
         let read_keys = keys(extracted.rx, &self.secrets.client)?;
         let write_keys = keys(extracted.tx, &self.secrets.server)?;
         Some(Accepted {
-            stream: Box::new(Stream::new(wire, suite, read_keys, write_keys, chain)),
+            stream: Box::new(Stream::new(wire, suite, read_keys, write_keys, record_bytes_max, chain)),
             bindings,
             server_name,
         })
     }
 }
 
-/// `tls-exporter` and `tls-unique` are safe over TLS 1.2 because it is spoken only with extended master secret and without
-/// renegotiation (RFC 9266 §4.2, RFC 7627).
-fn bindings(connection: &ServerConnection, unique: Option<Finished>) -> Option<ChannelBindings> {
+/// `tls-exporter` and `tls-unique` are safe over TLS 1.2 only with the extended master secret and without
+/// renegotiation (RFC 9266 §4.2, RFC 7627 §5.4).
+fn bindings(connection: &ServerConnection, unique: Option<Finished>, hello: Hello) -> Option<ChannelBindings> {
     // rustls has verified it.
     let client = connection.peer_certificates().and_then(|chain| chain.first());
+    let bindings = ChannelBindings::none().with_client(client.map(names).unwrap_or_default());
+    if hello.lacks_extended_master_secret {
+        return Some(bindings);
+    }
     // RFC 9266 §2: an empty context.
     let exporter = connection.export_keying_material([0; 32], b"EXPORTER-Channel-Binding", Some(b""));
-    let bindings = ChannelBindings::none()
-        .with_unique(unique)
-        .with_client(client.map(names).unwrap_or_default());
-    Some(bindings.with_exporter(exporter.ok()?))
+    Some(bindings.with_unique(unique).with_exporter(exporter.ok()?))
 }
 
 /// The first application traffic secrets of one TLS 1.3 connection, from which key updates derive. rustls hands them out through

@@ -10,13 +10,9 @@ use rustls::{
 };
 use zeroize::Zeroizing;
 
-/// Content type, version and length.
-pub(super) const HEADER_BYTES: usize = 5;
+pub(super) use heronry_gateway::tls::{HEADER_BYTES, PLAINTEXT_BYTES_MAX};
 
-/// The most plaintext in one record (RFC 8446 §5.1).
-pub(super) const PLAINTEXT_BYTES_MAX: usize = 1 << 14;
-
-/// The most that protection may add to it (RFC 8446 §5.2).
+/// The most that protection may add to the plaintext of a record (RFC 8446 §5.2).
 const EXPANSION_BYTES_MAX: usize = 256;
 
 /// The part of the nonce that AES-GCM records of TLS 1.2 carry (RFC 5288 §3).
@@ -120,6 +116,10 @@ impl Keys {
         const FORGED: AlertDescription = AlertDescription::BadRecordMac;
         let (&header, payload) = buffer[start..].split_first_chunk::<HEADER_BYTES>().ok_or(FORGED)?;
         let kind = ContentType::from(header[0]);
+        if self.secret.is_some() && kind != ContentType::ApplicationData {
+            // RFC 8446 §5, such as a `change_cipher_spec` after the handshake.
+            return Err(AlertDescription::UnexpectedMessage);
+        }
         let version = ProtocolVersion::from(u16::from_be_bytes([header[1], header[2]]));
         let explicit = self.explicit_nonce_bytes();
         let length = payload
@@ -145,8 +145,8 @@ impl Keys {
             return Ok((kind, plaintext));
         }
         match InboundOpaqueMessage::new(kind, version, plaintext).into_tls13_unpadded_message() {
-            Ok(inner) if kind == ContentType::ApplicationData => Ok((inner.typ, inner.payload)),
-            _ => Err(AlertDescription::UnexpectedMessage),
+            Ok(inner) => Ok((inner.typ, inner.payload)),
+            Err(_) => Err(AlertDescription::UnexpectedMessage),
         }
     }
 

@@ -1,6 +1,6 @@
 //! The channel binding `tls-unique` (RFC 5929 §3): the first `Finished` message of a TLS 1.2 handshake. RFC 5802 §6 has every server know it, and
-//! there are clients that know nothing else. It binds only where there is an extended master secret (RFC 7627 §1): there is no handshake here
-//! without one, see [`TlsMaterial::load`](super::TlsMaterial::load).
+//! there are clients that know nothing else. It binds only where there is an extended master secret (RFC 7627 §1): a
+//! handshake without one gives no binding.
 //!
 //! rustls does not show that message, but has it computed by the provider of its cryptography. Ours takes note of it for the thread, and
 //! [`noted_during`] returns what one step of a handshake has computed there.

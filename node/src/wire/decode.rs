@@ -600,7 +600,7 @@ fn attachment(attachment: proto::Attachment) -> Read<Attachment> {
 }
 
 fn element(bytes: Bytes) -> Read<Element> {
-    Element::parse(bytes, &Limits::after_auth()).map_or(no("what is no element"), Ok)
+    Element::parse(bytes, &Limits::after_auth().of_any_size()).map_or(no("what is no element"), Ok)
 }
 
 fn error(bytes: Bytes) -> Read<StanzaError> {

@@ -117,7 +117,7 @@ async def stream_features_state_the_limits(options):
     romeo.register_handler(Callback("limits", MatchXPath(f"{{{romeo.stream_ns}}}features"), features.append))
     assert await romeo.log_in() == "session_start"
     sizes = [int(offer.xml.findtext("{urn:xmpp:stream-limits:0}limits/{*}max-bytes")) for offer in features]
-    assert sizes[0] < sizes[-1] == 256 << 10, sizes
+    assert sizes[0] < sizes[-1] == 2176 << 10, sizes
     await romeo.leave()
 
 

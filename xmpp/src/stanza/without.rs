@@ -19,12 +19,18 @@ impl Stanza {
             Ok(None) => self.clone(),
             Ok(Some(Ok(Parsed::Stanza(stanza)))) => stanza,
             // Only what was never a stanza cannot be read; then nothing of it is passed on.
-            _ => Self {
-                payload: None,
-                extra: "".into(),
-                body: Bytes::new(),
-                ..self.clone()
-            },
+            _ => self.head(),
+        }
+    }
+
+    /// The stanza's kind, addresses and id, with nothing in it.
+    #[must_use]
+    pub fn head(&self) -> Self {
+        Self {
+            payload: None,
+            extra: "".into(),
+            body: Bytes::new(),
+            ..self.clone()
         }
     }
 }

@@ -10,6 +10,13 @@ pub fn escape_text(text: &str, out: &mut String) {
     escape(text, IN_TEXT, |piece| out.push_str(piece));
 }
 
+/// How many bytes [`escape_text`] appends.
+pub(crate) fn escaped_text_len(text: &str) -> usize {
+    let mut length = 0;
+    escape(text, IN_TEXT, |piece| length += piece.len());
+    length
+}
+
 /// Appends `text` as the inside of an attribute value in single or double quotes.
 ///
 /// White space other than the space is escaped because parsers turn it into spaces (XML §3.3.3).

@@ -55,6 +55,13 @@ impl Limits {
         }
     }
 
+    /// These bounds on shape, for a caller that bounds the size itself.
+    #[must_use]
+    pub const fn of_any_size(mut self) -> Self {
+        self.stanza_bytes_max = u32::MAX as usize;
+        self
+    }
+
     /// For what we wrote ourselves or have accepted before under any limits (rows, frames between cluster nodes).
     pub const fn trusted() -> Self {
         Self {

@@ -24,6 +24,7 @@ pub use chars::are_chars;
 pub use element::{Attribute, Element, Node};
 pub use error::{Excess, XmlError};
 pub(crate) use escape::escape_attr_bytes;
+pub(crate) use escape::escaped_text_len;
 pub use escape::{escape_attr, escape_text};
 pub(crate) use framer::take_element;
 pub use framer::{Frame, Framer};

@@ -62,7 +62,8 @@ impl Feature for Blocking {
             Command::UnblockAll => BTreeSet::new(),
         };
         if after.len() > context.config.limits.blocked_max.max(blocked.len()) {
-            return Err(StanzaError::resource_constraint().with_text("this account blocks too many addresses"));
+            return Err(StanzaError::resource_constraint()
+                .with_text("this account blocks too many addresses (limits.shard.blocked_max)"));
         }
         change(context, &blocked, &after)?;
         if let Some(push) = command.push() {

@@ -39,7 +39,8 @@ impl Shard {
                 }
                 if known >= self.config.limits.directed_presence_max {
                     io.out.push(Output::Count(Event::Refused("directed-presence")));
-                    return Err(StanzaError::resource_constraint().with_text("presence was sent to too many addresses"));
+                    return Err(StanzaError::resource_constraint()
+                        .with_text("presence was sent to too many addresses (limits.shard.directed_presence_max)"));
                 }
                 self.remember(transaction, place, |flags| flags.directed.push(to));
                 return Ok(true);

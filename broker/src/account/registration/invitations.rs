@@ -131,9 +131,9 @@ fn make_room(context: &mut Context<'_>) -> Result<(), StanzaError> {
         }
     }
     if valid >= max {
-        return Err(
-            StanzaError::resource_constraint().with_text(format!("an account has at most {max} unexpired invitations"))
-        );
+        return Err(StanzaError::resource_constraint().with_text(format!(
+            "an account has at most {max} unexpired invitations (limits.shard.invitations_max)"
+        )));
     }
     Ok(())
 }

@@ -95,13 +95,13 @@ fn count(
     roster.requests = (roster.requests + waits(after)).saturating_sub(waits(before));
     let too = |what: &str| Err(StanzaError::resource_constraint().with_text(what));
     if after.listed && !before.listed && roster.items as usize > limits.roster_items_max {
-        return too("the roster is full");
+        return too("the roster is full (limits.shard.roster_items_max)");
     }
     if after.size(jid) > before.size(jid) && roster.bytes > limits.roster_bytes_max as u64 {
-        return too("the roster is full");
+        return too("the roster is full (limits.shard.roster_bytes_max)");
     }
     if waits(after) > waits(before) && roster.requests as usize > limits.subscription_requests_max {
-        return too("too many requests wait for this account's answer");
+        return too("too many requests wait for this account's answer (limits.shard.subscription_requests_max)");
     }
     Ok(())
 }

@@ -127,7 +127,7 @@ impl Bound {
             self.keep_and_submit(conn, Arc::new(stanza), finding, io);
             return Ok(());
         }
-        match Stanza::parse(bytes, &config.responder.limits_after_auth, &self.prefixes) {
+        match config.parse(bytes, &self.prefixes) {
             Ok(Parsed::Stanza(stanza)) => match changing::change(&self.full, &stanza, &config.responder, io.random) {
                 None => self.stanza(conn, without_forged(stanza, &config.responder.domains), None, io),
                 Some(change) => self.change_password(conn, change, io),

@@ -67,6 +67,7 @@ impl Login {
         });
         let terms = Terms::of(&connect, &cx.config.limits, cx.io)?;
         cx.writer.bytes_max = terms.packet_bytes_max;
+        cx.writer.takes_reasons = terms.takes_reasons;
         let responder = &cx.config.edge.responder;
         if responder.feature_level.load(Ordering::Relaxed) < FEATURE_LEVEL {
             return Err(Error::new(

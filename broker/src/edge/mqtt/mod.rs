@@ -5,6 +5,7 @@
 
 mod aliases;
 mod deliveries;
+mod limits;
 mod login;
 mod requests;
 mod session;
@@ -24,6 +25,7 @@ use self::{login::Login, session::Session, writer::Writer};
 use super::{Attach, Connection, Io, Output, State};
 use crate::link::{Conn, ShardId, ToEdge, ToShard};
 use crate::mqtt::link::Notice;
+use crate::sizes;
 
 const UNREACHABLE: Error = Error::new(Reason::SERVER_UNAVAILABLE, "the cluster does not answer now");
 
@@ -40,6 +42,12 @@ pub struct Config {
 pub struct Limits {
     /// Bytes of a client's packet. More: Packet too large.
     pub packet_bytes_max: usize,
+    /// Bytes of a message's payload. More: Quota exceeded, or with QoS 0, which has no answer, Packet too large.
+    pub payload_bytes_max: usize,
+    /// The shards' bound on a payload as XML.
+    pub item_bytes_max: usize,
+    /// The same below [`sizes::FEATURE_LEVEL`].
+    pub former_item_bytes_max: usize,
     /// Bytes that wait for a slow client's socket. Full: messages with QoS 0 are dropped.
     pub backlog_bytes_max: usize,
     /// Topic aliases in each direction. A higher one: Topic Alias invalid.
@@ -53,7 +61,10 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            packet_bytes_max: 256 << 10,
+            packet_bytes_max: sizes::FORMER_STANZA_BYTES,
+            payload_bytes_max: heronry_xmpp::xep::payload::BYTES_MAX_DEFAULT,
+            item_bytes_max: sizes::FORMER_ITEM_BYTES,
+            former_item_bytes_max: sizes::FORMER_ITEM_BYTES,
             backlog_bytes_max: 4 << 20,
             topic_aliases_max: 32,
             keep_alive_max: 0,
@@ -213,18 +224,20 @@ impl Client {
             (Phase::Login(_), Some(&header)) if self.framer.is_empty() && header != Frame::CONNECT => {
                 Err(Error::protocol("the first packet is not CONNECT"))
             }
-            _ => self
-                .framer
-                .next(input, self.config.limits.packet_bytes_max)
-                .transpose()?,
+            _ => self.framer.next(input, self.config.packet_bound().bytes).transpose()?,
         };
         let size = frame.as_ref().ok().map(|frame| frame.body.len());
         self.step(io, |phase, cx| match phase {
             Phase::Login(login) => login.connect(frame?, cx),
-            Phase::Session(session) => {
-                let frame = cx.writer.dialect.normalize(frame?);
-                session.packet(Packet::decode(frame, cx.writer.version)?, cx)
-            }
+            Phase::Session(session) => match frame {
+                Err(error) if error.reason == Reason::PACKET_TOO_LARGE => {
+                    Err(session.beyond_limit(error, &cx.config.packet_bound().to_string(), cx))
+                }
+                frame => session.packet(
+                    Packet::decode(cx.writer.dialect.normalize(frame?), cx.writer.version)?,
+                    cx,
+                ),
+            },
             Phase::Over => Ok(()),
         });
         size
@@ -242,7 +255,8 @@ impl Client {
             ToEdge::Mqtt { notice, .. } => match *notice {
                 Notice::Closed(code) => {
                     let reason = u8::try_from(code).map_or(Reason::UNSPECIFIED_ERROR, Reason);
-                    self.writer.fail(reason, None, io);
+                    let limit = limits::behind_refused_connect(reason).filter(|_| !self.is_connected());
+                    self.writer.fail(reason, limit, io);
                     self.forget(io);
                 }
                 notice => self.in_session(io, |session, cx| session.notice(notice, cx)),
@@ -256,7 +270,11 @@ impl Client {
     }
 
     pub(super) fn password_refused(&mut self, io: &mut Io<'_>) {
-        self.end(Reason::SERVER_BUSY, Some("too many passwords are being verified"), io);
+        self.end(
+            Reason::SERVER_BUSY,
+            Some("too many passwords are being verified (limits.edge.passwords_waiting_max)"),
+            io,
+        );
     }
 
     /// The edge ends the connection for a cause that is not MQTT's own, such as a ban or a shutdown.

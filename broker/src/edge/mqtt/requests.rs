@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use heronry_mqtt::{Ack, Error, Packet, Reason, SubAck, Version};
 
-use crate::mqtt::link::{Action, FRAMES_MAX};
+use crate::mqtt::link::{Action, Done, FRAMES_MAX};
 
 /// What may be unanswered. Full: the socket is not read.
 const WINDOW: Load = Load {
@@ -35,6 +35,8 @@ struct Open {
     load: Load,
     /// When the shard last answered, or the first request was made.
     since: Duration,
+    /// The reason codes of the answered parts of a packet with many filters, and the limit that one of them has met.
+    parts: (Vec<u8>, Option<String>),
 }
 
 struct Unanswered {
@@ -96,16 +98,41 @@ impl Requests {
         self.last_frame
     }
 
-    /// Forgets a request. Returns the reply that is due, unless it was answered before.
-    pub(super) fn answered(&mut self, frame: u64, now: Duration) -> Option<Reply> {
+    /// Takes the shard's answer. Returns what is due to the client: nothing for a repeat, or before the last part of a
+    /// packet. `limit` names the limit that a request has met.
+    pub(super) fn answered(
+        &mut self,
+        Done { frame, mut reasons }: Done,
+        now: Duration,
+        limit: impl FnOnce(&Action, &[u8]) -> Option<String>,
+    ) -> Option<(Reply, Vec<u8>, Option<String>)> {
+        let open = self.open.as_mut()?;
+        let unanswered = open.frames.iter().find(|unanswered| unanswered.frame == frame)?;
+        let mut limit = unanswered.action.as_ref().and_then(|action| limit(action, &reasons));
+        let reply = unanswered.reply;
+        if matches!(reply, Reply::Part | Reply::SubAck(_) | Reply::UnsubAck(_)) {
+            let (earlier, earlier_limit) = std::mem::take(&mut open.parts);
+            (reasons, limit) = ([earlier, reasons].concat(), earlier_limit.or(limit));
+        }
+        let due = if matches!(reply, Reply::Part) {
+            open.parts = (reasons, limit);
+            None
+        } else {
+            Some((reply, reasons, limit))
+        };
+        self.forget(frame, now);
+        due
+    }
+
+    fn forget(&mut self, frame: u64, now: Duration) -> Option<()> {
         let open = self.open.as_mut()?;
         let at = open.frames.iter().position(|unanswered| unanswered.frame == frame)?;
-        let Unanswered { reply, load, .. } = open.frames.remove(at)?;
+        let Unanswered { load, .. } = open.frames.remove(at)?;
         open.load.requests -= load.requests;
         open.load.bytes -= load.bytes;
         open.since = now;
         self.open.take_if(|open| open.frames.is_empty());
-        Some(reply)
+        Some(())
     }
 
     /// Sends what a new leader has to get: each request with its number, and whether it is a repeat.
@@ -126,7 +153,7 @@ impl Requests {
             );
         }
         for frame in lost {
-            self.answered(frame, now);
+            self.forget(frame, now);
         }
     }
 }
@@ -140,6 +167,8 @@ fn is_repeatable(action: &Action) -> bool {
 #[derive(Clone, Copy)]
 pub(super) enum Reply {
     Nothing,
+    /// Some filters of a SUBSCRIBE or UNSUBSCRIBE; the last ones bring its answer.
+    Part,
     PubAck(u16),
     PubRec(u16),
     PubComp(u16),
@@ -161,7 +190,7 @@ impl Reply {
             ..SubAck::default()
         };
         Ok(Some(match self {
-            Self::Nothing => return Ok(None),
+            Self::Nothing | Self::Part => return Ok(None),
             Self::PubAck(_) | Self::PubRec(_) if reason.is_error() && !fits_puback(reason, version) => {
                 return Err(Error::new(reason, "a publish was refused"));
             }

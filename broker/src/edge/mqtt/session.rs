@@ -13,16 +13,17 @@ use super::translate::{self, Incoming, Terms};
 use super::{Context, Event, UNREACHABLE};
 use crate::edge::EdgeLimits;
 use crate::link::{ShardId, ToShard};
-use crate::mqtt::link::{self, Acknowledged, Action, Connected, Delivery, Disconnect, Done, Notice, Request};
+use crate::mqtt::link::{self, Acknowledged, Action, Connected, Delivery, Disconnect, Done, Filters, Notice, Request};
 
-/// Bytes above the backlog limit for retained messages, which the shard sends in batches.
-const RETAINED_BYTES: usize = 8 << 20;
+/// Bytes above the backlog limit and the room for retained messages, for packets that cannot be dropped. More: the
+/// connection ends.
+const UNDROPPABLE_BYTES: usize = 24 << 20;
 
-/// Bytes above the backlog limit for packets that cannot be dropped. More: the connection ends.
-const UNDROPPABLE_BYTES: usize = 32 << 20;
+/// Filters in one SUBSCRIBE or UNSUBSCRIBE. More: the connection ends.
+const FILTERS_MAX: usize = 65_536;
 
-/// Filters in one SUBSCRIBE or UNSUBSCRIBE, each of which is work for a shard. More: the connection ends.
-const FILTERS_MAX: usize = 1024;
+/// Filters that a shard gets at once, each of which is work for it.
+const PART_FILTERS: usize = 256;
 
 const ABANDONED: Error = Error::new(
     Reason::SERVER_BUSY,
@@ -133,15 +134,16 @@ impl Session {
                 }
             }
             Packet::Subscribe(packet) if packet.filters.len() <= FILTERS_MAX => {
-                let action = Action::Subscribe(translate::subscribe(&packet, cx.writer.dialect));
-                self.request(action, Reply::SubAck(packet.id), cx);
+                let filters = translate::subscribe(&packet, cx.writer.dialect);
+                self.request_in_parts(Action::Subscribe, &filters, Reply::SubAck(packet.id), cx);
             }
             Packet::Unsubscribe(packet) if packet.filters.len() <= FILTERS_MAX => {
-                let action = Action::Unsubscribe(translate::unsubscribe(&packet));
-                self.request(action, Reply::UnsubAck(packet.id), cx);
+                let filters = translate::unsubscribe(&packet);
+                self.request_in_parts(Action::Unsubscribe, &filters, Reply::UnsubAck(packet.id), cx);
             }
             Packet::Subscribe(_) | Packet::Unsubscribe(_) => {
-                return Err(Error::new(Reason::QUOTA_EXCEEDED, "too many filters in one packet"));
+                let error = Error::new(Reason::QUOTA_EXCEEDED, "too many filters in one packet");
+                return Err(self.beyond_limit(error, &format!("a packet has at most {FILTERS_MAX} filters"), cx));
             }
             Packet::PingReq => cx.write(&Packet::PingResp),
             Packet::Disconnect(packet) => self.disconnect(&packet, cx)?,
@@ -156,6 +158,13 @@ impl Session {
         if let Some(alias) = alias {
             let aliases = self.aliases.get_or_insert_default();
             aliases.resolve(alias, &mut message.topic, cx.config.limits.topic_aliases_max)?;
+        }
+        if qos == QoS::AtMostOnce
+            && let Some(bound) = cx.config.bound_exceeded_by(&message)
+        {
+            // No acknowledgement could carry the refusal.
+            let error = Error::new(Reason::PACKET_TOO_LARGE, "the payload is too large");
+            return Err(self.beyond_limit(error, &bound.to_string(), cx));
         }
         let reply = match qos {
             QoS::AtMostOnce => Reply::Nothing,
@@ -201,7 +210,7 @@ impl Session {
     pub(super) fn notice(&mut self, notice: Notice, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         match notice {
             Notice::Connected(granted) => self.connected(granted, cx),
-            Notice::Done(done) => self.done(&done, cx)?,
+            Notice::Done(done) => self.done(done, cx)?,
             Notice::Probe(probe) => self.tell(Action::Echo(probe), cx),
             // Both are answered when the socket has been read.
             Notice::Check(()) => self.is_checked = true,
@@ -225,20 +234,45 @@ impl Session {
             .as_mut()
             .and_then(|transition| transition.connect.take())
         {
-            cx.writer.accept(terms.connack(granted, &cx.config.limits), cx.io);
+            let mut limits = cx.config.limits;
+            limits.packet_bytes_max = cx.config.packet_bound().bytes;
+            cx.writer.accept(terms.connack(granted, &limits), cx.io);
             self.transition.take_if(|transition| transition.disconnect.is_none());
             self.record_activity(cx.io.elapsed);
         }
     }
 
-    fn done(&mut self, done: &Done, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+    fn done(&mut self, done: Done, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         self.excuse_silence(cx.io.elapsed);
-        if let Some(reply) = self.requests.answered(done.frame, cx.io.elapsed)
-            && let Some(packet) = reply.packet(&done.reasons, cx.writer.version)?
-        {
-            cx.write(&packet);
+        let limit = |request: &Action, reasons: &[u8]| cx.config.limit_behind(request, reasons);
+        let Some((reply, reasons, limit)) = self.requests.answered(done, cx.io.elapsed, limit) else {
+            return Ok(());
+        };
+        match (reply.packet(&reasons, cx.writer.version), limit) {
+            (packet, None) => packet?.iter().for_each(|packet| cx.write(packet)),
+            (Err(error), Some(limit)) => return Err(self.beyond_limit(error, &limit, cx)),
+            (Ok(packet), Some(limit)) => {
+                self.log_limit(&limit, cx);
+                if let Some(packet) = packet {
+                    cx.writer.write_explained(&packet, &limit, cx.io);
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Tells the client and the log which limit ends the connection. Returns `error`, for the caller to end it.
+    pub(super) fn beyond_limit(&self, error: Error, limit: &str, cx: &mut Context<'_, '_>) -> Error {
+        self.log_limit(limit, cx);
+        cx.writer.fail(error.reason, Some(limit), cx.io);
+        error
+    }
+
+    /// MQTT 3.1.1 has no reason strings, and many clients of MQTT 5 show none. One line for each connection.
+    fn log_limit(&self, limit: &str, cx: &mut Context<'_, '_>) {
+        if !std::mem::replace(&mut cx.writer.has_met_limit, true) {
+            tracing::warn!(client = self.client.as_str(), limit, "an MQTT client has met a limit");
+        }
     }
 
     fn deliver(&mut self, delivery: Delivery, cx: &mut Context<'_, '_>) {
@@ -266,7 +300,7 @@ impl Session {
     }
 
     fn deliver_or_drop(&mut self, publish: Publish, cx: &mut Context<'_, '_>) {
-        let allowance = if publish.retain { RETAINED_BYTES } else { 0 };
+        let allowance = if publish.retain { cx.config.retained_bytes() } else { 0 };
         if cx.io.bytes.len().saturating_sub(allowance) > cx.config.limits.backlog_bytes_max {
             return cx.count(Event::TooSlow);
         }
@@ -300,8 +334,10 @@ impl Session {
         if !cx.writer.is_closed() {
             self.answer_for_takeover(cx)?;
         }
-        if cx.io.bytes.len().saturating_sub(UNDROPPABLE_BYTES) > cx.config.limits.backlog_bytes_max {
-            return Err(Error::new(Reason::QUOTA_EXCEEDED, "the client does not read"));
+        let beyond = cx.io.bytes.len().saturating_sub(UNDROPPABLE_BYTES);
+        if beyond > 0 && beyond.saturating_sub(cx.config.retained_bytes()) > cx.config.limits.backlog_bytes_max {
+            let text = "the client does not read (gateway.mqtt.backlog_bytes_max)";
+            return Err(self.beyond_limit(Error::new(Reason::QUOTA_EXCEEDED, text), text, cx));
         }
         Ok(())
     }
@@ -396,6 +432,20 @@ impl Session {
         let has_leader = cx.io.shards.leading(self.shard).is_some();
         let frame = self.requests.add(&action, reply, has_leader, cx.io.elapsed);
         self.send(frame, false, action, cx);
+    }
+
+    fn request_in_parts(
+        &mut self,
+        action: fn(Filters) -> Action,
+        all: &Filters,
+        reply: Reply,
+        cx: &mut Context<'_, '_>,
+    ) {
+        let mut parts = all.filters.chunks(PART_FILTERS).peekable();
+        while let Some(part) = parts.next() {
+            let reply = if parts.peek().is_some() { Reply::Part } else { reply };
+            self.request(action(Filters { filters: part.to_vec() }), reply, cx);
+        }
     }
 
     fn tell_completed(&mut self, cx: &mut Context<'_, '_>) {

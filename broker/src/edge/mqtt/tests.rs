@@ -211,6 +211,37 @@ fn delivery(seq: u32, qos: Option<u32>, bytes: usize) -> Notice {
 }
 
 #[test]
+fn many_filters_go_in_parts_and_one_answer_names_the_limit() {
+    let text = "the session has too many subscriptions (limits.mqtt.subscriptions_max)";
+    for (asked, expected) in [
+        (None, Some(Property::ReasonString(text.into()))),
+        (Some(Property::RequestProblemInformation(false)), None),
+        (Some(Property::MaximumPacketSize(620)), None),
+    ] {
+        let mut rig = Rig::connected(Version::V5, asked.as_slice());
+        rig.client_sends(&Packet::Subscribe(heronry_mqtt::Subscribe {
+            id: 7,
+            properties: heronry_mqtt::Properties::default(),
+            filters: vec![("t".into(), heronry_mqtt::SubscriptionOptions::default()); 600],
+        }));
+        assert_eq!(rig.shard_gets().len(), 3);
+        let parts = [vec![0; 256], vec![Reason::QUOTA_EXCEEDED.0; 256], vec![1; 88]];
+        // A new leader answers the first part again.
+        for frame in [1, 1, 2, 3] {
+            assert_eq!(rig.client_gets(), []);
+            let reasons = parts[frame as usize - 1].clone();
+            rig.shard_sends(Notice::Done(Done { frame, reasons }));
+        }
+        let answer = heronry_mqtt::SubAck {
+            id: 7,
+            properties: expected.into_iter().collect(),
+            reasons: parts.concat().into_iter().map(Reason).collect(),
+        };
+        assert_eq!(rig.client_gets(), [Packet::SubAck(answer)]);
+    }
+}
+
+#[test]
 fn an_idle_connection_is_small() {
     assert!(size_of::<Client>() <= 160, "{}", size_of::<Client>());
 }

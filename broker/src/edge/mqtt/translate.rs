@@ -23,6 +23,8 @@ pub(super) struct Terms {
     pub(super) keep_alive: u16,
     /// The largest packet that the client takes.
     pub(super) packet_bytes_max: u32,
+    /// Whether acknowledgements may carry a reason string (§3.1.2.11.7).
+    pub(super) takes_reasons: bool,
     /// How many aliases the client may be sent.
     pub(super) aliases_max: u16,
     /// The shard's part.
@@ -39,6 +41,7 @@ impl Terms {
             client_id: connect.client_id.as_str().to_owned(),
             keep_alive: connect.keep_alive,
             packet_bytes_max: u32::MAX,
+            takes_reasons: true,
             aliases_max: 0,
             request: session_request(connect)?,
             since: io.elapsed,
@@ -49,6 +52,7 @@ impl Terms {
                 Property::SessionExpiry(seconds) => terms.request.session_expiry = seconds,
                 Property::ReceiveMaximum(count) => terms.request.receive_maximum = count.into(),
                 Property::MaximumPacketSize(bytes) => terms.packet_bytes_max = bytes,
+                Property::RequestProblemInformation(wanted) => terms.takes_reasons = wanted,
                 Property::TopicAliasMaximum(count) => terms.aliases_max = count.min(limits.topic_aliases_max),
                 Property::AuthenticationMethod(_) | Property::AuthenticationData(_) => {
                     return Err(Error::new(

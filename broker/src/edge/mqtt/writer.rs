@@ -1,6 +1,6 @@
 //! Packets to the client: which may be written when, and how a connection is told that it ends (§4.13).
 
-use heronry_mqtt::{ConnAck, Dialect, Outcome, Packet, Properties, Property, Reason, Version};
+use heronry_mqtt::{Ack, ConnAck, Dialect, Outcome, Packet, Properties, Property, Reason, SubAck, Version};
 
 use super::Event;
 use crate::edge::{Io, Output};
@@ -11,6 +11,10 @@ pub(super) struct Writer {
     pub(super) dialect: Dialect,
     /// The client's Maximum Packet Size.
     pub(super) bytes_max: u32,
+    /// Whether acknowledgements may carry a reason string.
+    pub(super) takes_reasons: bool,
+    /// Whether the log has said that this connection met a limit.
+    pub(super) has_met_limit: bool,
     stage: Stage,
 }
 
@@ -30,6 +34,8 @@ impl Default for Writer {
             version: Version::V3_1_1,
             dialect: Dialect::default(),
             bytes_max: u32::MAX,
+            takes_reasons: true,
+            has_met_limit: false,
             stage: Stage::Unknown,
         }
     }
@@ -67,6 +73,22 @@ impl Writer {
     pub(super) fn write(&self, packet: &Packet, io: &mut Io<'_>) {
         if self.is_connected() {
             packet.encode(self.version, io.bytes);
+        }
+    }
+
+    /// Writes an acknowledgement with a reason string, or without where the client would not take it (§3.4.2.2.2).
+    pub(super) fn write_explained(&self, packet: &Packet, text: &str, io: &mut Io<'_>) {
+        let (mut explained, start) = (packet.clone(), io.bytes.len());
+        if let Packet::PubAck(Ack { properties, .. })
+        | Packet::PubRec(Ack { properties, .. })
+        | Packet::SubAck(SubAck { properties, .. }) = &mut explained
+        {
+            properties.extend(self.takes_reasons.then(|| Property::ReasonString(text.into())));
+        }
+        self.write(&explained, io);
+        if io.bytes.len() - start > self.bytes_max as usize {
+            io.bytes.truncate(start);
+            self.write(packet, io);
         }
     }
 

@@ -16,6 +16,7 @@ use crate::foreign::Outgoing;
 use crate::link::{Conn, EdgeId, NodeId, Origin, ToEdge};
 use crate::session::{Item, QueueRow};
 use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::sizes::Bound;
 use crate::tables::{Table, shard_key};
 use entries::{Entries, Entry, weight};
 use heronry_rows::{RowsError, Timestamp};
@@ -30,6 +31,8 @@ const SLICE: usize = 1024;
 /// Bounds on the queues of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
+    /// Bytes of one stanza. A larger one bounces: it would end the stream, and hold up those behind it.
+    pub stanza_bytes_max: usize,
     /// Bytes that wait for one remote domain. Full: `resource-constraint`.
     pub domain_bytes_max: usize,
     /// Bytes that wait for all domains. Full: `resource-constraint`, but a pair with a stream may fill its window.
@@ -49,6 +52,7 @@ pub struct QueueLimits {
 impl Default for QueueLimits {
     fn default() -> Self {
         Self {
+            stanza_bytes_max: 512 << 10,
             domain_bytes_max: 8 << 20,
             shard_bytes_max: 32 << 20,
             pairs_max: 2048,
@@ -113,7 +117,8 @@ impl Bounce {
         let error = match self {
             Self::NotFound => StanzaError::remote_server_not_found(),
             Self::Timeout => StanzaError::remote_server_timeout(),
-            Self::Full => StanzaError::resource_constraint().with_text("too much waits for the remote server"),
+            Self::Full => StanzaError::resource_constraint()
+                .with_text("too much waits for the remote server (limits.federation.queue_bytes_max)"),
         };
         io.out
             .push(Output::Count(Event::FederationBounce(error.condition.name())));
@@ -212,6 +217,15 @@ impl Shard {
         let federates = self.config.federation && self.feature_level >= FEATURE_LEVEL;
         let pair = Pair::of_outgoing(stanza).filter(|_| federates);
         let pair = pair.ok_or_else(StanzaError::remote_server_not_found)?;
+        let bytes_max = self.config.limits.federation.stanza_bytes_max;
+        if stanza.size() > bytes_max {
+            let bound = Bound::new(
+                "a stanza to another server",
+                "limits.federation.stanza_bytes_max",
+                bytes_max,
+            );
+            return Err(StanzaError::policy_violation().with_text(bound.to_string()));
+        }
         let queue = self.federation.pairs.get(&pair);
         if let Some(failure) = queue.and_then(|queue| queue.cached_failure(io.elapsed)) {
             return Err(Bounce::NotFound.error(Some(failure), io));

@@ -66,6 +66,8 @@ pub struct Settings {
 pub struct Io<'a> {
     /// The current policy.
     pub policy: &'a Policy,
+    /// The cluster's feature level.
+    pub feature_level: u32,
     /// A clock that never jumps.
     pub elapsed: Duration,
     /// For stream ids.
@@ -283,7 +285,10 @@ impl ServerStream {
     }
 
     fn element(&mut self, bytes: Bytes, io: &mut Io<'_>) -> Result<(), StreamError> {
-        let element = match Stanza::parse(bytes, &self.limits(), &self.prefixes)? {
+        let (limits, size) = (self.limits(), bytes.len());
+        let former = self.settings.edge.former_stanza_bytes_max;
+        let bound = crate::sizes::Bound::stanza(limits.stanza_bytes_max, former, io.feature_level);
+        let element = match bound.applied_to(Stanza::parse(bytes, &limits, &self.prefixes)?, size) {
             Parsed::Stanza(stanza) => return self.receive(stanza, None, io),
             Parsed::Refused { head, error } => return self.receive(head, Some(error), io),
             Parsed::Other(element) => element,

@@ -66,9 +66,14 @@ impl Shard {
         };
         let body = payload.text().map(|text| Element::new("body", CLIENT).with_text(text));
         let (shard, stamp) = (self.config.shard_of_jid(&to), self.stamp(io).0);
-        let stanza = Stanza::message(MessageType::Chat, body.iter().chain([&payload.to_element()]));
-        let limits = &self.config.limits;
-        if stanza.size() > limits.pubsub.payload_bytes_max || self.peers.forwards() >= limits.forwards_max {
+        let (element, limits) = (payload.to_element(), &self.config.limits);
+        let bytes_max = limits.pubsub.payload_bound(self.feature_level).bytes;
+        let mut stanza = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
+        if stanza.size() > bytes_max {
+            // The body only repeats the payload for chat clients.
+            stanza = Stanza::message(MessageType::Chat, [&element]);
+        }
+        if stanza.size() > bytes_max || self.peers.forwards() >= limits.forwards_max {
             return Err(Reason::QUOTA_EXCEEDED);
         }
         let forward = Forward {

@@ -27,7 +27,11 @@ pub(super) enum Target {
 impl Shard {
     pub(super) fn target_of(&self, client: &str, message: &Message) -> Result<Target, Reason> {
         let topic = &message.topic;
-        if message.payload.len() + message.properties.len() > self.config.limits.pubsub.payload_bytes_max {
+        let item = self.config.limits.pubsub.payload_bound(self.feature_level);
+        if message
+            .exceeds(self.config.limits.mqtt.payload_bytes_max, item)
+            .is_some()
+        {
             return Err(Reason::QUOTA_EXCEEDED);
         }
         if let Some(to) = topic.strip_prefix(TO_JID) {

@@ -308,7 +308,14 @@ impl Shard {
             }
         }
         client.queue.take_if(|queue| queue.is_empty());
+        let awaits_queue = client
+            .retrieval
+            .as_ref()
+            .is_some_and(|retrieval| retrieval.awaits_queue);
         self.finish(transaction, io);
         self.send_queue(name, io);
+        if awaits_queue {
+            self.retained_flushed(name, io);
+        }
     }
 }

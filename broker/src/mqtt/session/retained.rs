@@ -1,4 +1,5 @@
-//! Retained values for new subscriptions (§3.3.1.3). They are fetched in rounds of pages; the next round begins when the last is written to the socket.
+//! Retained values for new subscriptions (§3.3.1.3). They are fetched in rounds of pages; the next round begins when
+//! the last is written to the socket and the session's queue has room.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,13 +9,13 @@ use super::{State, Ticket, transaction_of};
 use crate::link::ShardId;
 use crate::mqtt::calls::Call;
 use crate::mqtt::index::unqualified;
-use crate::mqtt::link::{Notice, Options};
+use crate::mqtt::link::{Notice, Options, RETAINED_PAGES as PAGES};
 use crate::mqtt::peer::{PeerBody, Read, Reply};
 use crate::mqtt::rows::{SubscriptionRow, subscription_key};
 use crate::shard::{Io, Shard};
 
-/// Pages of one round.
-const PAGES: usize = 48;
+/// A page with a large value counts once more for so many bytes.
+const LARGE_PAGE_BYTES: usize = 160 << 10;
 
 /// The retained values that a session has not been sent yet.
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub(super) struct Retrieval {
     /// Pages of this round, and those of them that have not come.
     asked: usize,
     open: usize,
+    /// The round is written as far as the window allows, and the next one waits for room in the queue.
+    pub(super) awaits_queue: bool,
 }
 
 impl Retrieval {
@@ -66,13 +69,14 @@ impl Shard {
     }
 
     pub(super) fn retained_flushed(&mut self, name: &str, io: &mut Io<'_>) {
-        if let Some(retrieval) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .and_then(|client| client.retrieval.as_mut())
-        {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        let Some(retrieval) = &mut client.retrieval else { return };
+        // With QoS 1 and 2 the values wait in the queue, which drops what does not fit.
+        let backlog = client.queue.as_ref().map_or(0, |queue| queue.backlog().1);
+        retrieval.awaits_queue = backlog > self.config.limits.mqtt.queue_bytes_max as u64 / 8;
+        if !retrieval.awaits_queue {
             retrieval.asked = retrieval.open;
             self.retrieve(name, io);
         }
@@ -148,6 +152,8 @@ impl Shard {
             return;
         };
         retrieval.open = retrieval.open.saturating_sub(1);
+        let bytes: usize = reply.retained.iter().map(|message| message.payload.len()).sum();
+        retrieval.asked = PAGES.min(retrieval.asked + bytes / LARGE_PAGE_BYTES);
         if let Some(&options) = retrieval.filters.get(&read.filter) {
             if reply.reason().is_error() {
                 // That shard has no leader: it is asked again after the others.

@@ -113,7 +113,8 @@ impl Evaluation<'_> {
         Ok(Access {
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, [])),
-            volatile_bytes_max: (is_plain && !is_observed).then(|| config.payload_bytes_max(self.limits())),
+            volatile_bytes_max: (is_plain && !is_observed)
+                .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })
     }
 

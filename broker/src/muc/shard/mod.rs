@@ -119,7 +119,9 @@ impl Shard {
             && !self.rooms.listeners.expect(session.id, to.bare_str(), max)
         {
             io.out.push(Output::Count(Event::Refused("rooms-per-session")));
-            return Err(StanzaError::policy_violation().with_text(format!("a session is in at most {max} rooms")));
+            return Err(StanzaError::policy_violation().with_text(format!(
+                "a session is in at most {max} rooms (limits.muc.rooms_per_session_max)"
+            )));
         }
         Ok(())
     }

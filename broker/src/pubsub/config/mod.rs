@@ -18,6 +18,7 @@ use super::effect::Terms;
 use super::limits::Limits;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::compare_and_publish;
+use crate::sizes::Bound;
 use heronry_rows::Timestamp;
 use heronry_xmpp::xep::data_forms::{Field, Form, Kind};
 use heronry_xmpp::xep::payload::TOPIC_FIELD;
@@ -95,9 +96,12 @@ impl Config {
     }
 
     /// How big a payload may be.
-    pub(crate) fn payload_bytes_max(&self, limits: &Limits) -> usize {
-        let most = limits.payload_bytes_max;
-        usize::try_from(self.max_payload_size).map_or(most, |max| max.min(most))
+    pub(crate) fn payload_bound(&self, limits: &Limits, feature_level: u32) -> Bound {
+        let of_service = limits.payload_bound(feature_level);
+        match usize::try_from(self.max_payload_size) {
+            Ok(own) if own < of_service.bytes => Bound::new("a payload of this node", "pubsub#max_payload_size", own),
+            _ => of_service,
+        }
     }
 
     /// In what time everybody shall have a notification.
@@ -196,6 +200,26 @@ mod tests {
                 ..Field::new(var, "")
             })
         })
+    }
+
+    #[test]
+    fn a_node_follows_the_limit_of_its_service_unless_an_owner_chose_a_size() {
+        let limits = |payload_bytes_max| Limits {
+            payload_bytes_max,
+            ..Limits::default()
+        };
+        for (then, chosen, level, now) in [
+            (128 << 10, None, 9, 4 << 20),
+            (64 << 10, None, 9, 4 << 20),
+            (2 << 20, None, 10, 4 << 20),
+            (128 << 10, Some(1000), 9, 1000),
+            (2 << 20, Some(128 << 10), 10, 128 << 10),
+        ] {
+            let mut config = Config::of_service(&limits(then));
+            config.max_payload_size = chosen.unwrap_or(config.max_payload_size);
+            let row = crate::pubsub::NodeRow::default().with_config(&config, &limits(then), level);
+            assert_eq!(row.config_within(&limits(4 << 20)).max_payload_size, now);
+        }
     }
 
     #[test]

@@ -18,6 +18,13 @@ use heronry_xmpp::stanza::Stanza;
 /// Rows of the outbox that are read at once.
 const OUTBOX_ROWS: usize = 256;
 
+/// Rows that are read at once to be sent.
+const RESENT_ROWS: usize = 16;
+
+/// Bytes of effects that are sent from their rows at once, one more or less. The next ones follow when these are done,
+/// so that large payloads do not fill a link.
+const RESENT_BYTES: usize = 2 << 20;
+
 /// Rows of each outbox that are removed in one tick.
 const REMOVED: u64 = 1024;
 
@@ -30,6 +37,8 @@ pub(in super::super) struct Outbox {
     sent: u64,
     /// Some after it have not, and are sent from their rows when there is room.
     unsent: bool,
+    /// Nothing more is sent from rows until the effects up to this number are done.
+    awaited: u64,
     /// Effects up to this number are done.
     done: u64,
     /// Since when some are not, and none has been done.
@@ -206,7 +215,7 @@ impl Shard {
     /// Sends everything that is not done.
     pub(in super::super) fn send_outbox(&mut self, to: ShardId, io: &mut Io<'_>) {
         let outbox = &mut self.peers.known.entry(to).or_default().outbox;
-        outbox.sent = outbox.done;
+        (outbox.sent, outbox.awaited) = (outbox.done, 0);
         self.send_rest(to, io);
     }
 
@@ -214,12 +223,12 @@ impl Shard {
     /// committed.
     fn send_rest(&mut self, to: ShardId, io: &mut Io<'_>) {
         let window = self.window();
-        let prefix = outbox_prefix(self.id, to);
+        let (prefix, mut bytes) = (outbox_prefix(self.id, to), 0);
         loop {
             let outbox = &mut self.peers.known.entry(to).or_default().outbox;
             let room = (outbox.done + window).saturating_sub(outbox.sent);
-            let limit = usize::try_from(room).map_or(OUTBOX_ROWS, |room| room.min(OUTBOX_ROWS));
-            if limit == 0 {
+            let limit = usize::try_from(room).map_or(RESENT_ROWS, |room| room.min(RESENT_ROWS));
+            if limit == 0 || outbox.done < outbox.awaited {
                 return;
             }
             outbox.unsent = false;
@@ -230,9 +239,13 @@ impl Shard {
             };
             for (key, value) in &page {
                 let outbox = &mut self.peers.known.entry(to).or_default().outbox;
+                if bytes >= RESENT_BYTES {
+                    (outbox.unsent, outbox.awaited) = (true, outbox.sent);
+                    return;
+                }
                 outbox.sent = number_of(key);
                 outbox.stuck_since.get_or_insert(io.elapsed);
-                self.send_outbox_row(to, key, value, io);
+                bytes += self.send_outbox_row(to, key, value, io);
             }
             if page.len() < limit {
                 return;
@@ -242,15 +255,17 @@ impl Shard {
         }
     }
 
-    fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) {
+    /// Returns the bytes that go to another shard. The row may only refer to them.
+    fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) -> usize {
         let number = number_of(key);
-        match self
-            .dispatch_in_row(value, io)
-            .or_else(|| self.effect_in_row(value, io))
-        {
-            Some(effect) => self.hand_over(to, number, effect, io),
-            None => tracing::error!(number, "a durable effect cannot be read"),
-        }
+        let effect = self.dispatch_in_row(value, io);
+        let Some(effect) = effect.or_else(|| self.effect_in_row(value, io)) else {
+            tracing::error!(number, "a durable effect cannot be read");
+            return 0;
+        };
+        let bytes = if to == self.id { 0 } else { effect.encode().len() };
+        self.hand_over(to, number, effect, io);
+        bytes
     }
 
     /// Removes the rows of durable effects that are done.

@@ -176,6 +176,20 @@ fn a_permanent_failure_returns_stanzas_at_once_but_no_error_about_an_error() {
 }
 
 #[test]
+fn a_stanza_that_would_end_the_stream_bounces_with_the_key() {
+    let (mut broker, juliet) = broker(QueueLimits {
+        stanza_bytes_max: 1000,
+        ..QueueLimits::default()
+    });
+    let body = "x".repeat(1000);
+    let answer = broker.say(
+        juliet,
+        &format!("<message to='b.example'><body>{body}</body></message>"),
+    );
+    assert!(answer.contains("at most 1000 bytes (limits.federation.stanza_bytes_max)"));
+}
+
+#[test]
 fn dead_domains_fill_their_bounds_and_leave_a_connected_one_its_window() {
     let limits = QueueLimits {
         domain_bytes_max: 800,

@@ -122,6 +122,19 @@ fn sessions_subscriptions_and_queues_have_limits() {
 }
 
 #[test]
+fn retained_values_wait_for_room_in_the_queue() {
+    let mut world = world();
+    let publisher = world.client("ann/1");
+    let value = " ".repeat(100_000);
+    (0..200).for_each(|number| world.publish(publisher, retained(&format!("t/{number}"), &value)));
+    // A round of pages fits, and all values together do not.
+    world.configure(|config| config.limits.mqtt.queue_bytes_max = 6 << 20);
+    let client = world.subscriber("ann/2", "#", 1);
+    world.sleep(1);
+    assert_eq!(world.got(client).len(), 200);
+}
+
+#[test]
 fn a_new_password_ends_connections_and_a_removed_account_leaves_nothing() {
     let (mut world, jid) = (world_of(Topology::Apart, 1), desk("bob").bare());
     let clients = [

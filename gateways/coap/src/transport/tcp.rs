@@ -35,6 +35,8 @@ const MAX_MESSAGE_SIZE: CoapOption = CoapOption::Unknown(2);
 const OPTIONS_BYTES_MAX: usize = 2048;
 /// Pings that the client has not answered. One more ends the connection.
 const PINGS_MAX: usize = 1024;
+/// The payload of one message, which is read before its sender is known. A larger one comes in blocks (RFC 8323 §6).
+const MESSAGE_PAYLOAD_BYTES_MAX: usize = 92 << 10;
 
 pub(super) fn listen(
     server: &Arc<Server>,
@@ -59,8 +61,8 @@ async fn serve(server: &Arc<Server>, socket: TcpStream, ip: IpAddr, tls: bool) -
     if !tls {
         return Stream::new(server, socket, ip).run().await;
     }
-    let acceptor = server.gateway.tls(&[b"coap"]).map_err(io::Error::other)?;
-    let socket = Box::new(timeout(LOGIN_TIMEOUT, Box::pin(acceptor.accept(socket))).await??);
+    let handshake = server.gateway.accept_tls(&[b"coap"], socket);
+    let socket = Box::new(timeout(LOGIN_TIMEOUT, Box::pin(handshake)).await??);
     Stream::new(server, socket, ip).run().await
 }
 
@@ -88,6 +90,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream<S> {
                 .gateway
                 .limits()
                 .payload_bytes_max
+                .min(MESSAGE_PAYLOAD_BYTES_MAX)
                 .saturating_add(OPTIONS_BYTES_MAX),
             peer: PeerHandle::spawn(server, ip, Connection::Stream(None)),
             unanswered: 0,

@@ -41,7 +41,8 @@ pub(crate) async fn read_tree(session: &Session, asked: &Tree, query: Query) -> 
 
 fn spend(total: &mut usize, bytes: usize) -> Result<(), Error> {
     *total += bytes;
-    if *total > RESPONSE_BYTES_MAX {
+    // One value may be of any size.
+    if *total - bytes > RESPONSE_BYTES_MAX {
         let text = format!("the response exceeds {} MiB: ask for less", RESPONSE_BYTES_MAX >> 20);
         return Err(Error::new(ErrorKind::TooLarge, text));
     }

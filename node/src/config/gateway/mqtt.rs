@@ -11,7 +11,7 @@ use crate::{
     edge::{Begins, http::Site},
 };
 
-/// `[gateway.mqtt]`: MQTT 3.1, 3.1.1 and 5, served by edges. The largest packet is `limits.stanza_bytes_max`.
+/// `[gateway.mqtt]`: MQTT 3.1, 3.1.1 and 5, served by edges. The largest payload is `limits.payload_bytes_max`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Mqtt {
@@ -28,6 +28,7 @@ pub struct Mqtt {
     #[schemars(with = "Vec<units::Address>")]
     pub listen_websocket_tls: Vec<SocketAddr>,
     /// How much may wait for the socket of one slow client. Beyond it messages with QoS 0 are dropped.
+    /// Follows `limits.payload_bytes_max`, if four payloads are more.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub backlog_bytes_max: usize,
@@ -95,10 +96,13 @@ impl Mqtt {
     }
 
     /// The bounds of a connection.
-    pub(crate) fn limits(&self, packet_bytes_max: usize) -> Limits {
+    pub(crate) fn limits(&self, sizes: &crate::config::Limits) -> Limits {
         let keep_alive_max = self.keep_alive_max.as_millis().div_ceil(1000);
         Limits {
-            packet_bytes_max,
+            packet_bytes_max: sizes.stanza_bytes_max,
+            payload_bytes_max: sizes.payload_bytes_max,
+            item_bytes_max: sizes.pubsub.payload_bytes_max,
+            former_item_bytes_max: sizes.former.item,
             backlog_bytes_max: self.backlog_bytes_max,
             topic_aliases_max: self.topic_aliases_max,
             keep_alive_max: keep_alive_max.try_into().unwrap_or(u16::MAX),

@@ -35,7 +35,8 @@ pub struct BeforeAuth {
     pub bind_retries_max: u8,
     /// Most top-level elements of one negotiation, from the first header to a bound resource.
     pub elements_max: u16,
-    /// Most bytes of one negotiation, TLS not counted. More ends the stream with `policy-violation`.
+    /// Most bytes of one negotiation, TLS not counted. More ends the stream with `policy-violation`. The default holds
+    /// an MQTT CONNECT with the largest will.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub bytes_max: usize,
@@ -118,7 +119,7 @@ impl Default for BeforeAuth {
             sasl_retries_max: 3,
             bind_retries_max: 5,
             elements_max: 50,
-            bytes_max: 64 << 10,
+            bytes_max: 68 << 10,
             negotiation_timeout: Duration::from_secs(30),
             header_timeout: patience.header,
             tls_timeout: patience.handshake,

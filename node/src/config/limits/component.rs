@@ -8,7 +8,7 @@ use super::{Limits, count, number, units};
 use crate::edge::{Flow, TrafficLimits};
 
 /// Bytes of the message that attaches a component's session to a new leader, beside its stanzas.
-const ATTACHMENT_BYTES: usize = 128 << 10;
+pub(super) const ATTACHMENT_BYTES: usize = 128 << 10;
 
 /// `[limits.component]`: bounds for components, in place of those for a device. Their traffic counts against no rate of devices.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -21,6 +21,7 @@ pub struct Component {
     #[schemars(with = "units::Bytes")]
     pub credit_bytes: usize,
     /// Bytes queued for one connection. Beyond them senders get `resource-constraint`, and the connection stays.
+    /// Follows `limits.payload_bytes_max`: two of the largest stanzas.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub queue_bytes_max: usize,

@@ -91,6 +91,7 @@ impl Limits {
         EdgeLimits {
             frames_max: usize::from(self.edge.frames_max),
             frames_bytes_max: self.edge.frames_bytes_max,
+            former_stanza_bytes_max: self.former.stanza,
             progress_bytes: self.edge.progress_bytes,
             answer_timeout: self.edge.answer_timeout,
             orphan_timeout: self.edge.orphan_timeout,
@@ -154,7 +155,7 @@ impl Default for Edge {
             frames_max: u8::try_from(limits.frames_max).unwrap_or(u8::MAX),
             connections_max: None,
             tls_sessions_max: 16_384,
-            passwords_waiting_max: 256,
+            passwords_waiting_max: 4096,
             probe_after: limits.probe_after,
             lost_after: Duration::from_secs(180),
             unsent_bytes_max: 32 << 10,

@@ -16,6 +16,11 @@ const TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Federation {
+    /// Largest stanza to another server; a larger one gets `policy-violation`. The default is what most servers take:
+    /// they end the stream over more. Raise it where all partners take larger ones.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub stanza_bytes_max: usize,
     /// Stanzas that wait for one remote domain; further ones get `resource-constraint`.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
@@ -70,6 +75,7 @@ impl Federation {
     /// The bounds of a shard's queues.
     pub(super) fn queue_limits(&self) -> QueueLimits {
         QueueLimits {
+            stanza_bytes_max: self.stanza_bytes_max,
             domain_bytes_max: self.queue_bytes_max,
             shard_bytes_max: self.shard_queue_bytes_max,
             pairs_max: count(self.shard_pairs_max),
@@ -108,6 +114,7 @@ impl Default for Federation {
     fn default() -> Self {
         let queue = QueueLimits::default();
         Self {
+            stanza_bytes_max: queue.stanza_bytes_max,
             queue_bytes_max: queue.domain_bytes_max,
             shard_queue_bytes_max: queue.shard_bytes_max,
             shard_pairs_max: number(queue.pairs_max),

@@ -21,6 +21,7 @@ pub struct Http {
     #[schemars(with = "units::Time")]
     pub idle_timeout: Duration,
     /// Largest BOSH request after login; before it, `limits.before_auth.bytes_max` applies. More gets `policy-violation`.
+    /// Follows `limits.payload_bytes_max`: the largest stanza and 768 KiB.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub bosh_bytes_max: usize,

@@ -13,16 +13,19 @@ use super::{Limits, count, number};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Link {
-    /// Largest request, answer, or header of a transfer between cluster nodes; the same on all of them. More than `entry_bytes_max`.
+    /// Largest request, answer, or header of a transfer between cluster nodes; the same on all of them. More than
+    /// `entry_bytes_max`: 7 MiB more, unless it is set.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub call_bytes_max: usize,
     /// What may wait for one cluster node on the connection for stanzas. Full: that connection ends and what waits is lost, to be
     /// sent again by who still needs it.
+    /// Follows `limits.payload_bytes_max`: 256 payloads, at most 1 GiB.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub queue_bytes_max: usize,
     /// Requests and answers that may wait for one cluster node. Full: further requests fail as busy; an answer ends the connection.
+    /// Unless it is set: 24 MiB more than `call_bytes_max`.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub call_queue_bytes_max: usize,

@@ -14,6 +14,7 @@ mod pubsub;
 mod push;
 mod rate;
 mod shard;
+mod sizes;
 mod store;
 mod things;
 mod upload;
@@ -24,6 +25,7 @@ use heronry_xmpp::xml;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::sizes::PAYLOAD_BYTES;
 pub use self::{
     before_auth::BeforeAuth, edge::Edge, federation::Federation, group::Group, rate::Rate, shard::Shard, store::Store,
 };
@@ -34,16 +36,24 @@ use super::units;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
+    /// Largest payload of a publish or message in every protocol, whatever its bytes are: `1 KiB` to `8 MiB`. It
+    /// applies to all topics at once. The keys that say so follow it unless they are set, from feature level 10 on.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub payload_bytes_max: usize,
     /// Largest stanza or other top-level element of a stream, after authentication. More ends the stream with
-    /// `policy-violation` (RFC 6120 §4.9.3.14), as do the other bounds on XML.
+    /// `policy-violation` (RFC 6120 §4.9.3.14), as do the other bounds on XML. Also the largest MQTT packet.
+    /// Follows `limits.payload_bytes_max`: twice that and 128 KiB.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub stanza_bytes_max: usize,
-    /// Largest message between edge and core. More than `stanza_bytes_max`, less than `entry_bytes_max`.
+    /// Largest message between edge and core. More than `stanza_bytes_max`, less than `entry_bytes_max`. Unless it is
+    /// set, it fits the highest `payload_bytes_max`, so that nodes may differ in that key.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub frame_bytes_max: usize,
-    /// Largest entry of a shard's log. What one stanza writes must fit.
+    /// Largest entry of a shard's log. What one stanza writes must fit. Unless it is set: three times
+    /// `frame_bytes_max`.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub entry_bytes_max: usize,
@@ -117,6 +127,9 @@ pub struct Limits {
     pub storage: Store,
     /// `[limits.rate]`
     pub rate: Rate,
+    /// The sizes below feature level 10, which are no keys.
+    #[serde(skip)]
+    pub former: sizes::Former,
 }
 
 impl Limits {
@@ -152,8 +165,19 @@ fn number(count: usize) -> u32 {
 
 impl Default for Limits {
     fn default() -> Self {
+        let mut limits = Self::of_parts();
+        limits.follow_payload(&|_| false);
+        limits
+    }
+}
+
+impl Limits {
+    /// The defaults of the parts, before any size follows that of payloads.
+    fn of_parts() -> Self {
         let xml = xml::Limits::after_auth();
         Self {
+            payload_bytes_max: heronry_xmpp::xep::payload::BYTES_MAX_DEFAULT,
+            former: sizes::Former::default(),
             stanza_bytes_max: xml.stanza_bytes_max,
             frame_bytes_max: 512 << 10,
             entry_bytes_max: heronry_cluster::Options::default().entry_bytes_max,
@@ -201,7 +225,7 @@ mod tests {
 
     #[test]
     fn defaults_are_those_of_the_parts() {
-        let limits = Limits::default();
+        let limits = Limits::of_parts();
         assert_eq!(limits.xml(), xml::Limits::after_auth());
         assert_eq!(limits.before_auth.xml(), xml::Limits::before_auth());
         // These two cannot be compared but as text.

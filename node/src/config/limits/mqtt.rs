@@ -22,12 +22,14 @@ pub struct MqttLimits {
     #[schemars(with = "units::Time")]
     pub session_expiry_max: Duration,
     /// Messages with QoS 1 and 2 that wait on disk for one session; beyond it new ones are dropped and counted as `mqtt-queue-full`.
+    /// Follows `limits.payload_bytes_max`, if 16 payloads are more.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub queue_bytes_max: usize,
     /// Unacknowledged deliveries to one client, unless its Receive Maximum is lower; the others wait in its queue.
     pub in_flight_max: u16,
     /// Messages with QoS 0 under way from one shard to another or to an edge; beyond it they are dropped and counted as `mqtt-behind`.
+    /// Follows `limits.payload_bytes_max`, if 16 payloads are more.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub qos0_bytes_max: usize,
@@ -38,8 +40,9 @@ pub struct MqttLimits {
 }
 
 impl MqttLimits {
-    pub(super) fn limits(&self) -> mqtt::Limits {
+    pub(super) fn limits(&self, payload_bytes_max: usize) -> mqtt::Limits {
         mqtt::Limits {
+            payload_bytes_max,
             sessions_per_account_max: count(self.sessions_per_account_max),
             subscriptions_max: self.subscriptions_max,
             session_expiry_max: u32::try_from(self.session_expiry_max.as_secs()).unwrap_or(u32::MAX),

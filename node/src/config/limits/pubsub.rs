@@ -25,6 +25,7 @@ pub struct Pubsub {
     pub batch_items_max: u16,
     /// Largest payload, whatever the node's configuration says; beyond it the request gets `not-acceptable` with
     /// `payload-too-big`.
+    /// Follows `limits.payload_bytes_max`: twice that, because it counts the XML.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub payload_bytes_max: usize,
@@ -71,13 +72,14 @@ pub struct Pubsub {
 }
 
 impl Pubsub {
-    pub(super) fn limits(&self) -> pubsub::Limits {
+    pub(super) fn limits(&self, former_payload_bytes_max: usize) -> pubsub::Limits {
         pubsub::Limits {
             nodes_per_shard_max: self.nodes_per_shard_max.into(),
             nodes_per_account_max: self.nodes_per_account_max.into(),
             items_per_node_max: self.items_per_node_max,
             default_items: self.default_items,
             batch_items_max: count(self.batch_items_max.into()),
+            former_payload_bytes_max,
             payload_bytes_max: self.payload_bytes_max,
             subscriptions_per_node_max: self.subscriptions_per_node_max.into(),
             subscriptions_per_jid_max: count(self.subscriptions_per_jid_max.into()),

@@ -27,9 +27,15 @@ pub struct Shard {
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub session_queue_bytes_max: usize,
+    /// Further bytes of that queue, which only stanzas above 128 KiB may use.
+    /// Follows `limits.payload_bytes_max`: three to four of the largest stanzas.
+    #[serde(with = "units::bytes")]
+    #[schemars(with = "units::Bytes")]
+    pub session_queue_large_bytes_max: usize,
     /// Messages stored for one account that is away; beyond it the sender gets `service-unavailable` (XEP-0160 §3).
     pub stored_messages_max: u32,
     /// Bytes of the messages stored for one account that is away; beyond it the sender gets `service-unavailable`.
+    /// Follows `limits.payload_bytes_max`: four of the largest stanzas.
     #[serde(with = "units::bytes")]
     #[schemars(with = "units::Bytes")]
     pub stored_bytes_max: usize,
@@ -144,11 +150,12 @@ impl Limits {
             tokens_per_account_max: count(shard.tokens_per_account_max),
             session_credit_bytes: shard.session_credit_bytes,
             session_queue_bytes_max: shard.session_queue_bytes_max,
+            session_queue_large_bytes_max: shard.session_queue_large_bytes_max,
             component: self.component.limits(),
             stored_messages_max: shard.stored_messages_max,
             stored_bytes_max: shard.stored_bytes_max,
             archive: self.archive.limits(self.stanza_bytes_max),
-            mqtt: self.mqtt.limits(),
+            mqtt: self.mqtt.limits(self.payload_bytes_max),
             push: self.push.limits(),
             private_elements_max: count(shard.private_elements_max),
             vcard_bytes_max: shard.vcard_bytes_max,
@@ -178,7 +185,7 @@ impl Limits {
             things: self.things.limits(),
             drain_rows: count(shard.drain_rows),
             muc: self.muc.limits(),
-            pubsub: self.pubsub.limits(),
+            pubsub: self.pubsub.limits(self.former.item),
         }
     }
 
@@ -205,6 +212,7 @@ impl Default for Shard {
             tokens_per_account_max: number(limits.tokens_per_account_max),
             session_credit_bytes: limits.session_credit_bytes,
             session_queue_bytes_max: limits.session_queue_bytes_max,
+            session_queue_large_bytes_max: limits.session_queue_large_bytes_max,
             stored_messages_max: limits.stored_messages_max,
             stored_bytes_max: limits.stored_bytes_max,
             private_elements_max: number(limits.private_elements_max),

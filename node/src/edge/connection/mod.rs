@@ -428,7 +428,8 @@ impl Task {
         scratch.out = out;
         if failed {
             metrics::failed_too_often();
-            let error = StreamError::policy_violation().with_text("too many failed authentications");
+            let error = StreamError::policy_violation()
+                .with_text("too many failed authentications (limits.rate.failed_logins_per_address_per_minute)");
             self.step(scratch, |connection, io| connection.fail(error, io));
         }
         if refused {

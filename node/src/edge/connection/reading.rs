@@ -28,8 +28,7 @@ impl Task {
                 self.step(scratch, |connection, io| connection.tls_established(bindings, io));
             }
             Poll::Ready(Err(error)) => {
-                tracing::debug!(%error, "a TLS handshake failed");
-                metrics::handshake_failed();
+                metrics::handshake_failed(&error);
                 self.gone(scratch);
             }
         }
@@ -54,7 +53,8 @@ impl Task {
                 Poll::Ready(Ok(0) | Err(_)) => self.gone(scratch),
                 Poll::Ready(Ok(length)) if self.has_said_too_much(length) => {
                     metrics::negotiation_too_long();
-                    let error = StreamError::policy_violation().with_text("this negotiation is too long");
+                    let error = StreamError::policy_violation()
+                        .with_text("this negotiation is too long (limits.before_auth.bytes_max)");
                     self.step(scratch, |connection, io| connection.fail(error, io));
                 }
                 Poll::Ready(Ok(length)) => {
@@ -144,7 +144,8 @@ impl Task {
                     };
                     self.step(scratch, |connection, io| connection.frame(frame, io));
                     if share == traffic::Taken::TooLong {
-                        let error = StreamError::policy_violation().with_text("too much is said on this stream");
+                        let error = StreamError::policy_violation()
+                            .with_text("too much is said on this stream (limits.rate.over_rate_timeout)");
                         self.step(scratch, |connection, io| connection.fail(error, io));
                     }
                 }
@@ -162,7 +163,8 @@ impl Task {
         let mut size = None;
         self.step(scratch, |connection, io| size = connection.mqtt_input(input, io));
         if size.is_some_and(|size| self.takes_share(size, scratch.elapsed) == traffic::Taken::TooLong) {
-            let error = StreamError::resource_constraint().with_text("above the rate limit for too long");
+            let error = StreamError::resource_constraint()
+                .with_text("above the rate limit for too long (limits.rate.over_rate_timeout)");
             self.step(scratch, |connection, io| connection.fail(error, io));
         }
     }

@@ -244,7 +244,8 @@ impl Task {
         }
         self.negotiation_bytes += bytes.len();
         if self.negotiation_bytes > self.federation.edge.limits.negotiation_bytes_max {
-            return Err(StreamError::policy_violation().with_text("this negotiation is too long"));
+            return Err(StreamError::policy_violation()
+                .with_text("this negotiation is too long (limits.before_auth.bytes_max)"));
         }
         Ok(())
     }
@@ -329,6 +330,13 @@ impl Task {
     fn step(&mut self, step: impl FnOnce(&mut ServerStream, &mut Io<'_>)) {
         let mut out = std::mem::take(&mut self.out);
         let mut io = Io {
+            feature_level: self
+                .federation
+                .edge
+                .config
+                .responder
+                .feature_level
+                .load(std::sync::atomic::Ordering::Relaxed),
             policy: &self.policy,
             elapsed: self.now,
             random: &mut SystemRandom,
@@ -392,7 +400,8 @@ impl Task {
         let permit = self.stranger.take().map(|_| self.federation.admit_incoming(remote));
         if matches!(permit, Some(None)) {
             metrics::failed("in", Step::Edge);
-            let error = StreamError::resource_constraint().with_text("this domain has too many streams");
+            let error = StreamError::resource_constraint()
+                .with_text("this domain has too many streams (limits.federation.domain_streams_max)");
             return self.step(|stream, io| stream.abort(error, io));
         }
         let registry = &self.federation.edge.registry;

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use heronry_xmpp::jid::BareJid;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::server::Acceptor;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
-use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::{Federation, certificate::Chain};
 use crate::tls::{ascii, crypto_provider, versions};
@@ -44,20 +43,24 @@ impl Federation {
 
     /// The handshake of the receiving server. Without a stream header, SNI says the `local` domain.
     pub(super) async fn accept_tls(&self, tcp: TcpStream, local: Option<&BareJid>) -> io::Result<TlsStream<TcpStream>> {
-        let handshake = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
-        let named = handshake
-            .client_hello()
-            .server_name()
-            .and_then(|name| BareJid::new(None, name).ok());
+        let accepted = heronry_gateway::tls::accept(tcp, |hello| {
+            let named = hello.server_name().and_then(|name| BareJid::new(None, name).ok());
+            self.server_config(local.or(named.as_ref()))
+        });
+        Ok(accepted.await?.into())
+    }
+
+    fn server_config(&self, local: Option<&BareJid>) -> io::Result<ServerConfig> {
         let mut config = ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&versions(self.tls_version_min))
             .map_err(io::Error::other)?
             .with_client_cert_verifier(KeyPossession::verifier())
-            .with_cert_resolver(self.certificate_for(local.or(named.as_ref()))?);
+            .with_cert_resolver(self.certificate_for(local)?);
         config.require_ems = true;
         config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         config.alpn_protocols = vec![ALPN.to_vec()];
-        Ok(handshake.into_stream(Arc::new(config)).await?.into())
+        config.max_fragment_size = self.edge.tls.current().direct.max_fragment_size;
+        Ok(config)
     }
 
     /// The first of our certificates that names the domain, else the first.

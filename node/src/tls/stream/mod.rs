@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::record::{self, Keys, PLAINTEXT_BYTES_MAX};
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 /// Plaintext that one write takes.
 const WRITE_BYTES_MAX: usize = 3 * PLAINTEXT_BYTES_MAX;
@@ -34,6 +34,8 @@ pub(crate) struct Stream<S> {
     write_keys: Keys,
     /// Records that one key may protect (RFC 8446 §5.5). Then TLS 1.3 updates the key, and TLS 1.2 closes.
     records_max: u64,
+    /// Bytes of plaintext in a record to the client.
+    record_bytes_max: u16,
     client_chain: Box<[CertificateDer<'static>]>,
     /// Decrypted, and not yet read.
     plaintext: Vec<u8>,
@@ -94,6 +96,7 @@ impl<S> Stream<S> {
         suite: SupportedCipherSuite,
         read_keys: Keys,
         write_keys: Keys,
+        record_bytes_max: u16,
         client_chain: Box<[CertificateDer<'static>]>,
     ) -> Self {
         let common = match suite {
@@ -107,6 +110,7 @@ impl<S> Stream<S> {
             write_keys,
             // The last record is the key update or the alert.
             records_max: common.confidentiality_limit - 1,
+            record_bytes_max,
             client_chain,
             plaintext: Vec::new(),
             ended_by: None,
@@ -172,6 +176,10 @@ impl<S> Stream<S> {
             Some([0]) => {}
             Some([1]) => self.owes_key_update = true,
             Some([_]) => return Err(AlertDescription::IllegalParameter),
+            // It is a `KeyUpdate`, of another length (RFC 8446 §6.2).
+            None if self.key_update_bytes > 0 || fragment.first() == KEY_UPDATE.first() => {
+                return Err(AlertDescription::DecodeError);
+            }
             _ => return Err(AlertDescription::UnexpectedMessage),
         }
         self.key_update_bytes = 0;
@@ -299,7 +307,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         }
         let bytes = &bytes[..bytes.len().min(WRITE_BYTES_MAX)];
         let encrypted = bytes
-            .chunks(PLAINTEXT_BYTES_MAX)
+            .chunks(self.record_bytes_max.into())
             .try_for_each(|chunk| self.encrypt(chunk));
         let _ = self.wire.poll_send(context)?;
         Poll::Ready(encrypted.map(|()| bytes.len()))

@@ -20,9 +20,9 @@ use crate::tls::{Accept, both_sides::both_sides_with, unique};
 /// Capacity of the transport in each direction.
 const PIPE_BYTES: usize = 1 << 18;
 
-type Configs = (Arc<ServerConfig>, Arc<ClientConfig>);
+pub(in crate::tls) type Configs = (Arc<ServerConfig>, Arc<ClientConfig>);
 
-fn configs(suite: SupportedCipherSuite) -> Configs {
+pub(in crate::tls) fn configs(suite: SupportedCipherSuite) -> Configs {
     both_sides_with(CryptoProvider {
         cipher_suites: vec![suite],
         ..ring::default_provider()
@@ -30,19 +30,19 @@ fn configs(suite: SupportedCipherSuite) -> Configs {
 }
 
 /// Each cipher in each version.
-fn suites() -> impl Iterator<Item = SupportedCipherSuite> {
+pub(in crate::tls) fn suites() -> impl Iterator<Item = SupportedCipherSuite> {
     let all = unique::provider().cipher_suites.into_iter();
     all.filter(|suite| suite.usable_for_signature_algorithm(SignatureAlgorithm::ECDSA))
 }
 
-struct Client {
-    tls: ClientConnection,
-    pipe: DuplexStream,
+pub(in crate::tls) struct Client {
+    pub(in crate::tls) tls: ClientConnection,
+    pub(in crate::tls) pipe: DuplexStream,
 }
 
 impl Client {
     /// Encrypts `data`; returns all records that are due.
-    fn records(&mut self, data: &[u8]) -> Vec<u8> {
+    pub(in crate::tls) fn records(&mut self, data: &[u8]) -> Vec<u8> {
         self.tls.writer().write_all(data).unwrap();
         let mut records = Vec::new();
         while self.tls.wants_write() {
@@ -56,7 +56,7 @@ impl Client {
         write(&mut self.pipe, &records);
     }
 
-    fn receive(&mut self) -> Result<Vec<u8>, rustls::Error> {
+    pub(in crate::tls) fn receive(&mut self) -> Result<Vec<u8>, rustls::Error> {
         let mut records = &read(&mut self.pipe, 4096).0[..];
         let mut data = Vec::new();
         while !records.is_empty() && self.tls.read_tls(&mut records).unwrap() > 0 {
@@ -67,12 +67,12 @@ impl Client {
     }
 }
 
-fn write(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) {
+pub(in crate::tls) fn write(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) {
     to.write_all(bytes).now_or_never().unwrap().unwrap();
 }
 
 /// What can be read now, `at_once` bytes at a time; and, if the stream has ended, whether cleanly.
-fn read(from: &mut (impl AsyncRead + Unpin), at_once: usize) -> (Vec<u8>, Option<bool>) {
+pub(in crate::tls) fn read(from: &mut (impl AsyncRead + Unpin), at_once: usize) -> (Vec<u8>, Option<bool>) {
     let (mut data, mut buffer) = (Vec::new(), vec![0; at_once]);
     loop {
         match from.read(&mut buffer).now_or_never() {
@@ -83,7 +83,10 @@ fn read(from: &mut (impl AsyncRead + Unpin), at_once: usize) -> (Vec<u8>, Option
 }
 
 /// A handshake. The client sends `first` as early as it may.
-fn connect((server, client): &Configs, first: &[u8]) -> (Client, Box<Stream<DuplexStream>>, ChannelBindings) {
+pub(in crate::tls) fn connect(
+    (server, client): &Configs,
+    first: &[u8],
+) -> (Client, Box<Stream<DuplexStream>>, ChannelBindings) {
     let (pipe, far) = tokio::io::duplex(PIPE_BYTES);
     let tls = ClientConnection::new(Arc::clone(client), "localhost".try_into().unwrap()).unwrap();
     let (mut client, mut accept) = (Client { tls, pipe }, Accept::new(Arc::clone(server), far));
@@ -253,6 +256,9 @@ fn authentic_records_are_held_to_the_protocol() {
     );
     assert_eq!(tls13(&[(Handshake, &[24, 0, 0, 1, 2])]), Some(IllegalParameter));
     assert_eq!(tls13(&[(Handshake, &[24, 0, 0, 1, 0, 24])]), Some(UnexpectedMessage));
+    assert_eq!(tls13(&[(Handshake, &[24, 0, 0, 2, 0, 0])]), Some(DecodeError));
+    assert_eq!(tls13(&[(Handshake, &[24]), (Handshake, &[0, 0, 0])]), Some(DecodeError));
+    assert_eq!(tls13(&[(Handshake, &[4, 0, 0, 1, 0])]), Some(UnexpectedMessage));
     assert_eq!(tls13(&[(Handshake, &[])]), Some(UnexpectedMessage));
     assert_eq!(tls13(&[(ChangeCipherSpec, &[1])]), Some(UnexpectedMessage));
     // With padding, and nothing but padding.
@@ -268,6 +274,14 @@ fn authentic_records_are_held_to_the_protocol() {
     let tls12 = suites().last().unwrap();
     assert_eq!(end(tls12, &[(Alert, &[1, 80])]), None);
     assert_eq!(end(tls12, &[(Handshake, &[1, 0, 0, 0])]), Some(NoRenegotiation));
+}
+
+#[test]
+fn change_cipher_spec_after_the_handshake_is_unexpected() {
+    let (mut client, mut server, _) = connect(&configs(cipher_suite::TLS13_AES_128_GCM_SHA256), b"");
+    write(&mut client.pipe, &[20, 3, 3, 0, 1, 1]);
+    assert_eq!(read(&mut server, 64).1, Some(false));
+    assert_eq!(server.ended_by, Some(AlertDescription::UnexpectedMessage));
 }
 
 #[test]

@@ -103,7 +103,7 @@ const checks = {
     assert.equal(await relay({ body: "1" }), "amqp:invalid-field");
     assert.equal(await relay({ to: "plant/#", body: "1" }), "amqp:invalid-field");
     assert.equal(await publish({ body: sequence([1]) }), "amqp:not-implemented");
-    assert.equal(await publish({ body: "x".repeat(95_000) }), "amqp:link:message-size-exceeded");
+    assert.equal(await publish({ body: "x".repeat(1_050_000) }), "amqp:link:message-size-exceeded");
     assert.equal(await failure(juliet.open_receiver("plant/#")), "amqp:invalid-field");
     const [ended] = await Promise.all([failure(next.link), http("DELETE", "plant/7/temp")]);
     assert.equal(ended, "amqp:link:detach-forced");

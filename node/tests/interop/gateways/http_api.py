@@ -48,7 +48,7 @@ def check_values_keep_their_bytes_and_have_a_history(bench: Bench) -> None:
 
 
 def check_bad_input_is_refused_and_the_session_goes_on(bench: Bench) -> None:
-    node, api = single(bench, "limits.gateway.body_bytes_max=200KB")
+    node, api = single(bench, "limits.gateway.body_bytes_max=200KB", "limits.payload_bytes_max=92KiB")
     events = api.events("topic=t")
     for status, *request in [
         (400, "PUT", "/v1/topics/t", b"{none", *JSON),
@@ -65,8 +65,8 @@ def check_bad_input_is_refused_and_the_session_goes_on(bench: Bench) -> None:
         (400, "GET", "/v1/things?cursor=x"),
         (404, "GET", "/v2"),
         (413, "PUT", "/v1/topics/t", b"x" * 100_000),
-        (413, "PUT", "/v1/topics/t", b"&" * 90_000),
-        (413, "POST", "/v1/messages/romeo", b"&" * 40_000),
+        (413, "PUT", "/v1/topics/t", b"&" * 100_000),
+        (413, "POST", "/v1/messages/romeo", b"&" * 100_000),
     ]:
         assert api(status, *request).json()["status"] == status
     api(413, "PUT", "/v1/topics/t", b"x" * 200_001, "-H", "expect: 100-continue", "--expect100-timeout", str(PATIENCE))

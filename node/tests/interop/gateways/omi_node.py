@@ -80,7 +80,7 @@ def bad_input(peer: Peer) -> None:
         assert peer.post(good, **headers).expect(401).status == 401
     for attributes in [{"interval": -1}, {"callback": "0"}, {"callback": "mailto:a"}, {"node": "xmpp:%zz"}]:
         peer.read("old/t", **attributes).expect(400)
-    peer.write("old/t", "x" * 100_000).expect(413)
+    peer.write("old/t", "x" * 1_100_000).expect(413)
     peer.send(request("write", "".join(odf(f"many/{n}") for n in range(2001)))).expect(413)
     peer.send(request("delete", "")).expect(400)
     peer.poll("7").expect(404)

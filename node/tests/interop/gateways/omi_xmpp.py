@@ -64,7 +64,7 @@ async def the_node(bench: Bench, user: User) -> None:
     await user.send(NODE, result("juliet/mood", "fine"))
     assert http.poll(id_).values == ["fine"]
     for name in "abc":
-        http.write(f"large/{name}", "x" * 90_000).expect(200)
+        http.write(f"large/{name}", "x" * 900_000).expect(200)
     (await user.send(NODE, request("read", odf("large/")))).expect(413)
     await client.plugin["xep_0077"].cancel_registration(NODE)
     (await user.send(NODE, read)).expect(401)

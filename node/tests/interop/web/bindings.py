@@ -121,7 +121,7 @@ def check_bad_bosh_requests_get_their_condition_and_the_stream_lives(bench: Benc
         (b"<!DOCTYPE body [<!ENTITY a 'b'>]>" + stream.body(rid), "bad-request"),
         (f"<body xmlns='{BOSH}' to='localhost'/>".encode(), "bad-request"),
         (b"", "bad-request"),
-        (stream.body(rid, refused * 20_000), "policy-violation"),
+        (stream.body(rid, refused * 60_000), "policy-violation"),
         (fresh.body(1, refused * 1000, "to='localhost'"), "policy-violation"),
         (fresh.body(1), "improper-addressing"),
         (fresh.body(1, attributes="to='elsewhere.example'"), "host-unknown"),

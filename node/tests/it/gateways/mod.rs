@@ -2,6 +2,7 @@
 
 mod amqp;
 mod coap;
+mod devices;
 mod http;
 mod m2m;
 mod mqtt;

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use crate::stanza::Stanza;
-use crate::xml::{Element, Limits, are_chars};
+use crate::xml::{Element, Limits, are_chars, escaped_text_len};
 
 /// The namespace of `<payload/>`.
 pub const NS: &str = "urn:heronry:payload:0";
@@ -22,6 +22,12 @@ pub const RETAINED_ITEM: &str = "current";
 
 /// The boolean field of a node configuration or of publish options that makes a new node a topic.
 pub const TOPIC_FIELD: &str = "heronry#topic";
+
+/// The default of `limits.payload_bytes_max`.
+pub const BYTES_MAX_DEFAULT: usize = 1 << 20;
+
+/// Bytes up to which escaped text stays text, however much the escaping has added.
+const ESCAPED_BYTES_MAX: usize = 256 << 10;
 
 /// XEP-0335.
 const NS_JSON: &str = "urn:xmpp:json:0";
@@ -60,6 +66,14 @@ impl Payload {
         std::str::from_utf8(&self.bytes).ok().filter(|text| are_chars(text))
     }
 
+    /// The content as [`Self::text`], unless it is long and escaping makes it longer than base64 would.
+    fn compact_text(&self) -> Option<&str> {
+        let bytes_max = ESCAPED_BYTES_MAX.max(self.bytes.len().div_ceil(3) * 4);
+        // No character grows more than sixfold.
+        let fits = |text: &&str| text.len() * 6 <= bytes_max || escaped_text_len(text) <= bytes_max;
+        self.text().filter(fits)
+    }
+
     /// The media type for protocols that need one: the sender's, or what the bytes are.
     pub fn media_type_or_default(&self) -> &str {
         self.media_type.as_deref().unwrap_or_else(|| match self.text() {
@@ -68,10 +82,11 @@ impl Payload {
         })
     }
 
-    /// The element: text stays text, other bytes become base64. In attributes U+FFFD replaces the characters that XML does not have.
+    /// The element: text stays text; other bytes, and long text full of markup, become base64.
+    /// In attributes U+FFFD replaces the characters that XML does not have.
     pub fn to_element(&self) -> Element {
         let element = Element::new("payload", NS);
-        let mut element = match self.text() {
+        let mut element = match self.compact_text() {
             Some(text) => element.with_text(text),
             None => element
                 .with_attr("encoding", "base64")
@@ -190,6 +205,17 @@ mod tests {
             xml(&Payload::new(vec![0, 1], Some("a/b"))),
             "<payload xmlns='urn:heronry:payload:0' encoding='base64' type='a/b'>AAE=</payload>"
         );
+    }
+
+    #[test]
+    fn a_long_payload_grows_by_a_third_at_most() {
+        for (byte, is_text) in [(b'a', true), (b'&', false), (b'\r', false), (0, false)] {
+            let payload = Payload::new(vec![byte; BYTES_MAX_DEFAULT], None);
+            let written = xml(&payload);
+            assert!(written.len() < BYTES_MAX_DEFAULT / 3 * 4 + 100);
+            assert_eq!(written.contains("base64"), !is_text);
+            assert!(Payload::from_xml(&written) == payload);
+        }
     }
 
     #[test]

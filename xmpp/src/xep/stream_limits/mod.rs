@@ -24,3 +24,9 @@ pub fn feature(bytes_max: usize, idle: Option<Duration>) -> Element {
         .with_child(Element::new("max-bytes", NS).with_text(bytes_max.to_string()))
         .with_children(idle)
 }
+
+/// The size of the largest top-level element that `<stream:features/>` advertises (§3.1).
+pub fn bytes_max(features: &Element) -> Option<usize> {
+    let limit = features.child("limits", NS)?.child("max-bytes", NS)?;
+    limit.text().trim().parse().ok()
+}

@@ -160,6 +160,51 @@ mod tests {
         Ok(messages)
     }
 
+    /// Frames as a stranger may send them: first byte, length byte, mask and what follows.
+    #[test]
+    fn fuzz_frames() {
+        let frames = bolero::check!()
+            .with_iterations(3000)
+            .with_type::<(u8, Vec<(u8, u8, Vec<u8>)>)>();
+        frames.for_each(|(cut, frames)| {
+            let frame = |(first, length, rest): &(u8, u8, Vec<u8>)| match length {
+                // Most are well-formed, or the first frame would be the last.
+                0..224 => [
+                    &[
+                        first & 0x8b & !(first >> 3 & 2),
+                        0x80 | rest.len().min(125) as u8,
+                        1,
+                        2,
+                        3,
+                        *length,
+                    ],
+                    &rest[..],
+                ]
+                .concat(),
+                _ => [&[*first, *length], &rest[..]].concat(),
+            };
+            let (bytes, cut): (Vec<u8>, _) = (frames.iter().flat_map(frame).collect(), usize::from(*cut) + 1);
+            let whole = decode(&mut Decoder::default(), &bytes, bytes.len() + 1);
+            assert_eq!(decode(&mut Decoder::default(), &bytes, cut), whole);
+            for message in whole.unwrap_or_default() {
+                match message {
+                    Message::Data(data) => assert!(data.len() <= 2000),
+                    Message::Control(_, payload) => assert!(payload.len() <= CONTROL_BYTES_MAX),
+                }
+            }
+            let mut decoder = Decoder::default();
+            for mut input in bytes.chunks(cut) {
+                while let length @ 1.. = input.len() {
+                    match decoder.next_binary(&mut input) {
+                        Ok(Some(Message::Data(data))) => assert!(data.len() <= length - input.len()),
+                        Ok(_) => assert!(input.len() < length),
+                        Err(_) => return,
+                    }
+                }
+            }
+        });
+    }
+
     proptest! {
         #[test]
         fn fragments_are_one_message_however_they_arrive(
