@@ -194,6 +194,12 @@ pub trait Store: Send + Sync + 'static {
     /// How the store keeps up. Cheap; asked before every proposal.
     fn health(&self) -> Health;
 
+    /// The first damage that a read or a write has met. It is known before that call returns, and stays: nothing that
+    /// was concluded from rows since may be trusted. Cheap.
+    fn damage(&self) -> Option<&str> {
+        None
+    }
+
     /// Tells metrics how the store is.
     fn measure(&self) {}
 

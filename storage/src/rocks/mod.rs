@@ -38,6 +38,9 @@ use crate::{
     metrics::{self, FamilySizes, RocksSizes},
 };
 
+/// RocksDB's directory in the data directory.
+const STORE: &str = "store";
+
 /// Column families, beside the default one that stays empty.
 const LOG: &str = "log";
 const RAFT: &str = "raft";
@@ -79,6 +82,8 @@ struct Db {
     rocks: rocksdb::DB,
     /// The block cache of all column families.
     cache: rocksdb::Cache,
+    /// See [`Store::damage`].
+    damage: OnceLock<String>,
     _lock: lock::DataLock,
     _open: OpenStore,
 }
@@ -113,6 +118,15 @@ impl RocksStore {
         };
         store.remove_doomed().map_err(failed)?;
         Ok(store)
+    }
+
+    /// Moves the store in a directory into another one on the same file system, so that the next [`open`](Self::open)
+    /// makes an empty store of a new node. Called again, it moves what is left.
+    ///
+    /// # Errors
+    /// When the store is in use or cannot be moved.
+    pub fn set_aside(path: &Path, into: &Path) -> Result<(), OpenError> {
+        open::set_aside(path, into)
     }
 
     /// Measures the store, for metrics: some reads of memory, and of file sizes that RocksDB knows.
@@ -196,6 +210,7 @@ impl Shared {
 
     /// The first failure is final.
     fn fail(&self, error: StoreError) -> StoreError {
+        self.db.note_damage(&error);
         let failure = self.failure.get_or_init(|| {
             if error != StoreError::Closed {
                 tracing::error!(%error, "the store has failed");
@@ -228,6 +243,26 @@ impl Shared {
 }
 
 impl Db {
+    /// A failure of a read in our words. A sorted file that is gone, or that the disk cannot read, is damage, too.
+    fn read_error(&self, failure: rocksdb::Error) -> StoreError {
+        let error = match error(failure) {
+            StoreError::Io(text) if text.contains("No such file") || text.contains("Input/output error") => {
+                StoreError::Corrupt(text)
+            }
+            error => error,
+        };
+        self.note_damage(&error);
+        error
+    }
+
+    fn note_damage(&self, error: &StoreError) {
+        if let StoreError::Corrupt(damage) = error
+            && self.damage.set(damage.clone()).is_ok()
+        {
+            tracing::error!(damage, "the store is damaged");
+        }
+    }
+
     fn family(&self, name: &str) -> Arc<BoundColumnFamily<'_>> {
         self.rocks
             .cf_handle(name)
@@ -270,7 +305,9 @@ impl Store for RocksStore {
                 present.extend(found);
                 from = found.and_then(|found| found.0.checked_add(1));
             }
-            iterator.status().map_err(error)?;
+            iterator
+                .status()
+                .map_err(|failure| self.shared.db.read_error(failure))?;
         }
         Ok(present.into_iter().collect())
     }
@@ -287,7 +324,8 @@ impl Store for RocksStore {
     fn note(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
         self.shared.alive()?;
         let note = self.shared.db.rocks.get_cf(&self.shared.family(META), key::note(name));
-        note.map(|note| note.map(Bytes::from)).map_err(error)
+        note.map(|note| note.map(Bytes::from))
+            .map_err(|failure| self.shared.db.read_error(failure))
     }
 
     fn set_note(&self, name: &str, note: Bytes) -> Result<(), StoreError> {
@@ -305,7 +343,7 @@ impl Store for RocksStore {
             rocks
                 .get_cf(&raft, key::raft(shard, kind))
                 .map(|kept| kept.map(Bytes::from))
-                .map_err(error)
+                .map_err(|failure| self.shared.db.read_error(failure))
         };
 
         let (first, last) = (key::log(shard, 0), key::log(shard, u64::MAX));
@@ -315,12 +353,17 @@ impl Store for RocksStore {
             .key()
             .filter(|key| key.starts_with(&first[..2]))
             .and_then(key::log_index);
+        iterator
+            .status()
+            .map_err(|failure| self.shared.db.read_error(failure))?;
         iterator.seek_for_prev(last);
         let high = iterator
             .key()
             .filter(|key| key.starts_with(&first[..2]))
             .and_then(key::log_index);
-        iterator.status().map_err(error)?;
+        iterator
+            .status()
+            .map_err(|failure| self.shared.db.read_error(failure))?;
         Ok(LogState {
             range: low.zip(high),
             vote: kept(Kind::Vote)?,
@@ -351,7 +394,9 @@ impl Store for RocksStore {
             });
             iterator.next();
         }
-        iterator.status().map_err(error)?;
+        iterator
+            .status()
+            .map_err(|failure| self.shared.db.read_error(failure))?;
         Ok(records)
     }
 
@@ -385,7 +430,9 @@ impl Store for RocksStore {
             .db
             .rocks
             .get_cf(&self.shared.family(RAFT), key::raft(shard, Kind::Applied));
-        applied.map(|applied| applied.map(Bytes::from)).map_err(error)
+        applied
+            .map(|applied| applied.map(Bytes::from))
+            .map_err(|failure| self.shared.db.read_error(failure))
     }
 
     fn apply(&self, shard: ShardId, batches: &[Batch], applied: Bytes) -> Result<(), StoreError> {
@@ -428,6 +475,10 @@ impl Store for RocksStore {
             shard,
             id,
         )?))
+    }
+
+    fn damage(&self) -> Option<&str> {
+        self.shared.db.damage.get().map(String::as_str)
     }
 
     fn measure(&self) {

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     path::Path,
-    sync::{Arc, atomic::AtomicU32},
+    sync::{Arc, OnceLock, atomic::AtomicU32},
 };
 
 use rocksdb::{
@@ -13,10 +13,10 @@ use rocksdb::{
 };
 
 use super::{
-    Db, LOG, META, RAFT, ROWS, error,
+    Db, LOG, META, RAFT, ROWS, STORE, error,
     lock::{DataLock, io_error},
     open_stores::OpenStore,
-    sync_mark::SyncMark,
+    sync_mark::{SYNCED, SyncMark},
     u32_of,
 };
 use crate::{NodeId, OpenError, Options, ShardId, StoreError, key};
@@ -57,11 +57,14 @@ pub(super) fn open(path: &Path, options: &Options) -> Result<Opened, OpenError> 
     let lock = DataLock::take(path)?;
     let (mark, synced) = SyncMark::open(path).map_err(|error| failed(io_error(&error)))?;
 
-    let store = path.join("store");
+    let store = path.join(STORE);
     let families = families(&store).map_err(failed)?;
     refuse_unknown(path, &store, &families)?;
     if families.is_empty() && synced.is_some() {
         return Err(failed(StoreError::Corrupt("its rows are gone".to_owned())));
+    }
+    if let Some(damage) = mark.manifest_damage() {
+        return Err(failed(StoreError::Corrupt(damage)));
     }
     let cache = block_cache(options.block_cache_bytes);
     let rocks = DB::open_cf_descriptors(&database_options(options), &store, descriptors(options, &cache));
@@ -69,6 +72,7 @@ pub(super) fn open(path: &Path, options: &Options) -> Result<Opened, OpenError> 
     let db = Db {
         rocks,
         cache,
+        damage: OnceLock::new(),
         _lock: lock,
         _open: OpenStore::new(),
     };
@@ -113,6 +117,24 @@ pub(super) fn open(path: &Path, options: &Options) -> Result<Opened, OpenError> 
         node,
         generations,
         mark,
+    })
+}
+
+/// See [`RocksStore::set_aside`](super::RocksStore::set_aside).
+pub(super) fn set_aside(path: &Path, into: &Path) -> Result<(), OpenError> {
+    let _lock = DataLock::take(path)?;
+    let moved = || {
+        std::fs::create_dir_all(into)?;
+        for name in [STORE, "incoming", SYNCED] {
+            if path.join(name).exists() {
+                std::fs::rename(path.join(name), into.join(name))?;
+            }
+        }
+        sync_directories(into)
+    };
+    moved().map_err(|error| OpenError::Failed {
+        path: path.to_owned(),
+        error: io_error(&error),
     })
 }
 

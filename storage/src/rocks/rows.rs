@@ -17,6 +17,10 @@ pub(super) struct RocksRows {
 }
 
 impl RocksRows {
+    fn error(&self, failure: rocksdb::Error) -> RowsError {
+        RowsError(self.db.read_error(failure).to_string())
+    }
+
     /// Reads from the current generation; again, should a snapshot have replaced it meanwhile.
     fn read<T>(&self, read: impl Fn(u32) -> Result<T, RowsError>) -> Result<T, RowsError> {
         loop {
@@ -37,7 +41,7 @@ impl Rows for RocksRows {
                 .db
                 .rocks
                 .get_pinned_cf(&self.db.family(ROWS), disk)
-                .map_err(error)?;
+                .map_err(|failure| self.error(failure))?;
             Ok(value.map(|value| Bytes::copy_from_slice(&value)))
         })
     }
@@ -62,7 +66,7 @@ impl Rows for RocksRows {
                 rows.push((key, Bytes::copy_from_slice(value)));
                 iterator.next();
             }
-            iterator.status().map_err(error)?;
+            iterator.status().map_err(|failure| self.error(failure))?;
             Ok(rows)
         })
     }
@@ -92,12 +96,8 @@ impl Rows for RocksRows {
                 rows.push((key, Bytes::copy_from_slice(value)));
                 iterator.prev();
             }
-            iterator.status().map_err(error)?;
+            iterator.status().map_err(|failure| self.error(failure))?;
             Ok(rows)
         })
     }
-}
-
-fn error(failure: rocksdb::Error) -> RowsError {
-    RowsError(super::error(failure).to_string())
 }

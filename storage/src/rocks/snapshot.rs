@@ -130,7 +130,10 @@ impl Drop for Reader {
 /// Up to where rows are applied, and their generation.
 fn position(db: &Db, view: &Snapshot<'_>, shard: ShardId) -> Result<(Bytes, u32), StoreError> {
     let raft = db.family(RAFT);
-    let kept = |kind| view.get_cf(&raft, key::raft(shard, kind)).map_err(error);
+    let kept = |kind| {
+        view.get_cf(&raft, key::raft(shard, kind))
+            .map_err(|failure| db.read_error(failure))
+    };
     let generation = kept(Kind::Generation)?.map_or(Ok(0), |generation| u32_of(&generation))?;
     let applied = kept(Kind::Applied)?.map(Bytes::from).unwrap_or_default();
     Ok((applied, generation))
@@ -178,9 +181,11 @@ fn read_rows(
             }
             iterator.next();
         }
+        // The next seek would forget a failure, and the rest of the slot would be missing without a word.
+        iterator.status().map_err(|failure| db.read_error(failure))?;
         from = slot.checked_add(1);
     }
-    iterator.status().map_err(error)?;
+    iterator.status().map_err(|failure| db.read_error(failure))?;
     for chunk in writer.end() {
         if !send(chunk) {
             break;

@@ -34,11 +34,11 @@ pub(super) struct Pending {
 pub(super) struct Writer(thread::JoinHandle<Result<(), StoreError>>);
 
 /// Starts the thread. It ends when the sender is dropped and everything is written.
-pub(super) fn spawn(shared: Arc<Shared>, mark: SyncMark) -> Result<(mpsc::Sender<Pending>, Writer), StoreError> {
+pub(super) fn spawn(shared: Arc<Shared>, mut mark: SyncMark) -> Result<(mpsc::Sender<Pending>, Writer), StoreError> {
     let (sender, queue) = mpsc::channel();
     let thread = thread::Builder::new().name("log-writer".to_owned());
     let thread = thread
-        .spawn(move || run(&shared, &queue, &mark))
+        .spawn(move || run(&shared, &queue, &mut mark))
         .map_err(|error| io_error(&error))?;
     Ok((sender, Writer(thread)))
 }
@@ -56,9 +56,9 @@ impl Writer {
     }
 }
 
-fn run(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &SyncMark) -> Result<(), StoreError> {
+fn run(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &mut SyncMark) -> Result<(), StoreError> {
     let (mut taken, mut waiting) = (Vec::new(), Vec::new());
-    while let Some(first) = wait(shared, queue) {
+    while let Some(first) = wait(shared, queue, mark) {
         let mut bytes = first.bytes;
         taken.push(first);
         while bytes < shared.options.commit_bytes_max {
@@ -86,9 +86,11 @@ fn run(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &SyncMark) -> Res
 }
 
 /// Waits for work; `None`: the store is closing. When it turns idle, the memory that a burst has filled is given back.
-fn wait(shared: &Shared, queue: &mpsc::Receiver<Pending>) -> Option<Pending> {
+fn wait(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &mut SyncMark) -> Option<Pending> {
     match queue.recv_timeout(idle::IDLE_AFTER) {
         Err(mpsc::RecvTimeoutError::Timeout) => {
+            // The manifest may have grown since the last commit. A failure stays with the store.
+            let _ = shared.alive().and_then(|()| sync(shared, mark));
             idle::release_memory(shared);
             queue.recv().ok()
         }
@@ -136,7 +138,7 @@ impl Commit {
 
     /// Written and synced in two steps: RocksDB lets others write (rows, that is) while a file is synced, but not while a write
     /// asks to be synced.
-    fn write(self, shared: &Shared, mark: &SyncMark) -> Result<(), StoreError> {
+    fn write(self, shared: &Shared, mark: &mut SyncMark) -> Result<(), StoreError> {
         shared.alive()?;
         let _busy = shared.pressure.busy(&shared.pressure.committing);
         let began = Instant::now();
@@ -152,7 +154,7 @@ impl Commit {
 }
 
 /// Makes everything durable that has been written.
-fn sync(shared: &Shared, mark: &SyncMark) -> Result<(), StoreError> {
+fn sync(shared: &Shared, mark: &mut SyncMark) -> Result<(), StoreError> {
     let sequence = shared.db.rocks.latest_sequence_number();
     let began = Instant::now();
     shared

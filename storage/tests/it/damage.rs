@@ -263,6 +263,62 @@ fn a_sorted_file_that_is_garbled_is_an_error_at_the_latest_when_it_is_read() {
     }
 }
 
+/// RocksDB takes a manifest without its end for one that a crash has cut off, and forgets the last sorted files.
+#[test]
+fn a_manifest_that_has_lost_its_end_is_damage() {
+    for lost in [1, 100, 1000] {
+        let directory = store_in_files();
+        let current = fs::read_to_string(directory.path().join("store/CURRENT")).unwrap();
+        let manifest = directory.path().join("store").join(current.trim());
+        let marked = fs::read(directory.path().join("synced")).unwrap();
+        let synced = u64::from_be_bytes(marked[32..40].try_into().unwrap());
+        let file = fs::OpenOptions::new().write(true).open(manifest).unwrap();
+        file.set_len(synced - lost).unwrap();
+        let text = is_corrupt(directory.path());
+        assert!(text.starts_with("its manifest has"), "{text}");
+    }
+}
+
+/// The rows behind a damaged block must not be left out of a snapshot or a backup as if they were not there.
+#[test]
+fn a_flipped_bit_fails_an_export_and_is_remembered() {
+    let directory = store_in_files();
+    let store = open(directory.path());
+    assert!(store.export(SHARD).unwrap().all(|chunk| chunk.is_ok()) && store.damage().is_none());
+    drop(store);
+    behind_its_back(directory.path(), &FAMILIES, |db| {
+        db.compact_range_cf(&db.cf_handle("rows").unwrap(), None::<&[u8]>, None::<&[u8]>);
+    });
+    let files = files(directory.path(), ".sst").into_iter();
+    let largest = files.max_by_key(|file| fs::metadata(file).unwrap().len()).unwrap();
+    let mut bytes = fs::read(&largest).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(largest, bytes).unwrap();
+    let store = open(directory.path());
+    let failure = store.export(SHARD).unwrap().find_map(Result::err);
+    assert!(matches!(failure, Some(StoreError::Corrupt(_))), "{failure:?}");
+    assert!(store.damage().is_some());
+}
+
+#[test]
+fn a_store_that_is_set_aside_is_kept_whole_and_its_directory_is_a_new_node() {
+    let directory = store();
+    let (path, aside) = (directory.path(), directory.path().join("aside"));
+    let store = open(path);
+    let former = store.node_id();
+    assert!(matches!(
+        RocksStore::set_aside(path, &aside),
+        Err(OpenError::Locked { .. })
+    ));
+    drop(store);
+    for _ in 0..2 {
+        RocksStore::set_aside(path, &aside).unwrap();
+    }
+    assert_ne!(open(path).node_id(), former);
+    assert_eq!(open(&aside).node_id(), former);
+}
+
 #[test]
 fn values_of_ours_that_are_malformed_are_damage() {
     for (family, key) in [
