@@ -27,7 +27,10 @@ const PAGE: usize = 1024;
 /// What is known while the edges attach.
 #[derive(Debug)]
 pub(super) struct CatchingUp {
+    /// When the edges that have not attached count as dead.
     deadline: Duration,
+    /// Up to when edges that live move the deadline.
+    deadline_max: Duration,
     /// Edges that session rows name and that have not attached yet.
     waiting: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
@@ -133,6 +136,7 @@ impl Shard {
         self.sessions_bound = 0;
         self.role = Role::CatchingUp(Box::new(CatchingUp {
             deadline,
+            deadline_max: io.elapsed + self.config.limits.forward_timeout,
             waiting: waiting.clone(),
             rows,
             queued,
@@ -159,6 +163,20 @@ impl Shard {
         }
         self.try_to_lead(io);
         Ok(())
+    }
+
+    /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
+    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, when other
+    /// shards wait no longer either. To be called before each [`tick`](Self::tick).
+    pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
+        if let Role::CatchingUp(catching_up) = &mut self.role
+            && catching_up.waiting.iter().copied().any(lives)
+        {
+            let later = catching_up
+                .deadline_max
+                .min(elapsed + self.config.limits.attach_timeout);
+            catching_up.deadline = catching_up.deadline.max(later);
+        }
     }
 
     /// An edge says what it holds.
@@ -276,6 +294,7 @@ impl Shard {
             &mut **catching_up,
             CatchingUp {
                 deadline: Duration::MAX,
+                deadline_max: Duration::MAX,
                 waiting: BTreeSet::new(),
                 rows: BTreeMap::new(),
                 queued: BTreeSet::new(),

@@ -2,7 +2,7 @@
 //!
 //! Rows say that a session exists and not how far its device had come; its edge and its leader know that. When the edge is gone, the next leader
 //! asks the former one ([`ToReplica::Missing`]) before it evaluates anything, so that nobody is notified again of what it has had. Who led has just said what
-//! it had under way, so it answers at once; whoever does not costs [`ANSWER_TIMEOUT`] and the sessions.
+//! it had under way, so it answers at once; one that does not costs `attach_timeout` and the sessions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -12,8 +12,8 @@ use super::config::LOST_SESSIONS_LEVEL;
 use super::{Io, Output, Role, Shard};
 use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
 
-/// How long a former leader has to say what it had under way, and then once more to attach sessions.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long after the beginning of a term a former leader that has not said what it had under way is waited for.
+const UNDER_WAY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Sessions that are asked for in one message.
 const ASKED: usize = 4096;
@@ -38,7 +38,7 @@ impl FormerLeaders {
     /// A term begins.
     pub(super) fn at(elapsed: Duration) -> Self {
         Self {
-            until: elapsed + ANSWER_TIMEOUT,
+            until: elapsed + UNDER_WAY_TIMEOUT,
             asked: None,
             attached: HashMap::new(),
         }
@@ -64,12 +64,13 @@ impl Shard {
         let CatchingUp {
             former, former_leaders, ..
         } = &mut **catching_up;
-        let (waits, asked) = (io.elapsed < former_leaders.until, former_leaders.asked);
-        if !waits || asked == Some(0) {
-            return false;
+        let waits = io.elapsed < former_leaders.until;
+        if let Some(unanswered) = former_leaders.asked {
+            return waits && unanswered > 0;
         }
-        if asked.is_some() {
-            return true;
+        // Those that have spoken are asked however long the edges were waited for.
+        if !waits && former.is_empty() {
+            return false;
         }
         let former = former.clone();
         let mut missing: BTreeMap<EdgeId, Vec<SessionId>> = BTreeMap::new();
@@ -83,7 +84,7 @@ impl Shard {
         }
         if !former.is_empty() {
             catching_up.former_leaders.asked = Some(former.len());
-            catching_up.former_leaders.until = io.elapsed + ANSWER_TIMEOUT;
+            catching_up.former_leaders.until = io.elapsed + self.config.limits.attach_timeout;
         }
         for to in former {
             let parts = missing

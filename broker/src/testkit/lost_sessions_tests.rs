@@ -72,11 +72,22 @@ fn who_says_something_while_there_is_no_quorum_resumes_its_session() {
 /// Whoever leads next asks the former leader, which knows as much of the sessions as the edge did.
 #[test]
 fn sessions_of_an_edge_that_dies_while_its_shards_change_leaders_go_on() {
+    edge_dies_at_a_hand_over(true);
+}
+
+/// A death is known some seconds later, when the next leader has ceased to wait for the edge.
+#[test]
+fn sessions_of_an_edge_whose_death_is_not_known_at_a_hand_over_go_on() {
+    edge_dies_at_a_hand_over(false);
+}
+
+fn edge_dies_at_a_hand_over(is_known: bool) {
     for (shard, edge, seed) in
         (0..3).flat_map(|shard| (0..2).flat_map(move |edge| (0..3).map(move |seed| (shard, edge, seed))))
     {
         let what = format!("shard {shard}, edge {edge}, seed {seed}");
         let mut world = quiet(Topology::Apart, seed);
+        world.unaware_of_deaths = (!is_known).then_some(shard);
         world.fault(Fault::Deposed {
             shard,
             keep_messages: true,

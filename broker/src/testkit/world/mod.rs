@@ -75,6 +75,8 @@ pub struct World {
     to_come: Option<(usize, Fault)>,
     /// Nothing arrives at these parties, or from them.
     stalled: Vec<Party>,
+    /// A shard that is never told that an edge has died.
+    pub(super) unaware_of_deaths: Option<usize>,
 }
 
 /// What the shards answer in the world: everything there is, and a counter.
@@ -145,6 +147,7 @@ impl World {
             administered: Vec::new(),
             to_come: None,
             stalled: Vec::new(),
+            unaware_of_deaths: None,
         };
         for shard in 0..3 {
             world.found_shard(shard);
@@ -434,6 +437,7 @@ impl World {
                     shard.from_edge(edge, term, message, io);
                 });
             }
+            ((_, Party::Shard(shard)), Parcel::Died(_)) if self.unaware_of_deaths == Some(shard.0.into()) => {}
             ((_, Party::Shard(shard)), Parcel::Died(edge)) => {
                 self.with_shard(usize::from(shard.0), |shard, io| shard.edge_died(edge, io));
             }

@@ -106,7 +106,8 @@ pub struct Shard {
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub commit_delay_grace: Duration,
-    /// How long a new leader waits for the edges that its sessions are at; then they count as dead.
+    /// How long a new leader waits for an edge that its sessions are at and that no core hears; then the edge counts as
+    /// dead. An edge that is heard is waited for up to `forward_timeout`.
     #[serde(with = "units::duration")]
     #[schemars(with = "units::Time")]
     pub attach_timeout: Duration,
