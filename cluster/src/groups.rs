@@ -510,7 +510,10 @@ async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>) {
                 tracing::info!("the disk has room again");
             }
         }
-        let is_unwell = stalls || full || shared.peers.liveness.has_ended();
+        // The only replica serves what it can still read.
+        let is_replicated = |group: &Group| group.membership().voters.iter().any(|voters| voters.len() > 1);
+        let steps_aside = shared.store.damage().is_some() && shared.list().iter().any(is_replicated);
+        let is_unwell = stalls || full || steps_aside || shared.peers.liveness.has_ended();
         if std::mem::replace(&mut unwell, is_unwell) != is_unwell {
             shared.peers.liveness.silence(unwell);
             (given, times) = (None, 0);

@@ -16,6 +16,7 @@ mod membership;
 mod metrics;
 mod peering;
 mod platform;
+pub(crate) mod rebuild;
 mod restore;
 mod routing;
 mod secret;
@@ -29,13 +30,14 @@ mod threads;
 
 use std::{
     net::SocketAddr,
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
 use heronry_cluster::{GroupsHandle, Leadership, Store, map::METADATA, member::Member};
 
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 pub use self::broker::LocalBroker;
 pub(crate) use self::edge_part::files_max;
@@ -61,6 +63,10 @@ const DEVICES_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How often it is looked whether the store still works.
 const FAILURE_EVERY: Duration = Duration::from_millis(200);
+
+/// How long a node with a damaged store steps aside before it has the store rebuilt: by then a replica that has met
+/// damage at the same time no longer counts as one that answers.
+const REBUILD_AFTER: Duration = Duration::from_secs(2);
 
 /// A running cluster node.
 pub struct Node {
@@ -162,8 +168,18 @@ impl Node {
     ///
     /// # Errors
     /// As there.
-    pub async fn begin_in(directory: DataDirectory, config: Config) -> Result<Self, StartError> {
-        start::start(config, Platform::real(directory.0)).await
+    pub async fn begin_in(directory: DataDirectory, mut config: Config) -> Result<Self, StartError> {
+        let (store, data) = (directory.0, config.data().to_owned());
+        let former = rebuild::FormerNode::of(&data);
+        if let Some(former) = &former {
+            former.lead_back(&mut config);
+        }
+        let started = start::start(config, Platform::real(Arc::clone(&store))).await;
+        let node = started.map_err(|error| damage(&*store, &data).unwrap_or(error))?;
+        if let Some(member) = node.member() {
+            tokio::spawn(rebuild::follow(member.downgrade(), data, former));
+        }
+        Ok(node)
     }
 
     /// Where connections that begin in the clear are accepted; none before the node is [open](Self::open).
@@ -214,19 +230,35 @@ impl Node {
         self.running().as_ref().map(|running| running.member.clone())
     }
 
-    /// Waits until the node can do nothing more, and says why: its store has failed.
+    /// Waits until the node can do nothing more, and says why: its store has failed; or it is damaged, and the next
+    /// start has it rebuilt from other replicas.
     pub async fn failed(&self) -> StartError {
+        let (data, mut damaged_since) = (self.config.data(), None);
         loop {
             tokio::time::sleep(FAILURE_EVERY).await;
-            if let Err(error) = self.store.log_state(METADATA) {
-                return StartError::store(self.config.data(), error);
-            }
-            for group in self.groups.list() {
-                if *group.leadership().borrow() == Leadership::Closed && self.groups.group(group.shard()).is_some() {
-                    return StartError::Failed(format!("shard {} has stopped", group.shard()));
+            let failure = self.failure();
+            if let Some(damage) = damage(&*self.store, data) {
+                let is_due = damaged_since.get_or_insert_with(Instant::now).elapsed() >= REBUILD_AFTER;
+                if (is_due || failure.is_some()) && self.member().is_some_and(|it| rebuild::others_suffice(&it)) {
+                    rebuild::order(data);
                 }
+                if failure.is_some() || rebuild::is_ordered(data) {
+                    return damage;
+                }
+            } else if let Some(failure) = failure {
+                return failure;
             }
         }
+    }
+
+    fn failure(&self) -> Option<StartError> {
+        if let Err(error) = self.store.log_state(METADATA) {
+            return Some(StartError::store(self.config.data(), error));
+        }
+        let stopped = self.groups.list().into_iter().find(|group| {
+            *group.leadership().borrow() == Leadership::Closed && self.groups.group(group.shard()).is_some()
+        })?;
+        Some(StartError::Failed(format!("shard {} has stopped", stopped.shard())))
     }
 
     /// Ends the node: no more connections, every stream ends with `system-shutdown`, sessions are committed, groups stop, the
@@ -242,6 +274,12 @@ impl Node {
     fn running(&self) -> MutexGuard<'_, Option<Running>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The damage that the store in `data` has met.
+fn damage(store: &dyn Store, data: &Path) -> Option<StartError> {
+    let (data, problem) = (data.to_owned(), store.damage()?.to_owned());
+    Some(StartError::StoreCorrupt { data, problem })
 }
 
 impl Running {

@@ -85,6 +85,8 @@ pub struct NodeReport {
     pub holds: BTreeSet<ShardId>,
     /// Connections of devices that it has.
     pub streams: u64,
+    /// It may have more by now. An edge that left with them could not send their devices on: nobody is linked with it.
+    pub accepts_streams: bool,
 }
 
 /// What the controller wants.
@@ -427,8 +429,10 @@ fn leaving(view: &View<'_>, now: Instant) -> Vec<Command> {
     let gone = view.map.members().filter(|(node, member)| {
         let report = view.nodes.get(node);
         let is_alive = report.is_some_and(|report| report.alive);
-        let has_nothing = view.map.shards_of(*node).is_empty()
-            && !report.is_some_and(|report| report.alive && (!report.holds.is_empty() || report.streams > 0));
+        let is_in_use = |report: &NodeReport| {
+            report.accepts_streams || (report.alive && (!report.holds.is_empty() || report.streams > 0))
+        };
+        let has_nothing = view.map.shards_of(*node).is_empty() && !report.is_some_and(is_in_use);
         let dead_for = report
             .filter(|_| !is_alive)
             .map(|report| now.duration_since(report.since));

@@ -68,6 +68,7 @@ impl Colony {
             since: self.now,
             holds: BTreeSet::new(),
             streams: 0,
+            accepts_streams: false,
         };
         self.nodes.insert(node, report);
     }
@@ -427,7 +428,12 @@ fn a_node_that_drains_gives_leaderships_then_replicas_then_leaves() {
             assert!(hand_over < copy, "{of_shard:?}");
         }
     }
-    colony.nodes.get_mut(&NodeId(1)).unwrap().streams = 0;
+    // Its last count is 0, but it has not closed its listeners.
+    let report = colony.nodes.get_mut(&NodeId(1)).unwrap();
+    (report.streams, report.accepts_streams) = (0, true);
+    colony.settle();
+    assert_eq!(colony.state(1), MemberState::Draining);
+    colony.nodes.get_mut(&NodeId(1)).unwrap().accepts_streams = false;
     colony.settle();
     assert_eq!(colony.state(1), MemberState::Left);
     // And comes back.

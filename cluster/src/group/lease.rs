@@ -102,14 +102,17 @@ impl State {
 
 impl Group {
     /// This node leads in `term` and no other node can, at this moment. Without it no effect may be performed, not even one
-    /// that depends on no row.
+    /// that depends on no row. A replica with a damaged store has none, unless it is the only one: what was evaluated
+    /// upon a failed read never leaves.
     pub fn has_lease(&self, term: Term) -> bool {
         let inner = &*self.0;
         let state = &inner.state;
         term.0 != 0
             && state.leading.load(Ordering::Acquire) == term.0
             && (state.alone.load(Ordering::Acquire)
-                || (state.guard.supports(term.0) && state.has_quorum(&inner.peers.liveness, inner.node, term.0)))
+                || (state.guard.supports(term.0)
+                    && state.has_quorum(&inner.peers.liveness, inner.node, term.0)
+                    && inner.store.damage().is_none()))
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{future::BoxFuture, stream::BoxStream};
 use tokio::sync::oneshot;
 
-use super::{Inner, bans, change, command, joining::Event, map};
+use super::{Inner, bans, change, command, joining::Event, map, reach};
 use crate::{
     PeerId,
     map::ClusterMap,
@@ -43,6 +43,7 @@ impl Handler for Answers {
                 Some(Request::ChangeBans(changes)) => bans::asked_to_change(&inner, from.node, &changes).await,
                 Some(Request::Bans(wanted)) => bans::asked(&inner, &wanted).await,
                 Some(Request::Report(_)) => Ok(change::report(&inner).encode()),
+                Some(Request::Reach(asked)) => reach::asked(&inner, from.node, asked),
                 Some(Request::Change(wanted)) => change::asked(&inner, wanted).await,
                 Some(Request::Remove(wanted)) => change::asked_to_remove(&inner, wanted).await,
                 Some(Request::Node(request)) => {

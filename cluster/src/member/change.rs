@@ -31,6 +31,8 @@ pub struct Report {
     pub groups: Vec<GroupReport>,
     /// Connections of devices that it has.
     pub streams: u64,
+    /// It may get more of them.
+    pub accepts_streams: bool,
 }
 
 /// What a node knows of one of its groups.
@@ -92,6 +94,11 @@ impl Member {
     pub fn set_streams(&self, streams: u64) {
         self.0.streams.store(streams, Ordering::Relaxed);
     }
+
+    /// Whether this node may have more connections than were [counted](Self::set_streams) last: then it does not leave.
+    pub fn set_accepts_streams(&self, accepts: bool) {
+        self.0.accepts_streams.store(accepts, Ordering::Release);
+    }
 }
 
 impl Inner {
@@ -148,6 +155,8 @@ pub(super) fn report(inner: &Inner) -> Report {
     };
     Report {
         groups: inner.groups.list().iter().map(of).collect(),
+        // In this order: a count that is read after `false` is final.
+        accepts_streams: inner.accepts_streams.load(Ordering::Acquire),
         streams: inner.streams.load(Ordering::Relaxed),
     }
 }
@@ -273,6 +282,7 @@ impl Report {
         let report = proto::Report {
             groups: groups.collect(),
             streams: self.streams,
+            accepts_streams: self.accepts_streams,
         };
         report.encode_to_vec().into()
     }
@@ -299,6 +309,7 @@ impl Report {
         Ok(Self {
             groups: groups.collect::<Result<_, String>>()?,
             streams: report.streams,
+            accepts_streams: report.accepts_streams,
         })
     }
 }

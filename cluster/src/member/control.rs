@@ -148,7 +148,11 @@ async fn see(inner: &Arc<Inner>, since: &mut Since) -> Option<Seen> {
         let (was, at) = *since.entry(node).or_insert((alive, now));
         let at = if was == alive { at } else { now };
         since.insert(node, (alive, at));
-        let report = report.unwrap_or_default();
+        // A node that lives and has not reported may have any number of connections.
+        let report = report.unwrap_or_else(|_| Report {
+            accepts_streams: inner.is_known_to_live(node),
+            ..Report::default()
+        });
         let holds = report.groups.iter().map(|group| group.shard).collect();
         let streams = report.streams;
         nodes.insert(
@@ -158,6 +162,7 @@ async fn see(inner: &Arc<Inner>, since: &mut Since) -> Option<Seen> {
                 since: at,
                 holds,
                 streams,
+                accepts_streams: report.accepts_streams,
             },
         );
         for group in report.groups {

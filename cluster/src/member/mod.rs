@@ -7,6 +7,7 @@
 //! | `command.rs` | changes of the map, by whoever leads the metadata group |
 //! | `bans.rs` | changes of bans, likewise, and what others want to know of them |
 //! | `answer.rs` | what others ask |
+//! | `reach.rs` | whether a member that is missed is gone, or the link with it is cut |
 //! | `seeds.rs` | whether the seeds of a member are of its cluster |
 //! | `introduction.rs` | what has changed about this member since the map was told |
 //! | `control.rs` | where the metadata group is led: [`crate::controller`]'s decisions, carried out |
@@ -20,12 +21,16 @@ mod control;
 mod introduction;
 mod joining;
 mod map;
+mod reach;
 mod seeds;
 
 use std::{
     collections::BTreeSet,
     net::SocketAddr,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak, atomic::AtomicU64},
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError, Weak,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 
@@ -42,6 +47,7 @@ use tokio::{
 pub use self::{
     change::{Change, GroupReport, Report},
     control::{OperatorError, Overview},
+    reach::Cut,
     seeds::ForeignSeeds,
 };
 use crate::{
@@ -54,6 +60,9 @@ use crate::{
 
 /// Questions of processes that are no members which wait for an answer. Full: refused. Transport bounds them too.
 const ASKS_MAX: usize = 64;
+
+/// How often a call that waits for its connection looks whether it has come up.
+const CONNECTION_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// What a node is told and asked by others, beside what groups say: by edges and shards, and for operators.
 pub trait Neighbours: Send + Sync + 'static {
@@ -207,9 +216,12 @@ struct Inner {
     /// Nodes that waited when this one became a member, and until when they are expected to come as well.
     expected: OnceLock<(BTreeSet<NodeId>, Instant)>,
     foreign_seeds: watch::Sender<ForeignSeeds>,
-    /// Commands are evaluated one after the other: each upon what the one before has made.
+    reach: Mutex<reach::Reach>,
     /// Connections of devices.
     streams: AtomicU64,
+    /// More of them may come.
+    accepts_streams: AtomicBool,
+    /// Commands are evaluated one after the other: each upon what the one before has made.
     commanding: tokio::sync::Mutex<command::Rounds>,
 }
 
@@ -268,7 +280,9 @@ impl Member {
             asks,
             expected: OnceLock::new(),
             foreign_seeds: watch::Sender::new(ForeignSeeds::new()),
+            reach: Mutex::default(),
             streams: AtomicU64::new(0),
+            accepts_streams: AtomicBool::new(false),
             commanding: tokio::sync::Mutex::default(),
         });
         // Whoever calls before both are there is told that nobody is reached yet.
@@ -288,6 +302,7 @@ impl Member {
             tokio::spawn(map::run(Arc::clone(&inner))),
             tokio::spawn(control::run(Arc::clone(&inner))),
             tokio::spawn(introduction::run(Arc::clone(&inner))),
+            tokio::spawn(reach::run(Arc::clone(&inner))),
             tokio::spawn(seeds::run(Arc::clone(&inner))),
         ];
         Ok(member)
@@ -376,14 +391,6 @@ impl Member {
         }
     }
 
-    /// Whether a process has ended, as far as can be told: it is neither connected nor does it answer, or another process of its node does.
-    pub fn is_gone(&self, peer: PeerId) -> bool {
-        match self.connected(peer.node) {
-            Some(connected) => connected != peer,
-            None => !self.0.groups.is_alive(peer.node),
-        }
-    }
-
     /// Looks at the files of the links' certificates now.
     pub async fn reread_certificates(&self) {
         if let Some(transport) = self.0.transport.get() {
@@ -413,10 +420,7 @@ impl Member {
 
     /// Whether that node answers. Edges do not ping each other: for them a working link counts.
     pub fn is_alive(&self, node: NodeId) -> bool {
-        let me = self.0.id.node;
-        let map = self.0.map.borrow().clone();
-        let is_pinged = map.is_none_or(|map| map.exchange_pings(me, node));
-        node == me || self.0.groups.is_alive(node) || (!is_pinged && self.connected(node).is_some())
+        self.0.is_alive(node)
     }
 
     /// Ends links and groups and closes the store: everything that was committed is durable when this returns.
@@ -449,8 +453,29 @@ impl Inner {
         self.transport.get().ok_or_else(|| "this node is starting".to_owned())
     }
 
+    /// See [`Member::is_alive`].
+    fn is_alive(&self, node: NodeId) -> bool {
+        let is_pinged = || {
+            let map = self.map.borrow();
+            map.as_ref().is_none_or(|map| map.exchange_pings(self.id.node, node))
+        };
+        let is_linked = || self.transport().is_ok_and(|links| links.connected(node).is_some());
+        self.groups.is_alive(node) || (is_linked() && !is_pinged())
+    }
+
+    /// Whether that node is linked with this one, or a witness hears it.
+    fn is_known_to_live(&self, node: NodeId) -> bool {
+        self.transport().is_ok_and(|links| links.connected(node).is_some()) || self.reach().is_witnessed(node)
+    }
+
+    /// Asks another node. While that is known to live, its control connection is waited for, within `timeout`: it may
+    /// come up after the one for messages, or be on its way through a relay.
     async fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, String> {
-        let called = self.transport()?.call(to, request, timeout).await;
+        let (transport, deadline) = (self.transport()?, Instant::now() + timeout);
+        while !transport.can_call(to) && self.is_known_to_live(to) && Instant::now() < deadline {
+            tokio::time::sleep(CONNECTION_LOOK_EVERY).await;
+        }
+        let called = transport.call(to, request, timeout).await;
         called.map_err(|error| error.to_string())
     }
 }

@@ -15,6 +15,7 @@ use heronry_proto::peer::{
     frame::Body,
     peer_server::{Peer as PeerService, PeerServer},
 };
+use heronry_storage::NodeId;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout, timeout_at},
@@ -31,6 +32,7 @@ use super::{
     metrics,
     net::{AnyStream, Net},
     queue::{Item, Outgoing, Queue},
+    relay,
     security::of_certificate,
 };
 
@@ -287,7 +289,7 @@ fn check(inner: &Inner, hello: &Hello) -> Result<(Kind, Identity), Refusal> {
         .ok_or_else(unknown)?;
     let identity = inner.check(hello, kind, None)?;
     // Otherwise both would dial, and each would displace the other's connections.
-    if kind != Kind::Ask && identity.id.node > inner.identity.id.node {
+    if !matches!(kind, Kind::Ask | Kind::Relay) && identity.id.node > inner.identity.id.node {
         return Err(Refusal::new(RefusalReason::Garbled, "the node with the lower id dials"));
     }
     Ok((kind, identity))
@@ -310,6 +312,7 @@ async fn welcome(inner: &Arc<Inner>, mut lane: Lane, kind: Kind, identity: Ident
     let node = identity.id.node;
     lane.kind = kind;
     lane.peer = identity.id;
+    lane.connection.set_relay(hello.relayed_by);
     lane.queue.set_bytes_max(dial::queue_bytes_max(inner, kind));
     lane.worked = hello.worked_with == inner.identity.id.start && hello.worked_with != 0;
     let greeting = inner.hello(kind, Some(node), hello.ticket);
@@ -353,6 +356,17 @@ async fn welcome(inner: &Arc<Inner>, mut lane: Lane, kind: Kind, identity: Ident
                 let refusal = Refusal::new(RefusalReason::Busy, "too many transfers are under way");
                 note(inner, &lane.connection, &node_name(node), &refusal);
                 say_no(inner, lane, refusal).await;
+            }
+        },
+        Kind::Relay => match inner.relays.try_acquire() {
+            Ok(_place) => {
+                inner.strangers.settle(&lane.connection);
+                relay::serve(inner, lane, NodeId(hello.relay_to)).await;
+            }
+            Err(_) => {
+                let sentence = "this node relays as many connections as limits.link.relayed_connections_max allows";
+                let refusal = Refusal::new(RefusalReason::Busy, sentence);
+                note(inner, &lane.connection, &node_name(node), &refusal);
             }
         },
         Kind::Control | Kind::Messages | Kind::Ask => {

@@ -11,6 +11,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use heronry_storage::NodeId;
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -81,6 +82,8 @@ pub(super) struct Connection {
     certificate: OnceLock<(bool, String)>,
     /// It carries its call: there is one in its life.
     used: AtomicBool,
+    /// The node that relays it.
+    relay: OnceLock<NodeId>,
 }
 
 impl Connection {
@@ -95,6 +98,7 @@ impl Connection {
             refused: AtomicBool::new(false),
             certificate: OnceLock::new(),
             used: AtomicBool::new(false),
+            relay: OnceLock::new(),
         })
     }
 
@@ -155,6 +159,18 @@ impl Connection {
             let _ = self.certificate.set(refused);
         }
         result
+    }
+
+    /// Notes the relay that the dialing side's Hello names; 0: none.
+    pub(super) fn set_relay(&self, relayed_by: u64) {
+        if relayed_by != 0 {
+            let _ = self.relay.set(NodeId(relayed_by));
+        }
+    }
+
+    /// The node that relays it; `None`: it is direct.
+    pub(super) fn relay(&self) -> Option<NodeId> {
+        self.relay.get().copied()
     }
 
     /// Whether this is the first call on it.

@@ -27,10 +27,25 @@ use super::{
     lane::{Incoming, Kind, Lane},
     limits::{CONNECTION_WINDOW, STREAM_WINDOW},
     metrics,
+    net::AnyStream,
     peer::Peer,
     queue::{Item, Outgoing, Queue},
+    relay,
     security::of_certificate,
 };
+
+/// How long a direct attempt runs alone before a relay is tried beside it.
+const DIRECT_HEAD_START: Duration = Duration::from_millis(500);
+
+/// Direct handshakes in a row that end the relaying of a connection. As many more are needed each time the direct way
+/// fails again, so that a link that comes and goes stays relayed.
+const PROBES: u32 = 3;
+
+/// The most that are needed.
+const PROBES_MAX: u32 = 30;
+
+/// A direct connection that has lasted so long is no relapse when it fails.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
 
 /// Why a connection was not made.
 #[derive(Debug)]
@@ -61,12 +76,12 @@ pub(super) async fn keep(inner: Arc<Inner>, peer: Arc<Peer>, kind: Kind) {
 }
 
 async fn dial_for_ever(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind) {
-    let mut attempts = 0;
+    let (mut attempts, mut probes) = (0, PROBES);
     let mut moved = peer.address.subscribe();
     loop {
         match member(inner, peer, kind, 0).await {
             Ok(lane) => {
-                let begun = Instant::now();
+                let (begun, is_relayed) = (Instant::now(), lane.connection.relay().is_some());
                 // A task of its own: it ends with `down`, also when the peer is no longer wanted.
                 let (transport, member) = (Arc::clone(inner), Arc::clone(peer));
                 let (ended, wait) = tokio::sync::oneshot::channel();
@@ -74,7 +89,14 @@ async fn dial_for_ever(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind) {
                     transport.run(&member, lane).await;
                     let _ = ended.send(());
                 });
-                let _ = wait.await;
+                // Both may be dropped: the connection goes on until the next one takes its place.
+                tokio::select! {
+                    _ = wait => {}
+                    () = probe(inner, peer, kind, probes), if is_relayed => probes = PROBES_MAX.min(probes + PROBES),
+                }
+                if !is_relayed && begun.elapsed() >= STEADY_AFTER {
+                    probes = PROBES;
+                }
                 // One that breaks at once is like one that was never made.
                 attempts = if begun.elapsed() >= inner.limits.reconnect_max {
                     0
@@ -92,6 +114,16 @@ async fn dial_for_ever(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind) {
             // At the new address everything is new.
             Ok(()) = moved.changed() => attempts = 0,
         }
+    }
+}
+
+/// Waits until so many direct handshakes in a row have worked. The peer puts none of them to use.
+async fn probe(inner: &Arc<Inner>, peer: &Peer, kind: Kind, needed: u32) {
+    let mut worked = 0;
+    while worked < needed {
+        sleep(inner.limits.reconnect_max).await;
+        let works = greet(inner, peer, None, kind, 0).await.is_ok();
+        worked = if works { worked + 1 } else { 0 };
     }
 }
 
@@ -124,38 +156,83 @@ fn wait(inner: &Inner, node: NodeId, kind: Kind, attempts: u32) -> Duration {
 
 /// A connection with a member, on which both have said who they are.
 pub(super) async fn member(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind, ticket: u64) -> Result<Lane, NoLane> {
-    let address = peer.address.borrow().clone();
-    let greeting = inner.hello(kind, Some(peer.node), ticket);
-    let (_, lane) = dial(inner, &address, kind, Some(peer.node), greeting).await?;
+    let lane = greet_by_any_way(inner, peer, kind, ticket).await?;
     if let Err(refusal) = peer.hold(kind, lane.peer, &lane.connection) {
         return Err(refuse(inner, lane, refusal));
     }
     let ready = lane.queue.push(Item::Alone(Body::Ready(peer::Ready {})));
     if ready.is_err() {
         peer.release(&lane.connection);
-        return Err(NoLane::Unreachable(gone(&address)));
+        return Err(NoLane::Unreachable(gone(&lane.connection.remote)));
     }
+    Ok(lane)
+}
+
+/// Exchanges Hellos with a member directly, or through a relay when that fails or takes long.
+async fn greet_by_any_way(inner: &Arc<Inner>, peer: &Peer, kind: Kind, ticket: u64) -> Result<Lane, NoLane> {
+    let through_relay = || async { greet(inner, peer, Some(peer.next_relay()?), kind, ticket).await.ok() };
+    let relayed = async {
+        loop {
+            sleep(DIRECT_HEAD_START).await;
+            if let Some(lane) = through_relay().await {
+                return lane;
+            }
+        }
+    };
+    // The attempt that loses is dropped before it says Ready, so the peer does not use it.
+    let direct = tokio::select! {
+        biased;
+        direct = greet(inner, peer, None, kind, ticket) => direct,
+        lane = relayed => return Ok(lane),
+    };
+    match direct {
+        Err(error @ NoLane::Unreachable(_)) => through_relay().await.ok_or(error),
+        direct => direct,
+    }
+}
+
+/// Exchanges Hellos with a member, directly or through that relay.
+async fn greet(
+    inner: &Arc<Inner>,
+    peer: &Peer,
+    relay: Option<NodeId>,
+    kind: Kind,
+    ticket: u64,
+) -> Result<Lane, NoLane> {
+    let stream = match relay {
+        Some(relay) => Some(relay::open(inner, relay, peer.node).await?),
+        None => None,
+    };
+    let (address, relayed_by) = (peer.address.borrow().clone(), relay.map_or(0, |relay| relay.0));
+    let greeting = Hello {
+        relayed_by,
+        ..inner.hello(kind, Some(peer.node), ticket)
+    };
+    let (_, lane) = dial(inner, &address, stream, kind, Some(peer.node), greeting).await?;
+    lane.connection.set_relay(relayed_by);
     Ok(lane)
 }
 
 /// A connection with whoever is at the address.
 pub(super) async fn stranger(inner: &Arc<Inner>, address: &str) -> Result<(Identity, Lane), NoLane> {
     let greeting = inner.hello(Kind::Ask, None, 0);
-    let (identity, lane) = dial(inner, address, Kind::Ask, None, greeting).await?;
+    let (identity, lane) = dial(inner, address, None, Kind::Ask, None, greeting).await?;
     let ready = lane.queue.push(Item::Alone(Body::Ready(peer::Ready {})));
     ready.map_err(|_| NoLane::Unreachable(gone(address)))?;
     Ok((identity, lane))
 }
 
-async fn dial(
+/// Exchanges Hellos with the node at the address, over `stream` if there is one.
+pub(super) async fn dial(
     inner: &Arc<Inner>,
     address: &str,
+    stream: Option<AnyStream>,
     kind: Kind,
     expected: Option<NodeId>,
     greeting: Hello,
 ) -> Result<(Identity, Lane), NoLane> {
     let within = inner.limits.handshake_timeout;
-    let handshake = timeout(within, shake_hands(inner, address, kind, expected, greeting));
+    let handshake = timeout(within, shake_hands(inner, address, stream, kind, expected, greeting));
     handshake.await.unwrap_or_else(|_| {
         Err(NoLane::Unreachable(format!(
             "{address} does not answer within {within:?}"
@@ -166,15 +243,19 @@ async fn dial(
 async fn shake_hands(
     inner: &Arc<Inner>,
     address: &str,
+    stream: Option<AnyStream>,
     kind: Kind,
     expected: Option<NodeId>,
     greeting: Hello,
 ) -> Result<(Identity, Lane), NoLane> {
     let unreachable = |error: &dyn fmt::Display| NoLane::Unreachable(format!("{address} cannot be reached: {error}"));
-    let stream = Arc::clone(&inner.net)
-        .dial(address.to_owned())
-        .await
-        .map_err(|error| unreachable(&error))?;
+    let stream = match stream {
+        Some(stream) => stream,
+        None => Arc::clone(&inner.net)
+            .dial(address.to_owned())
+            .await
+            .map_err(|error| unreachable(&error))?,
+    };
     let stream = inner
         .security
         .begin(stream)
@@ -279,8 +360,8 @@ pub(super) fn queue_bytes_max(inner: &Inner, kind: Kind) -> usize {
     match kind {
         Kind::Messages => inner.limits.queue_bytes_max,
         Kind::Control | Kind::Ask => inner.limits.call_queue_bytes_max,
-        // Kept short by who sends (bulk.rs).
-        Kind::Bulk => usize::MAX,
+        // Kept short by who sends (bulk.rs, relay.rs).
+        Kind::Bulk | Kind::Relay => usize::MAX,
     }
 }
 

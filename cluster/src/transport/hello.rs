@@ -43,6 +43,8 @@ impl Ourselves<'_> {
             wall_clock_micros: micros(self.now),
             worked_with,
             ticket,
+            relay_to: 0,
+            relayed_by: 0,
         }
     }
 
@@ -236,6 +238,7 @@ fn wire(kind: Kind) -> peer::Lane {
         Kind::Messages => peer::Lane::Messages,
         Kind::Bulk => peer::Lane::Bulk,
         Kind::Ask => peer::Lane::Ask,
+        Kind::Relay => peer::Lane::Relay,
     }
 }
 
@@ -247,6 +250,7 @@ pub(super) fn kind(hello: &Hello) -> Option<Kind> {
         peer::Lane::Messages => Some(Kind::Messages),
         peer::Lane::Bulk => Some(Kind::Bulk),
         peer::Lane::Ask => Some(Kind::Ask),
+        peer::Lane::Relay => Some(Kind::Relay),
     }
 }
 
@@ -281,7 +285,7 @@ mod tests {
     #[test]
     fn what_one_says_the_other_accepts() {
         let (one, two) = (identity(1), identity(2));
-        for kind in [Kind::Control, Kind::Messages, Kind::Bulk, Kind::Ask] {
+        for kind in [Kind::Control, Kind::Messages, Kind::Bulk, Kind::Ask, Kind::Relay] {
             let hello = ourselves(&one).hello(kind, 0, 0);
             assert_eq!(super::kind(&hello), Some(kind));
             assert_eq!(ourselves(&two).check(&hello, kind, None, |_| true), Ok(one.clone()));
@@ -329,6 +333,7 @@ mod tests {
                 wall_clock_micros: numbers.4,
                 worked_with: numbers.1,
                 ticket: numbers.0,
+                ..Hello::default()
             };
             let us = identity(2);
             for kind in [Kind::Control, Kind::Ask] {

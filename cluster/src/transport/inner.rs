@@ -44,6 +44,8 @@ pub(super) struct Inner {
     pub(super) handler: Arc<dyn Handler>,
     pub(super) strangers: Handshakes,
     pub(super) asks: Arc<Semaphore>,
+    /// Connections that this node may yet relay. Full: refused as busy.
+    pub(super) relays: Semaphore,
     pub(super) refusals: Refusals,
     pub(super) pace: Pace,
     /// Cancelled when everything ends.
@@ -78,6 +80,7 @@ impl Inner {
             handler,
             strangers: Handshakes::new(limits.strangers_max),
             asks: Arc::new(Semaphore::new(limits.asks_max)),
+            relays: Semaphore::new(limits.relayed_connections_max),
             refusals: Refusals::default(),
             pace: Pace::new(limits.bulk_bytes_per_second),
             stop: CancellationToken::new(),
@@ -186,7 +189,7 @@ impl Inner {
         let why = match kind {
             Kind::Control => control::run(self, peer, lane).await,
             Kind::Messages => messages::run(self, peer, lane).await,
-            Kind::Bulk | Kind::Ask => Broken::Garbled,
+            Kind::Bulk | Kind::Ask | Kind::Relay => Broken::Garbled,
         };
         metrics::broken(kind, why);
         why

@@ -23,6 +23,8 @@ pub(super) enum Kind {
     Bulk,
     /// One call, not of a member.
     Ask,
+    /// The bytes of a connection with a third node.
+    Relay,
 }
 
 impl Kind {
@@ -33,6 +35,7 @@ impl Kind {
             Self::Messages => "messages",
             Self::Bulk => "bulk",
             Self::Ask => "ask",
+            Self::Relay => "relay",
         }
     }
 }

@@ -43,6 +43,8 @@ pub struct TransportLimits {
     pub bulk_bytes_per_second: u64,
     /// Transfers of one peer, and to one, at the same time; more are refused as busy. Default 4.
     pub transfers_max: usize,
+    /// Connections between other nodes that this one relays at the same time; more are refused as busy. Default 512.
+    pub relayed_connections_max: usize,
     /// Connections that have not yet said who they are. Full: the oldest of them is closed. Default 64.
     pub strangers_max: usize,
     /// Calls of processes that are no members, at the same time; more are refused. Default 16.
@@ -77,6 +79,7 @@ impl Default for TransportLimits {
             calls_in_flight_max: 1024,
             bulk_bytes_per_second: 64 << 20,
             transfers_max: 4,
+            relayed_connections_max: 512,
             strangers_max: 64,
             asks_max: 16,
             ask_timeout_max: Duration::from_secs(60),

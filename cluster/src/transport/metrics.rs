@@ -81,6 +81,7 @@ pub const METRICS: &[Metric] = &[
     ])
     .each(&[&["us", "peer"], REFUSALS]),
     Metric::gauge("heronry_link_connections_unauthenticated", "Connections that have not yet said who they are"),
+    Metric::gauge("heronry_link_connections_relayed", "Connections that this node relays between two others whose link is cut"),
     Metric::counter("heronry_link_frames_sent_total", "Frames written: each is what was pending at once"),
     Metric::counter("heronry_link_frames_received_total", "Frames read"),
     Metric::counter("heronry_link_messages_sent_total", "Messages that were written to other nodes"),
@@ -133,6 +134,11 @@ pub(super) fn connected(lane: Kind) {
 pub(super) fn broken(lane: Kind, why: Broken) {
     gauge!("heronry_link_connections", "lane" => lane.name()).decrement(1.0);
     counter!("heronry_link_broken_total", "lane" => lane.name(), "reason" => why.name()).increment(1);
+}
+
+/// This node relays so many connections more, or fewer.
+pub(super) fn relaying(more: f64) {
+    gauge!("heronry_link_connections_relayed").increment(more);
 }
 
 /// Another node was not reached.

@@ -16,6 +16,7 @@
 //! | `hello.rs` | who fits |
 //! | `peer.rs` | which connections with a node are in use |
 //! | `control.rs`, `messages.rs`, `bulk.rs`, `ask.rs` | what a connection carries |
+//! | `relay.rs` | a connection through a third node, while the direct way is cut |
 //! | `queue.rs`, `lane.rs`, `connection.rs` | how: what waits, frames, bytes |
 //! | `net.rs`, `security.rs` | below: TCP or a simulation, TLS |
 
@@ -37,6 +38,7 @@ mod net;
 mod peer;
 mod queue;
 mod refusals;
+mod relay;
 mod security;
 mod staggered;
 
@@ -300,6 +302,23 @@ impl Transport {
     /// The process that messages to that node go to, while the link works.
     pub fn connected(&self, to: NodeId) -> Option<PeerId> {
         self.inner.peer(to)?.connected()
+    }
+
+    /// The nodes that reach `to` and may carry connections with it that do not come about directly.
+    pub fn set_relays(&self, to: NodeId, relays: Vec<NodeId>) {
+        if let Some(peer) = self.inner.peer(to) {
+            peer.set_relays(relays);
+        }
+    }
+
+    /// The node that carries a connection of the link with `to`; `None`: they are direct, or there are none.
+    pub fn relay_of(&self, to: NodeId) -> Option<NodeId> {
+        self.inner.peer(to)?.relay()
+    }
+
+    /// Whether a [`call`](Self::call) would find a connection. It comes up apart from the one for messages.
+    pub fn can_call(&self, to: NodeId) -> bool {
+        self.inner.peer(to).is_some_and(|peer| peer.calls().is_some())
     }
 
     /// Looks at the files of certificates now.

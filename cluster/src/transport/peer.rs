@@ -39,6 +39,10 @@ pub(super) struct Peer {
 struct Held {
     control: Option<Link<Arc<Calls>>>,
     messages: Option<Link<Arc<Queue>>>,
+    /// Nodes that may relay connections with it.
+    relays: Vec<NodeId>,
+    /// How often one of them was chosen.
+    relays_chosen: usize,
 }
 
 /// A connection in its place.
@@ -91,7 +95,7 @@ impl Peer {
         match kind {
             Kind::Control => replace(&mut held.control, process, connection),
             Kind::Messages => replace(&mut held.messages, process, connection),
-            Kind::Bulk | Kind::Ask => {}
+            Kind::Bulk | Kind::Ask | Kind::Relay => {}
         }
         Ok(())
     }
@@ -142,6 +146,24 @@ impl Peer {
         let held = self.held();
         let link = held.messages.as_ref()?;
         link.working.as_ref().map(|_| link.peer)
+    }
+
+    /// These nodes may relay connections with it from now on.
+    pub(super) fn set_relays(&self, relays: Vec<NodeId>) {
+        self.held().relays = relays;
+    }
+
+    /// A node that may relay a connection with it, each in its turn.
+    pub(super) fn next_relay(&self) -> Option<NodeId> {
+        let mut held = self.held();
+        held.relays_chosen = held.relays_chosen.wrapping_add(1);
+        let turn = held.relays_chosen.checked_rem(held.relays.len())?;
+        held.relays.get(turn).copied()
+    }
+
+    /// The node that relays one of its connections.
+    pub(super) fn relay(&self) -> Option<NodeId> {
+        self.held().connections().find_map(|(_, connection)| connection.relay())
     }
 
     /// Closes everything: it is no longer wanted.

@@ -175,13 +175,14 @@ tests:
       - {series: 'heronry_health_problems{job="heronry", instance="bad", kind="core_dead"}', values: '1x10'}
       - {series: 'heronry_health_problems{job="heronry", instance="2", kind="core_dead"}', values: '0x10'}
       - {series: 'heronry_health_problems{job="heronry", instance="3", kind="core_dead"}', values: '0x10'}
+      - {series: 'heronry_health_problems{job="relayed", instance="bad", kind="link_cut"}', values: '1x10'}
       # A dead core: there is HeronryCoreDead for that.
       - {series: 'heronry_health_problems{job="another", instance="good", kind="core_dead"}', values: '1x10'}
       - {series: 'heronry_health_problems{job="another", instance="2", kind="core_dead"}', values: '1x10'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="HeronryLinkDown", alertstate="firing"})
         eval_time: 8m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+        exp_samples: [{labels: '{instance="bad"}', value: 2}]
 
   - name: HeronryClocksApart
     interval: 1m

@@ -128,12 +128,13 @@ groups:
         expr: |
           heronry_health_problems{kind="core_dead"} > 0
           unless on (namespace, job) avg by (namespace, job) (heronry_health_problems{kind="core_dead"} > bool 0) >= 0.5
+          or heronry_health_problems{kind="link_cut"} > 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: Nodes do not reach each other
-          description: '{{ $labels.instance }} does not reach {{ $value }} cores that others reach.'
+          description: '{{ $labels.instance }} knows of {{ $value }} links that are cut.'
           runbook_url: docs/runbook.md#heronrylinkdown
 
       # Nodes whose clocks differ by more than limits.link.clock_skew_max (5 s) do not talk. A machine sets its clock soon after it has started.

@@ -14,7 +14,7 @@ use crate::{
     admin::{Admin, AdminAddress, AdminOptions, Token, token},
     config::{Config, Loaded},
     data,
-    node::{DataDirectory, Node},
+    node::{DataDirectory, Node, rebuild},
     telemetry::{self, LogFormat, metrics::Recorded},
 };
 
@@ -50,7 +50,16 @@ pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Fa
     if !heronry_storage::wait_until_closed(CLOSE_TIMEOUT.saturating_sub(telemetry::FLUSH_TIMEOUT)) {
         tracing::warn!("the store is not closed in time; what was acknowledged is committed");
     }
-    let stop = ended?;
+    let stop = match ended {
+        Err(StartError::StoreCorrupt { data, problem }) if rebuild::is_ordered(&data) => {
+            tracing::error!(
+                problem,
+                "the store is damaged: the node starts again, to be rebuilt from other replicas"
+            );
+            Stop::Restart
+        }
+        ended => ended?,
+    };
     telemetry::flush_logs();
     match stop {
         Stop::Restart => Err(start_again()),
@@ -94,7 +103,11 @@ async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<Stop, 
     let mut signals = Signals::new()?;
     let mut hangup = listen(SignalKind::hangup())?;
     let (node, admin) = tokio::select! {
-        started = start(config, metrics.clone()) => started?,
+        started = start(config, metrics.clone()) => started.inspect_err(|error| {
+            if matches!(error, StartError::StoreCorrupt { .. }) {
+                rebuild::order(config.data());
+            }
+        })?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
             return Ok(Stop::Shutdown);

@@ -267,14 +267,19 @@ pub(super) fn prepare(stream: &impl AsFd, limits: &EdgeLimits) -> io::Result<()>
     Ok(sockopt::set_tcp_user_timeout(stream, lost_after)?)
 }
 
-/// Takes a connection of a network that is simulated, which begins in the clear.
+/// Takes a connection of a network that is simulated, without TLS.
 #[cfg(test)]
-pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn super::Simulated>, peer: std::net::IpAddr) {
+pub(super) fn take_simulated(
+    edge: &Arc<Edge>,
+    stream: Box<dyn super::Simulated>,
+    peer: std::net::IpAddr,
+    begins: Begins,
+) {
     let Ok((place, stranger)) = edge.admission.admit(peer, edge.clock.elapsed()) else {
         return;
     };
     let socket = Socket::Simulated(stream);
-    Task::new(Arc::clone(edge), place, stranger, socket, None, Begins::Clear).start();
+    Task::new(Arc::clone(edge), place, stranger, socket, None, begins).start();
 }
 
 /// The handshake comes first; its memory is given back when the connection begins.

@@ -278,8 +278,8 @@ impl Edge {
 
     /// Takes a connection of a network that is simulated.
     #[cfg(test)]
-    pub(crate) fn take_simulated(self: &Arc<Self>, stream: Box<dyn Simulated>, peer: std::net::IpAddr) {
-        listener::take_simulated(self, stream, peer);
+    pub(crate) fn take_simulated(self: &Arc<Self>, stream: Box<dyn Simulated>, peer: std::net::IpAddr, begins: Begins) {
+        listener::take_simulated(self, stream, peer, begins);
     }
 
     /// Ends all streams and waits until every session has been given to its shard.

@@ -41,6 +41,12 @@ impl Passwords {
 
     /// Works on a password; what comes of it goes to `port`. Says whether there was room.
     pub(super) fn work_on(&self, password: Box<PasswordJob>, mailbox: &Arc<ConnectionMailbox>) -> bool {
+        // A simulation has no other threads.
+        #[cfg(test)]
+        if crate::clock::DRAWN.with_borrow(Option::is_some) {
+            mailbox.send(ToConnection::Password(password.run()));
+            return true;
+        }
         let job = Job {
             password,
             mailbox: Arc::clone(mailbox),

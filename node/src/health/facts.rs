@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use heronry_cluster::{NodeId, ShardId};
+use heronry_cluster::{NodeId, ShardId, member::Cut};
 
 /// What is known of a node at one moment.
 #[derive(Clone, Debug)]
@@ -60,6 +60,8 @@ pub(crate) struct ClusterFacts {
     pub(crate) to_join: usize,
     /// Seeds that belong to another cluster: addresses, each with a sentence.
     pub(crate) foreign_seeds: BTreeMap<String, String>,
+    /// Links that are cut, between any two members.
+    pub(crate) cuts: Vec<Cut>,
 }
 
 /// A member of the cluster.
@@ -114,6 +116,8 @@ pub(crate) struct StoreFacts {
     pub(crate) stalled: Option<Duration>,
     /// There is less room than is held in reserve: nothing is accepted.
     pub(crate) full: bool,
+    /// What a read has found to be damaged.
+    pub(crate) damage: Option<String>,
     pub(crate) free_bytes: u64,
     /// 0: nobody knows.
     pub(crate) size_bytes: u64,

@@ -7,14 +7,26 @@ use super::{Kind, Verdict};
 
 /// The metrics of health.
 pub(crate) const METRICS: &[Metric] = &[
-    Metric::gauge("heronry_health_degraded", "1 while `heronry status` says `degraded`, else 0"),
+    Metric::gauge(
+        "heronry_health_degraded",
+        "1 while `heronry status` says `degraded`, else 0",
+    ),
     Metric::gauge("heronry_health_ready", "1 while `/readyz` says `ready`, else 0"),
-    Metric::gauge("heronry_health_problems", "What `heronry status` says is wrong, by kind").with(&[(
+    Metric::gauge(
+        "heronry_health_problems",
+        "What `heronry status` says is wrong, by kind",
+    )
+    .with(&[(
         "kind",
-        "`no_majority`, `no_leader`, `core_dead`, `next_loss` (works, and would stop if one more node were lost), `few_replicas`, `disk_full`, \
+        "`no_majority`, `no_leader`, `core_dead`, `link_cut` (one for each link), `store_damaged`, \
+         `next_loss` (works, and would stop if one more node were lost), `few_replicas`, `disk_full`, \
          and others: one for each sentence that there can be",
     )]),
-    Metric::gauge("heronry_health_members", "Members of the cluster, as this node sees them").with(&[
+    Metric::gauge(
+        "heronry_health_members",
+        "Members of the cluster, as this node sees them",
+    )
+    .with(&[
         ("role", "`core` (also with the role edge), `edge`"),
         ("state", "`alive`, `dead` (does not answer, or its disk does not work)"),
     ]),
@@ -58,7 +70,7 @@ pub(crate) fn tell(verdict: &Verdict) {
 
 impl Kind {
     /// Every kind there is.
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 23] = [
         Self::Stopping,
         Self::Starting,
         Self::NoCluster,
@@ -70,10 +82,12 @@ impl Kind {
         Self::CatchingUp,
         Self::ReplicaFailed,
         Self::CoreDead,
+        Self::LinkCut,
         Self::NextLoss,
         Self::NoEdge,
         Self::FewReplicas,
         Self::ForeignSeed,
+        Self::StoreDamaged,
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskAlmostFull,
@@ -96,10 +110,12 @@ impl Kind {
             Self::CatchingUp => "catching_up",
             Self::ReplicaFailed => "replica_failed",
             Self::CoreDead => "core_dead",
+            Self::LinkCut => "link_cut",
             Self::NextLoss => "next_loss",
             Self::NoEdge => "no_edge",
             Self::FewReplicas => "few_replicas",
             Self::ForeignSeed => "foreign_seed",
+            Self::StoreDamaged => "store_damaged",
             Self::DiskStalled => "disk_stalled",
             Self::DiskFull => "disk_full",
             Self::DiskAlmostFull => "disk_almost_full",

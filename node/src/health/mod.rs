@@ -51,6 +51,7 @@ pub(crate) fn judge(facts: &Facts) -> Verdict {
         Membership::Leaves => verdict.add(Kind::Drained, true, "the node is being drained"),
         Membership::Member(cluster) => {
             members(cluster, &mut verdict);
+            links(cluster, &mut verdict);
             shards(cluster, &mut verdict);
             if verdict.is_ready() && !facts.open {
                 let sentence = "the node is starting: it takes no connections yet";
@@ -73,6 +74,9 @@ pub(crate) fn judge(facts: &Facts) -> Verdict {
 }
 
 fn members(cluster: &ClusterFacts, verdict: &mut Verdict) {
+    let mut own_cuts = cluster.cuts.iter().map(|cut| cut.ends).collect::<Vec<_>>();
+    own_cuts.retain(|ends| ends.contains(&cluster.me));
+    let is_cut_off = |node: &NodeId| own_cuts.iter().any(|ends| ends.contains(node));
     for (node, member) in &cluster.members {
         let counts = &mut verdict.members;
         // A node with both roles is one that holds shards.
@@ -88,6 +92,8 @@ fn members(cluster: &ClusterFacts, verdict: &mut Verdict) {
             // What is wrong with this node is said below.
             _ if !member.core || *node == cluster.me => continue,
             Life::Alive => continue,
+            // It lives, and its link is named.
+            _ if is_cut_off(node) => continue,
             Life::Unwell => "takes no part although it is connected: look at `heronry status` there",
             Life::Dead => "does not answer: start it again, or evict it if it never comes back",
         };
@@ -113,6 +119,23 @@ fn members(cluster: &ClusterFacts, verdict: &mut Verdict) {
     for (seed, sentence) in &cluster.foreign_seeds {
         let sentence = format!("{seed} in peer.seeds is of another cluster: {sentence}");
         verdict.add_about(Kind::ForeignSeed, seed, false, sentence);
+    }
+}
+
+fn links(cluster: &ClusterFacts, verdict: &mut Verdict) {
+    let name = |node: NodeId| match cluster.members.get(&node) {
+        Some(member) => format!("node {node} at {}", member.address),
+        None => format!("node {node}"),
+    };
+    for cut in &cluster.cuts {
+        let [one, other] = cut.ends;
+        let traffic = match cut.relay {
+            Some(relay) => format!("node {relay} relays its traffic"),
+            None => "no node relays its traffic yet".to_owned(),
+        };
+        let (from, to) = (name(one), name(other));
+        let sentence = format!("the link between {from} and {to} is cut: {traffic}");
+        verdict.add_about(Kind::LinkCut, &format!("{one} {other}"), false, sentence);
     }
 }
 
@@ -204,12 +227,20 @@ fn store(facts: &Facts, verdict: &mut Verdict) {
         data,
         stalled,
         full,
+        damage,
         free_bytes,
         size_bytes,
     } = &facts.store;
     let data = data.display();
     // Clients of an edge are served by the cores that there are; those of a mere core are edges, and it can do nothing for them.
     let out = facts.edge.is_none();
+    if let Some(damage) = damage {
+        let sentence = format!(
+            "the store in {data} is damaged ({damage}): it is rebuilt once other replicas of all its shards answer; \
+             without those, restore a backup"
+        );
+        verdict.add(Kind::StoreDamaged, false, sentence);
+    }
     if let Some(stalled) = stalled {
         let sentence = format!("the disk has not finished a write for {} s", stalled.as_secs());
         verdict.add(Kind::DiskStalled, out, sentence);

@@ -42,6 +42,7 @@ fn cluster(nodes: u64) -> Facts {
             shards: SHARDS.map(|number| (number, shard.clone())).into(),
             to_join: 0,
             foreign_seeds: BTreeMap::new(),
+            cuts: Vec::new(),
         }),
         store: StoreFacts {
             data: "/d".into(),
@@ -116,6 +117,26 @@ fn the_loss_of_one_core_of_three_is_said_and_so_is_what_the_next_would_do() {
         degraded, ready
         core node 0000000000000002 at 10.0.0.2:5269 does not answer: start it again, or evict it if it never comes back
         all 2 shards and the metadata group work, and would stop if one more node were lost
+    "#]],
+    );
+}
+
+#[test]
+fn a_cut_link_is_named_and_the_core_behind_it_is_not_called_dead() {
+    let cut = |ends: [u64; 2], relay: Option<u64>| heronry_cluster::member::Cut {
+        ends: ends.map(NodeId),
+        relay: relay.map(NodeId),
+    };
+    check(
+        5,
+        |facts| {
+            facts.turn(2, Life::Dead);
+            facts.cluster().cuts = vec![cut([1, 2], None), cut([3, 4], Some(5))];
+        },
+        expect![[r#"
+        degraded, ready
+        the link between node 0000000000000001 at 10.0.0.1:5269 and node 0000000000000002 at 10.0.0.2:5269 is cut: no node relays its traffic yet
+        the link between node 0000000000000003 at 10.0.0.3:5269 and node 0000000000000004 at 10.0.0.4:5269 is cut: node 0000000000000005 relays its traffic
     "#]],
     );
 }

@@ -16,7 +16,7 @@ mod router;
 mod tests;
 
 use bytes::Bytes;
-use heronry_broker::link::NodeId;
+use heronry_broker::link::{EdgeId, NodeId};
 
 pub(crate) use metrics::METRICS;
 pub(crate) use outboxes::{Outboxes, flush_now};
@@ -36,4 +36,10 @@ pub trait Links: Send + Sync {
 
     /// Whether that node belongs to the cluster.
     fn is_member(&self, node: NodeId) -> bool;
+
+    /// Whether that process is heard, by this node or by another: its link may be cut, or it may be slow.
+    fn may_live(&self, process: EdgeId) -> bool {
+        let _ = process;
+        false
+    }
 }

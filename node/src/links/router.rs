@@ -310,6 +310,11 @@ impl Router {
         self.outboxes.links().is_none_or(|links| !links.is_member(edge.node))
     }
 
+    /// Whether that edge is heard, by this node or by another: a shard that catches up goes on waiting for it.
+    pub(crate) fn may_live(&self, edge: EdgeId) -> bool {
+        self.outboxes.links().is_some_and(|links| links.may_live(edge))
+    }
+
     /// A shard is on this node from now on, or its actor is a new one: it hears who leads the others.
     pub(crate) fn introduce(&self, shard: ShardId) {
         let Some(inbox) = self.inboxes.of(shard) else { return };

@@ -42,6 +42,7 @@ impl LocalBroker {
             data: self.data.clone(),
             stalled: Some(health.stalled).filter(|stalled| *stalled >= self.stall_after),
             full: health.full,
+            damage: self.store.damage().map(str::to_owned),
             free_bytes: space.free,
             size_bytes: space.size,
         };
@@ -102,6 +103,7 @@ impl LocalBroker {
             shards: self.shard_facts(&map),
             to_join: member.to_join(),
             foreign_seeds: member.foreign_seeds(),
+            cuts: member.cuts(),
         })
     }
 
@@ -229,6 +231,7 @@ fn is_logged(kind: Kind) -> bool {
         kind,
         Kind::Overload
             | Kind::CoreDead
+            | Kind::LinkCut
             | Kind::NoEdge
             | Kind::NoMajority
             | Kind::NoLeader

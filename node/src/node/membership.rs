@@ -17,14 +17,18 @@ use heronry_cluster::{
     transport::{Net, Pem, Security, TransportError, TransportLimits},
 };
 use heronry_xmpp::random::Random as _;
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    time::{Instant, MissedTickBehavior, interval_at},
+};
 
 use super::{accounts::Accounts, edge_part::EdgePart, leaving, peering::Peering, platform::Platform};
 use crate::{
     StartError,
     clock::SystemRandom,
     config::{Config, Peer, Role},
-    edge::ConnectionRegistry,
+    edge::{ConnectionRegistry, Edge},
     links::Links,
 };
 
@@ -38,8 +42,11 @@ pub(super) const FEATURE_LEVEL: u32 = heronry_broker::shard::FEATURE_LEVEL;
 /// in its cluster.
 const NEXT_FEATURE_LEVEL: &str = "NEXT_HERONRY_FEATURE_LEVEL";
 
-/// A process whose link is broken for so long, and which does not answer otherwise, counts as dead: its sockets are gone.
+/// A process whose link is broken for so long, and which no other core hears, counts as dead: its sockets are gone.
 const LOST_AFTER: Duration = Duration::from_secs(3);
+
+/// From then on, how often it is looked whether the process is gone or back.
+const LOST_LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Makes the process a member, or one that waits to become one.
 pub(super) async fn start<N: Net>(
@@ -86,7 +93,10 @@ pub(super) async fn start<N: Net>(
     })?;
     tokio::spawn(follow(member.downgrade(), peering.clone()));
     tokio::spawn(name_traces(member.map(), Arc::clone(registry)));
-    tokio::spawn(count(member.downgrade(), Arc::clone(registry)));
+    if config.roles.contains(&Role::Edge) {
+        let edge = Arc::clone(&edge_part.edge);
+        tokio::spawn(count(member.downgrade(), Arc::clone(registry), edge));
+    }
     tokio::spawn(leaving::follow(member.downgrade(), Arc::clone(&edge_part.edge)));
     Ok(member)
 }
@@ -217,9 +227,11 @@ impl Neighbours for PeerHandler {
         self.peering.down(edge(peer));
         let (peering, member) = (self.peering.clone(), self.member.get().cloned());
         tokio::spawn(async move {
-            // Until it is back, or known to be gone: it may answer pings yet and die later.
+            // Until it is back, or known to be gone: it may be heard yet and die later.
+            let mut looks = interval_at(Instant::now() + LOST_AFTER, LOST_LOOK_EVERY);
+            looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
-                tokio::time::sleep(LOST_AFTER).await;
+                looks.tick().await;
                 let Some(member) = member.as_ref().and_then(WeakMember::upgrade) else {
                     return;
                 };
@@ -269,6 +281,14 @@ impl Links for MemberLinks {
     fn is_member(&self, node: NodeId) -> bool {
         self.member_is(node, |member| member.state.is_present())
     }
+
+    fn may_live(&self, process: EdgeId) -> bool {
+        let peer = PeerId {
+            node: heronry_cluster::NodeId(process.node.0),
+            start: process.start,
+        };
+        self.0.upgrade().is_some_and(|member| member.may_live(peer))
+    }
 }
 
 /// Has all nodes of the cluster give a stanza's trace the same name.
@@ -282,9 +302,14 @@ async fn name_traces(mut map: watch::Receiver<Option<Arc<ClusterMap>>>, registry
 }
 
 /// Says how many devices are connected: a node that is drained leaves when none is. For ever.
-async fn count(weak: WeakMember, registry: Arc<ConnectionRegistry>) {
+async fn count(weak: WeakMember, registry: Arc<ConnectionRegistry>, edge: Arc<Edge>) {
+    let mut was_leaving = false;
     while let Some(member) = weak.upgrade() {
         member.set_streams(registry.connections() as u64);
+        // Listeners close a moment after the edge has heard of the drain: the next count is the first that is final.
+        let is_leaving = edge.is_leaving();
+        member.set_accepts_streams(!(is_leaving && was_leaving));
+        was_leaving = is_leaving;
         drop(member);
         tokio::time::sleep(COUNT_EVERY).await;
     }

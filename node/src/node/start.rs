@@ -19,6 +19,7 @@ use super::{
     health, membership,
     peering::Peering,
     platform::Platform,
+    rebuild,
     routing::Routing,
     secret,
 };
@@ -215,7 +216,11 @@ pub(super) fn stopped() -> StartError {
 /// The store in the data directory.
 pub(super) async fn open_store(config: &Config) -> Result<Arc<dyn Store>, StartError> {
     let (path, options) = (config.data().to_owned(), config.limits.store_options());
-    let opened = tokio::task::spawn_blocking(move || RocksStore::open(&path, options)).await;
+    let opened = tokio::task::spawn_blocking(move || {
+        rebuild::set_aside(&path)?;
+        Ok::<_, StartError>(RocksStore::open(&path, options)?)
+    })
+    .await;
     let opened = opened.map_err(|error| StartError::Failed(format!("the store cannot be opened: {error}")))?;
     Ok(Arc::new(opened?))
 }

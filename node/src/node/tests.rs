@@ -694,7 +694,8 @@ async fn what_is_too_long_for_one_turn_is_read_at_once() {
     let routing = Routing::new(&config, own, Clock::start(), Run::Together, Traces::off());
     let part = EdgePart::start(&config, &routing).unwrap();
     let (mut near, far) = tokio::io::duplex(1 << 20);
-    part.edge.take_simulated(Box::new(far), "192.0.2.1".parse().unwrap());
+    part.edge
+        .take_simulated(Box::new(far), "192.0.2.1".parse().unwrap(), crate::edge::Begins::Clear);
     let began = tokio::time::Instant::now();
     let header = "<stream:stream to='localhost' version='1.0' xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'>";
     let said = format!("{header}{}</stream:stream>", " ".repeat(200 << 10));

@@ -25,6 +25,7 @@ mod messages;
 mod proxy;
 mod raw;
 mod refusals;
+mod relays;
 mod slow;
 mod strangers;
 mod transfers;

@@ -31,7 +31,7 @@ pub(crate) fn hello(of: PeerId, lane: Lane) -> Hello {
         feature_level_in_use: 0,
         wall_clock_micros: SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64,
         worked_with: 0,
-        ticket: 0,
+        ..Hello::default()
     }
 }
 

@@ -37,6 +37,9 @@ pub struct Link {
     pub bulk_bytes_per_second: usize,
     /// Most transfers of one cluster node, and to one, at a time; further ones fail as busy.
     pub transfers_max: u32,
+    /// Most connections that this node relays between other nodes whose link is cut: two for each link, and one for
+    /// each transfer. Further ones are refused, and tried at another node. 0: this node relays none.
+    pub relayed_connections_max: u32,
     /// Most connections that have not said which node they are; the oldest is closed for the next.
     #[serde(rename = "handshakes_max", alias = "strangers_max")]
     pub strangers_max: u32,
@@ -87,6 +90,7 @@ impl Limits {
             calls_in_flight_max: count(self.link.calls_in_flight_max),
             bulk_bytes_per_second: self.link.bulk_bytes_per_second as u64,
             transfers_max: count(self.link.transfers_max),
+            relayed_connections_max: count(self.link.relayed_connections_max),
             strangers_max: count(self.link.strangers_max),
             asks_max: count(self.link.asks_max),
             ask_timeout_max: self.link.ask_timeout_max,
@@ -112,6 +116,7 @@ impl Default for Link {
             calls_in_flight_max: number(limits.calls_in_flight_max),
             bulk_bytes_per_second: usize::try_from(limits.bulk_bytes_per_second).unwrap_or(usize::MAX),
             transfers_max: number(limits.transfers_max),
+            relayed_connections_max: number(limits.relayed_connections_max),
             strangers_max: number(limits.strangers_max),
             asks_max: number(limits.asks_max),
             ask_timeout_max: limits.ask_timeout_max,

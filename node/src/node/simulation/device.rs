@@ -38,6 +38,9 @@ use super::{
 /// How long a device waits for an answer before it takes the connection for lost.
 const PATIENCE: Duration = Duration::from_secs(8);
 
+/// Of every account.
+pub(super) const PASSWORD: &str = "wherefore";
+
 /// The namespace of rows that devices write.
 const ROW: &str = "urn:heronry:simulation";
 
@@ -88,7 +91,7 @@ pub(super) fn keys() -> &'static ClientKeys {
 }
 
 fn password() -> Password {
-    Password::new("wherefore").expect("a proper password")
+    Password::new(PASSWORD).expect("a proper password")
 }
 
 /// Who a device is.

@@ -4,6 +4,7 @@
 
 use std::{
     cell::Cell,
+    net::SocketAddr,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -23,11 +24,12 @@ use super::{
     },
     net::{HostId, Network, Plug, address},
 };
-use crate::{clock::Clock, config::Config, links::flush_now, shard::tell_now};
+use crate::{clock::Clock, config::Config, edge::Begins, links::flush_now, shard::tell_now};
 
 /// Where nodes listen for each other, and for devices.
 pub(super) const PEER_PORT: u16 = 5269;
 pub(super) const C2S_PORT: u16 = 5222;
+pub(super) const MQTT_PORT: u16 = 1883;
 
 /// The time of day when simulations begin, microseconds since 1970.
 pub(super) const BEGUN: u64 = 1_800_000_000_000_000;
@@ -149,7 +151,10 @@ impl Host {
             started.open().await.expect("a node opens");
             opened.store(true, Ordering::Release);
             if is_edge {
-                serve(number, &plug, &started).await;
+                tokio::join!(
+                    serve(address(number, C2S_PORT), Begins::Clear, &plug, &started),
+                    serve(address(number, MQTT_PORT), Begins::Mqtt { tls: false }, &plug, &started),
+                );
             }
         });
         self.process = Some(Process { node, is_open, runtime });
@@ -241,15 +246,15 @@ impl Host {
 }
 
 /// Takes connections of devices, for ever.
-async fn serve(host: HostId, plug: &Plug, node: &Node) {
-    let listener = plug.listen(address(host, C2S_PORT)).await.expect("a listener");
+async fn serve(address: SocketAddr, begins: Begins, plug: &Plug, node: &Node) {
+    let listener = plug.listen(address).await.expect("a listener");
     while let Ok((stream, from)) = Plug::accept(&listener).await {
         let edge = node
             .running()
             .as_ref()
             .map(|running| Arc::clone(&running.edge_part.edge));
         if let Some(edge) = edge {
-            edge.take_simulated(Box::new(stream), from.ip());
+            edge.take_simulated(Box::new(stream), from.ip(), begins);
         }
     }
 }

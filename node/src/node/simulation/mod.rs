@@ -16,13 +16,17 @@
 //! | `device.rs` | a device, which writes down what it sees |
 //! | `board.rs` | the pubsub node that devices publish to and follow |
 //! | `ending.rs` | the one whose items and subscriptions end by themselves |
+//! | `mqtt.rs` | an MQTT client |
+//! | `cuts.rs` | stories of single links that are cut for long |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
 
 mod board;
+mod cuts;
 mod device;
 mod ending;
 mod host;
+mod mqtt;
 mod net;
 mod weather;
 mod world;
@@ -45,6 +49,11 @@ fn number(name: &str) -> Option<u64> {
 
 /// Plays one seed.
 fn play(seed: u64) -> History {
+    in_world(seed, |seed, aloud| World::new(seed, aloud).play())
+}
+
+/// Runs a story on a thread whose chance comes from the seed. It is given the seed, and whether to print what happens.
+fn in_world(seed: u64, story: impl FnOnce(u64, bool) -> History + Send + 'static) -> History {
     if let Ok(filter) = std::env::var("HERON_LOG") {
         let _ = tracing_subscriber::fmt()
             .with_env_filter(filter)
@@ -56,7 +65,7 @@ fn play(seed: u64) -> History {
         .stack_size(16 << 20)
         .spawn(move || {
             heronry_seeded::seed_this_thread(seed);
-            World::new(seed, std::env::var("HERON_QUIET").is_err()).play()
+            story(seed, std::env::var("HERON_QUIET").is_err())
         })
         .expect("a thread");
     played.join().expect("it ends well")

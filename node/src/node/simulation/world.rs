@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use super::{
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
-    net::{HostId, Network, address},
+    net::{HostId, Network, Plug, address},
     weather::Weather,
 };
 use crate::{
@@ -40,6 +40,15 @@ const QUIET: u64 = 4_000;
 
 pub(super) const SHARDS: u16 = 3;
 
+/// The machines of a cluster, numbered from 1.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Layout {
+    /// Cores, then edges.
+    Apart { cores: HostId, edges: HostId },
+    /// Three with both roles.
+    Together,
+}
+
 /// A simulation.
 pub(super) struct World {
     pub(super) hosts: BTreeMap<HostId, Host>,
@@ -54,6 +63,11 @@ pub(super) struct World {
 impl World {
     /// The machines of a seed, switched off.
     pub(super) fn new(seed: u64, aloud: bool) -> Self {
+        Self::of(None, seed, aloud)
+    }
+
+    /// The same in this layout; `None`: the seed chooses one.
+    pub(super) fn of(layout: Option<Layout>, seed: u64, aloud: bool) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
         DRAWN.set(Some(random.fork()));
         let network = Network::new(random.fork());
@@ -73,25 +87,29 @@ impl World {
             random,
             settled: Vec::new(),
         };
-        let apart = world.random.bool();
+        let drawn = match world.random.bool() {
+            true => Layout::Apart { cores: 3, edges: 2 },
+            false => Layout::Together,
+        };
         // Who was away for a while needs a snapshot, or finds what it has missed in the log.
         let log_bytes_max = if world.random.bool() { 2 << 10 } else { 4 << 20 };
-        if apart {
-            for core in 1..=3 {
-                world.machine(core, &[Role::Core], log_bytes_max);
+        match layout.unwrap_or(drawn) {
+            Layout::Apart { cores, edges } => {
+                for number in 1..=cores + edges {
+                    let role = if number <= cores { Role::Core } else { Role::Edge };
+                    world.machine(number, &[role], cores, log_bytes_max);
+                }
             }
-            for edge in 4..=5 {
-                world.machine(edge, &[Role::Edge], log_bytes_max);
-            }
-        } else {
-            for both in 1..=3 {
-                world.machine(both, &[Role::Core, Role::Edge], log_bytes_max);
+            Layout::Together => {
+                for both in 1..=3 {
+                    world.machine(both, &[Role::Core, Role::Edge], 3, log_bytes_max);
+                }
             }
         }
         world
     }
 
-    fn machine(&mut self, number: HostId, roles: &[Role], log_bytes_max: usize) {
+    fn machine(&mut self, number: HostId, roles: &[Role], cores: HostId, log_bytes_max: usize) {
         let mut config = Config {
             roles: roles.to_vec(),
             ..Config::default()
@@ -107,24 +125,34 @@ impl World {
         config.edge.advertise = Some(address(number, C2S_PORT).to_string());
         config.peer.listen = Some(address(number, PEER_PORT));
         config.peer.insecure = true;
-        config.peer.seeds = (1..=3).map(|seed| address(seed, PEER_PORT).to_string()).collect();
-        config.peer.bootstrap = (number <= 3).then_some(3);
+        config.peer.seeds = (1..=cores).map(|seed| address(seed, PEER_PORT).to_string()).collect();
+        config.peer.bootstrap = (number <= cores).then_some(cores.into());
         let host = Host::new(number, self.network.clone(), self.random.fork(), config);
         self.hosts.insert(number, host);
     }
 
     /// Plays everything: what the devices saw.
     pub(super) fn play(&mut self) -> History {
-        self.hosts.values_mut().for_each(Host::start);
-        self.until("the cluster is founded", |world| {
-            world.hosts.values().all(Host::is_open)
-        });
+        self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
             self.step();
         }
+        self.end()
+    }
+
+    /// Switches all machines on, and waits until devices can log in at each.
+    pub(super) fn found(&mut self) {
+        self.hosts.values_mut().for_each(Host::start);
+        self.until("the cluster is founded", |world| {
+            world.hosts.values().all(Host::is_open)
+        });
+    }
+
+    /// Lets devices come to rest: what they saw.
+    pub(super) fn end(&mut self) -> History {
         self.devices.calm.store(true, Ordering::Release);
         self.until_settled("every device is settled");
         self.until_quiet();
@@ -208,15 +236,37 @@ impl World {
     }
 
     /// Accounts, and their devices.
-    fn people(&mut self) {
+    pub(super) fn people(&mut self) {
         let account = |name: &str| BareJid::parse(&format!("{name}@localhost")).expect("an address");
         let talkers: Vec<_> = ["juliet", "romeo", "mercutio", "nurse"].map(account).to_vec();
         let clerk = account("clerk");
+        self.add_accounts(talkers.iter().cloned().chain([clerk.clone()]).collect());
+        let resume_seconds = [2, 10, 300][self.random.usize(..3)];
+        for talker in &talkers {
+            let friends = talkers.iter().filter(|friend| *friend != talker).cloned().collect();
+            self.device(Identity {
+                account: talker.clone(),
+                resource: "device".to_owned(),
+                friends,
+                resume_seconds,
+            });
+        }
+        for clerks in ["desk", "till"] {
+            self.device(Identity {
+                account: clerk.clone(),
+                resource: clerks.to_owned(),
+                friends: Vec::new(),
+                resume_seconds,
+            });
+        }
+    }
+
+    /// Makes accounts, each with the password of all.
+    pub(super) fn add_accounts(&mut self, accounts: Vec<BareJid>) {
         let added = Arc::new(AtomicBool::new(false));
         let done = Arc::clone(&added);
         let first = self.hosts.values().find(|host| host.is_core);
         if let Some((node, runtime)) = first.and_then(|host| host.node().zip(host.runtime())) {
-            let accounts: Vec<_> = talkers.iter().cloned().chain([clerk.clone()]).collect();
             runtime.spawn(async move {
                 for account in accounts {
                     loop {
@@ -237,24 +287,11 @@ impl World {
             });
         }
         self.until("there are accounts", |_| added.load(Ordering::Acquire));
-        let resume_seconds = [2, 10, 300][self.random.usize(..3)];
-        for talker in &talkers {
-            let friends = talkers.iter().filter(|friend| *friend != talker).cloned().collect();
-            self.device(Identity {
-                account: talker.clone(),
-                resource: "device".to_owned(),
-                friends,
-                resume_seconds,
-            });
-        }
-        for clerks in ["desk", "till"] {
-            self.device(Identity {
-                account: clerk.clone(),
-                resource: clerks.to_owned(),
-                friends: Vec::new(),
-                resume_seconds,
-            });
-        }
+    }
+
+    /// Runs something on the devices' machine.
+    pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Plug) -> F) {
+        self.runtime.spawn(task(self.network.at(DEVICES)));
     }
 
     /// Has a machine drained, by the first core that can be asked.

@@ -344,6 +344,9 @@ impl Evaluator {
     }
 
     fn tick(&mut self) {
+        let router = &self.around.router;
+        self.shard
+            .await_living_edges(|edge| router.may_live(edge), self.elapsed);
         self.step(Shard::tick);
         self.entities.passivate(self.elapsed);
         self.ticks = self.ticks.wrapping_add(1);
@@ -448,6 +451,9 @@ impl Evaluator {
             if self.out.is_empty() {
                 // Its memory is used again.
                 self.out = out;
+            } else if !self.may_act() {
+                // Further steps were taken meanwhile, and may have read from a damaged store.
+                return;
             }
         }
     }

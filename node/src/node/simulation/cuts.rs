@@ -1,0 +1,324 @@
+//! Single links that are cut for long, both ways and one way, while MQTT clients and XMPP devices talk
+//! (docs/decisions/0031-cut-links.md). The troubles of `weather.rs` are over sooner than a link is relayed.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use heronry_cluster::{Leadership, map::METADATA};
+use heronry_loadtest::history::check;
+use heronry_xmpp::jid::BareJid;
+
+use super::{
+    host::{Host, PEER_PORT},
+    in_world,
+    mqtt::MqttClient,
+    net::{HostId, address},
+    world::{Layout, World},
+};
+use crate::health::Kind;
+
+/// Milliseconds from a cut until traffic flows again, and every node names the link.
+const HEALS_WITHIN: u64 = 10_000;
+
+/// Milliseconds in which a publish reaches all subscribers while traffic flows.
+const UNDER_WAY: u64 = 1_500;
+
+/// MQTT clients of a world: enough for every edge to have sessions in every shard.
+const CLIENTS: usize = 8;
+
+const APART: Layout = Layout::Apart { cores: 3, edges: 2 };
+
+/// Which packets between two machines are dropped.
+#[derive(Clone, Copy, Debug)]
+enum Dropped {
+    Both,
+    /// Those of the first.
+    Forth,
+    /// Those of the second.
+    Back,
+}
+
+/// A world with MQTT clients.
+struct Plant {
+    world: World,
+    clients: Vec<MqttClient>,
+    is_publishing: Arc<AtomicBool>,
+}
+
+/// Plays a story in a cluster that is well, and judges what its XMPP devices saw.
+fn play(layout: Layout, story: impl FnOnce(&mut Plant) + Send + 'static) {
+    let history = in_world(1, move |seed, aloud| {
+        let mut plant = Plant::start(World::of(Some(layout), seed, aloud));
+        story(&mut plant);
+        plant.is_publishing.store(false, Ordering::Release);
+        plant.world.end()
+    });
+    assert_eq!(check(&history), []);
+}
+
+impl Plant {
+    fn start(mut world: World) -> Self {
+        world.found();
+        world.until("no shard moves", |world| {
+            let hosts = || world.hosts.values();
+            hosts().all(|host| leads_as_planned(host) && problems(host, Kind::FewReplicas).is_empty())
+        });
+        world.people();
+        let edges: Vec<_> = world.hosts.values().filter(|host| host.is_edge).collect();
+        let edges = edges.iter().map(|host| host.number).cycle();
+        let clients = edges.take(CLIENTS).enumerate();
+        let clients: Vec<_> = clients
+            .map(|(number, edge)| MqttClient::new(format!("meter{number}"), edge))
+            .collect();
+        let account = |client: &MqttClient| BareJid::new(Some(&client.name), "localhost").expect("an address");
+        world.add_accounts(clients.iter().map(account).collect());
+        let begun = Arc::new(AtomicBool::new(false));
+        for client in &clients {
+            let begun = Arc::clone(&begun);
+            world.spawn(|plug| client.clone().run(plug, move || begun.load(Ordering::Acquire)));
+        }
+        world.until("all have subscribed", |_| {
+            clients.iter().all(|client| client.seen().is_subscribed)
+        });
+        begun.store(true, Ordering::Release);
+        let mut plant = Self {
+            world,
+            clients,
+            is_publishing: begun,
+        };
+        plant.flows_after(3_000);
+        plant
+    }
+
+    fn pass(&mut self, millis: u64) {
+        let until = self.world.now + millis;
+        while self.world.now < until {
+            self.world.step();
+        }
+    }
+
+    /// Lets the time pass. By its end every client has, once, all but the latest publishes, and has noticed nothing.
+    #[track_caller]
+    fn flows_after(&mut self, millis: u64) {
+        self.pass(millis - UNDER_WAY);
+        let published: Vec<u16> = self.clients.iter().map(|client| client.seen().published).collect();
+        self.pass(UNDER_WAY);
+        for (client, own) in self.clients.iter().zip(&published) {
+            let (seen, name) = (client.seen(), &client.name);
+            assert_eq!((&seen.troubles, &seen.wills), (&vec![], &vec![]), "{name}");
+            assert_eq!(up_to(&seen.acknowledged, *own), Vec::from_iter(1..=*own), "{name}");
+            for (publisher, last) in self.clients.iter().zip(&published) {
+                let received = seen.received.get(&publisher.name).map_or(&[][..], Vec::as_slice);
+                let what = format!("from {} to {name}", publisher.name);
+                assert_eq!(up_to(received, *last), Vec::from_iter(1..=*last), "{what}");
+            }
+        }
+    }
+
+    fn cut(&self, one: HostId, other: HostId, dropped: Dropped) {
+        self.world.say(&format!("{dropped:?} is cut between {one} and {other}"));
+        if !matches!(dropped, Dropped::Back) {
+            self.world.network.cut(one, other);
+        }
+        if !matches!(dropped, Dropped::Forth) {
+            self.world.network.cut(other, one);
+        }
+    }
+
+    /// Asserts that every node names this link and no other, and its relay.
+    #[track_caller]
+    fn all_name(&self, one: HostId, other: HostId) {
+        let [one, other] = [one, other].map(|host| format!("at {} ", address(host, PEER_PORT)));
+        for host in self.world.hosts.values() {
+            let said = problems(host, Kind::LinkCut);
+            let names = |cut: &String| cut.contains(&one) && cut.contains(&other) && !cut.ends_with("yet");
+            assert!(said.len() == 1 && names(&said[0]), "{}: {said:?}", host.number);
+            assert_eq!(problems(host, Kind::CoreDead), [""; 0], "{}", host.number);
+        }
+    }
+
+    /// Heals the network. Links are direct again before long, and nobody notices the change.
+    #[track_caller]
+    fn heal(&mut self) {
+        self.world.network.heal();
+        let healed = self.world.now;
+        self.world.until("no link is cut", |world| {
+            let is_direct = |host| problems(host, Kind::LinkCut).is_empty();
+            world.now.is_multiple_of(500) && world.hosts.values().all(is_direct)
+        });
+        assert!(self.world.now - healed <= 15_000, "{}", self.world.now - healed);
+        self.flows_after(3_000);
+    }
+
+    #[track_caller]
+    fn bears_cut(&mut self, one: HostId, other: HostId, dropped: Dropped) {
+        self.cut(one, other, dropped);
+        self.flows_after(HEALS_WITHIN);
+        self.all_name(one, other);
+        self.flows_after(5_000);
+        self.all_name(one, other);
+        self.heal();
+    }
+
+    /// Has every shard handed over to that core.
+    fn hand_over_to(&self, core: HostId) {
+        let heir = heronry_cluster::NodeId(core.into());
+        for (node, runtime) in self
+            .world
+            .hosts
+            .values()
+            .filter_map(|host| host.node().zip(host.runtime()))
+        {
+            let _context = runtime.enter();
+            let shards = node.groups.list().into_iter().filter(|group| group.shard() != METADATA);
+            shards.for_each(|group| group.hand_over(heir));
+        }
+    }
+
+    /// The term of each shard. Another one begins whenever a link of its leader takes another way.
+    fn terms(&self) -> Vec<String> {
+        let edge = self.world.hosts.values().rfind(|host| host.is_edge);
+        let node = edge.and_then(Host::node).expect("an edge");
+        let shards = (0..super::world::SHARDS).map(heronry_broker::link::ShardId);
+        shards
+            .map(|shard| format!("{:?}", node.broker.registry.term_led(shard)))
+            .collect()
+    }
+}
+
+/// The numbers up to `last`, in their order.
+fn up_to(numbers: &[u16], last: u16) -> Vec<u16> {
+    let mut numbers: Vec<u16> = numbers.iter().copied().filter(|number| *number <= last).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+/// What a node's health says of that kind.
+fn problems(host: &Host, kind: Kind) -> Vec<String> {
+    let (node, runtime) = host.node().zip(host.runtime()).expect("a process");
+    let _context = runtime.enter();
+    let problems = node.broker.verdict().problems.into_iter();
+    let of_kind = problems.filter(|problem| problem.kind == kind);
+    of_kind.map(|problem| problem.sentence).collect()
+}
+
+/// Whether every shard has the voters that the map wants, and the node leads those that it should.
+fn leads_as_planned(host: &Host) -> bool {
+    let member = host.node().and_then(|node| node.member()).expect("a member");
+    let map = member.map().borrow().clone().expect("a map");
+    map.shards.iter().all(|(shard, placement)| {
+        let leads = member.groups().group(*shard).map(|group| *group.leadership().borrow());
+        let should = placement.preferred_leader() == Some(member.id().node);
+        let is_placed = placement.voters() == placement.target.iter().copied().collect();
+        is_placed && should == matches!(leads, Some(Leadership::Leader { .. }))
+    })
+}
+
+#[test]
+fn a_link_between_two_cores_is_relayed() {
+    play(APART, |plant| {
+        plant.bears_cut(1, 2, Dropped::Both);
+        plant.bears_cut(2, 3, Dropped::Forth);
+        plant.bears_cut(1, 3, Dropped::Back);
+    });
+}
+
+#[test]
+fn a_link_of_an_edge_is_relayed() {
+    play(APART, |plant| {
+        plant.bears_cut(1, 4, Dropped::Both);
+        plant.bears_cut(2, 4, Dropped::Forth);
+        plant.bears_cut(3, 5, Dropped::Back);
+        plant.bears_cut(4, 5, Dropped::Both);
+    });
+}
+
+#[test]
+fn a_link_between_nodes_with_both_roles_is_relayed() {
+    play(Layout::Together, |plant| {
+        plant.bears_cut(1, 2, Dropped::Both);
+        plant.bears_cut(2, 3, Dropped::Forth);
+        plant.bears_cut(1, 3, Dropped::Back);
+    });
+}
+
+#[test]
+fn links_among_five_cores_are_relayed() {
+    play(Layout::Apart { cores: 5, edges: 2 }, |plant| {
+        plant.bears_cut(1, 2, Dropped::Both);
+        plant.bears_cut(3, 6, Dropped::Back);
+    });
+}
+
+#[test]
+fn an_edge_relays_where_there_is_no_other_core() {
+    play(Layout::Apart { cores: 1, edges: 2 }, |plant| {
+        plant.bears_cut(1, 2, Dropped::Both);
+    });
+}
+
+/// The edge cannot attach before its link is relayed, which takes longer than `attach_timeout`.
+#[test]
+fn a_new_leader_waits_for_an_edge_that_other_cores_hear() {
+    play(APART, |plant| {
+        plant.cut(1, 4, Dropped::Both);
+        plant.hand_over_to(1);
+        plant.flows_after(HEALS_WITHIN);
+        plant.heal();
+    });
+}
+
+#[test]
+fn a_link_that_comes_and_goes_stays_relayed() {
+    play(APART, |plant| {
+        plant.bears_cut(1, 4, Dropped::Both);
+        plant.cut(1, 4, Dropped::Both);
+        plant.flows_after(HEALS_WITHIN);
+        let terms = plant.terms();
+        for _ in 0..3 {
+            plant.world.network.heal();
+            plant.flows_after(4_000);
+            plant.cut(1, 4, Dropped::Both);
+            plant.flows_after(7_000);
+        }
+        assert_eq!(plant.terms(), terms);
+        plant.heal();
+    });
+}
+
+/// Every core misses every edge, and none of them may conclude anything from that.
+#[test]
+fn no_edge_is_dead_after_all_links_were_cut() {
+    play(APART, |plant| {
+        plant.is_publishing.store(false, Ordering::Release);
+        plant.flows_after(3_000);
+        for one in 1..=5 {
+            (one + 1..=5).for_each(|other| plant.cut(one, other, Dropped::Both));
+        }
+        plant.pass(15_000);
+        plant.world.network.heal();
+        plant.is_publishing.store(true, Ordering::Release);
+        plant.flows_after(HEALS_WITHIN);
+    });
+}
+
+#[test]
+fn an_edge_that_dies_beside_a_cut_is_dead() {
+    play(APART, |plant| {
+        plant.cut(1, 4, Dropped::Both);
+        plant.flows_after(HEALS_WITHIN);
+        plant.world.hosts.get_mut(&4).expect("an edge").crash(true);
+        plant.pass(12_000);
+        let (dead, living): (Vec<_>, Vec<_>) = plant.clients.iter().partition(|client| client.edge == 4);
+        for client in living {
+            let mut wills = client.seen().wills.clone();
+            wills.sort();
+            assert_eq!(wills, Vec::from_iter(dead.iter().map(|client| client.name.as_str())));
+        }
+        assert_eq!(problems(&plant.world.hosts[&1], Kind::LinkCut), [""; 0]);
+        plant.world.network.heal();
+        plant.world.hosts.get_mut(&4).expect("an edge").start();
+    });
+}
