@@ -80,7 +80,16 @@ impl Fleet {
             }
         });
         fleet.spread();
+        // A replica that is there may not vote yet: then its shard does not outlive the node that founded it.
+        until("every replica votes", || fleet.all_replicas_vote());
         fleet
+    }
+
+    fn all_replicas_vote(&self) -> bool {
+        let status = self.status();
+        let mut to_do = status["to_do"].as_object().into_iter().flatten().peekable();
+        let is_placed = !status["problems"].to_string().contains("not on as many nodes yet");
+        is_placed && to_do.peek().is_some() && to_do.all(|(_, count)| *count == 0)
     }
 
     fn of_it(&self, place: Place, roles: &str) -> Place {

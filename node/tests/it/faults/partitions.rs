@@ -55,10 +55,10 @@ async fn a_core_is_cut_off_from_the_others_both_ways_and_one_way() {
     load.judge_unnoticed().await;
 }
 
-/// All others see the leader, and only this edge does not.
+/// All others see both ends of the link. What is dropped is what one end sends, or both.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edge_is_cut_off_from_a_leader_and_its_stanzas_wait() {
-    if !is_inside(module_path!(), "an_edge_is_cut_off_from_a_leader_and_its_stanzas_wait") {
+async fn a_cut_link_is_relayed_and_every_node_names_it() {
+    if !is_inside(module_path!(), "a_cut_link_is_relayed_and_every_node_names_it") {
         return;
     }
     let Some(network) = Network::of(CORES + EDGES) else {
@@ -67,19 +67,28 @@ async fn an_edge_is_cut_off_from_a_leader_and_its_stanzas_wait() {
     let fleet = Fleet::start_at((0..CORES + EDGES).map(|host| network.place(host)).collect());
     let load = fleet.load(16).await;
     load.goes_on(20).await;
-    for (from, to) in [(0, CORES), (CORES, 0)] {
+    let all = Vec::from_iter(0..CORES + EDGES);
+    for (from, to, both_ways) in [(0, CORES, false), (CORES, 1, false), (1, 2, true)] {
+        load.longest();
         network.cut(from, to);
-        tokio::time::sleep(CUT).await;
-        // Those that need neither that edge nor that leader.
-        load.goes_on(2).await;
-        // One shard less is no reason to send nobody there.
-        fleet.say(&[CORES], "no leader");
-        network.heal(to);
+        if both_ways {
+            network.cut(to, from);
+        }
+        let ends = [from, to].map(|node| format!("at {} ", fleet.address(node)));
+        fleet.judged(&all, "the link is relayed", |said| {
+            let is_named = ends.iter().all(|end| said.names(end)) && said.names("is cut: node");
+            said.ready && said.problems.len() == 1 && is_named
+        });
         load.catches_up().await;
-        eprintln!(
-            "host {to} did not hear {from}: the longest wait was {:?}",
-            load.longest()
-        );
+        eprintln!("{to} did not hear {from}: the longest wait was {:?}", load.longest());
+        // It asks the leader of every shard.
+        for node in [from, to] {
+            let count = fleet.nodes[node].place.run(&["user", "list", "--count"]).ok();
+            assert_eq!(count.stdout.trim(), "16");
+        }
+        network.heal(from);
+        network.heal(to);
+        fleet.are_healthy(&all);
         load.goes_on(10).await;
     }
     load.judge_unnoticed().await;
