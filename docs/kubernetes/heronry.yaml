@@ -49,17 +49,25 @@ spec:
     metadata:
       labels: { app: heronry }
     spec:
-      securityContext: { runAsNonRoot: true, runAsUser: 5222, runAsGroup: 5222, fsGroup: 5222 }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 5222
+        runAsGroup: 5222
+        fsGroup: 5222
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          # Or a host that takes no pods, such as a control plane, counts as one with none, and no other may have two.
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app: heronry }
       containers:
         - name: heronry
           image: heronry:latest
           args: [run]
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -35,6 +35,10 @@ image:
 # Cores hold the data. They are members of the cluster for good: drain one before there are fewer.
 cores:
   count: 3
+  # How cores share hosts. even: as evenly as the hosts allow that take them. strict: never; a core waits for a host of its own.
+  # preferred: in any way if they must, for trials and for hosts that are full.
+  spread: even
+  # Changing these takes more than an upgrade, which is refused with the commands.
   volume:
     size: 20Gi
     # Empty: the storage class that is the default in the cluster.
@@ -98,6 +102,8 @@ federation:
   # Ports for STARTTLS and for TLS from the first byte.
   s2s: 5269
   s2sTls: 5270
+  # Whether the certificate names the services of each domain (pubsub, conference, things, upload). The issuer must be able to verify them.
+  certifyServices: true
 
 # WebSocket, BOSH and host-meta (docs/web.md), at the Service NAME-web. `tls` and `service` apply to uploads, too.
 web:
@@ -107,8 +113,8 @@ web:
   tls: true
   service:
     type: LoadBalancer
-    # BOSH needs all requests of a client at one edge.
-    sessionAffinity: ClientIP
+    # ClientIP or None. Empty: None, unless the Service exists and works with ClientIP. BOSH needs all requests of a client at one edge.
+    sessionAffinity: ""
     annotations: {}
 
 # File uploads (docs/uploads.md).
@@ -141,8 +147,8 @@ gateways:
     amqpTls: 0
   service:
     type: LoadBalancer
-    # CoAP needs all datagrams of a client at one pod.
-    sessionAffinity: ClientIP
+    # As web.service.sessionAffinity. CoAP needs all datagrams of a client at one pod.
+    sessionAffinity: ""
     annotations: {}
   # A secret whose key `secret` is gateway.secret. Empty: the chart makes NAME-gateway. Keep a copy with your backups.
   existingSecret: ""
@@ -163,6 +169,8 @@ tls:
   issuer:
     name: ""
     kind: ClusterIssuer
+  # Names besides those that the chart knows, such as mqtt.example.org or the domains of components.
+  furtherNames: []
 
 # The certificates by which cluster nodes know each other, for the name in config.peer.cluster: of a secret with tls.crt, tls.key and ca.crt, or
 # of an authority that cert-manager keeps for this release. With neither the chart makes them.
@@ -182,7 +190,7 @@ components:
 admin:
   existingSecret: ""
 
-# Whether an upgrade begins only when `heronry cluster status --check` finds nothing wrong.
+# Whether an upgrade begins only when `heronry cluster status --check` finds nothing wrong. Helm's --no-hooks leaves the check out once.
 upgradeCheck: true
 
 networkPolicy:

@@ -1,12 +1,14 @@
 """The chart as Helm renders it, and its pods as processes of this machine."""
 
 import base64
+import json
 import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.error
 import urllib.request
@@ -28,6 +30,9 @@ OTHERS = [
     "cert-manager.io/v1",
     "cert-manager.io/v1/Certificate",
 ]
+EXISTING = """{{ define "heronry.existing" -}}
+{{ dig (print (index . 2) "/" (index . 3)) dict ((first .).Files.Get "existing.json" | fromJson) | toJson }}
+{{- end }}"""
 LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
@@ -35,23 +40,29 @@ class Refused(Exception):
     """Helm has refused the values; the text is what it said."""
 
 
-def render(*flags: str, kubernetes: str = "1.33") -> list[Manifest]:
-    """What `helm install heronry` would send to a cluster that has all kinds."""
-    command: list[str | Path] = [
-        HELM,
-        "template",
-        "heronry",
-        CHART,
-        "--kube-version",
-        kubernetes,
-        "--api-versions",
-        ",".join(OTHERS),
-        *flags,
-    ]
-    done = subprocess.run(command, capture_output=True, text=True)
+def helm(*arguments: str | Path) -> str:
+    """What Helm prints."""
+    done = subprocess.run([HELM, *arguments], capture_output=True, text=True)
     if done.returncode != 0:
         raise Refused(done.stderr.strip())
-    return [manifest for manifest in yaml.load_all(done.stdout, LOADER) if manifest]
+    return done.stdout
+
+
+def render(
+    *flags: str, kubernetes: str = "1.33", release: str = "heronry", existing: list[Manifest] | None = None
+) -> list[Manifest]:
+    """What Helm would send to a cluster that has all kinds, and the objects in `existing`."""
+    with tempfile.TemporaryDirectory() as directory:
+        chart = CHART
+        if existing:
+            # The chart asks the cluster in one template, which a copy of it answers from a file.
+            chart = shutil.copytree(CHART, Path(directory) / "heronry")
+            objects = {f"{item['kind']}/{item['metadata']['name']}": item for item in existing}
+            (chart / "existing.json").write_text(json.dumps(objects))
+            (chart / "templates/_existing.tpl").write_text(EXISTING)
+        versions = ["--kube-version", kubernetes, "--api-versions", ",".join(OTHERS)]
+        text = helm("template", release, chart, *versions, *flags)
+    return [manifest for manifest in yaml.load_all(text, LOADER) if manifest]
 
 
 def program() -> Path:
@@ -83,8 +94,8 @@ def until(what: str, seconds: float, check: Callable[[], bool]) -> None:
 
 
 def expanded(text: str, variables: dict[str, str]) -> str:
-    """A text in which `$(NAME)` is replaced, as Kubernetes does in arguments and variables."""
-    return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
+    """A text in which `$(NAME)` is replaced, as Kubernetes does in arguments and variables: if there is one."""
+    return re.sub(r"\$\((\w+)\)", lambda found: variables.get(found[1], found[0]), text)
 
 
 @dataclass
@@ -154,8 +165,10 @@ class Pod:
         for variable in self.container.get("env", []):
             source = variable.get("valueFrom", {})
             if "secretKeyRef" in source:
-                secret = self._secret(source["secretKeyRef"]["name"])
-                value = secret[source["secretKeyRef"]["key"]].decode()
+                reference = source["secretKeyRef"]
+                if reference.get("optional") and not named(self.manifests, "Secret", reference["name"]):
+                    continue
+                value = self._secret(reference["name"])[reference["key"]].decode()
             elif "fieldRef" in source:
                 value = fields.get(source["fieldRef"]["fieldPath"], "")
             else:

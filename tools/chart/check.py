@@ -8,7 +8,6 @@ from pathlib import Path
 import kubernetes_validate
 
 import schema
-from api_server import cluster_with
 from chart import CHART, HELM, Manifest, Pod, Refused, named, program, render
 
 HERE = Path(__file__).parent
@@ -87,9 +86,9 @@ def configurations(manifests: list[Manifest], secrets: list[Manifest], binary: P
 def stand_ins(manifests: list[Manifest]) -> list[Manifest]:
     """Secrets of the chart by the names that files of values give to those of others."""
     others = {
-        "heronry-tls": ["my-tls", "heronry-tls-issued"],
-        "heronry-peer": ["my-peer", "heronry-peer-issued"],
-        "heronry-admin": ["my-admin"],
+        "heronry-tls": ["my-tls", "heronry-tls-issued", "2026"],
+        "heronry-peer": ["my-peer", "heronry-peer-issued", "on"],
+        "heronry-admin": ["my-admin", "1"],
     }
     secrets = [manifest for manifest in manifests if manifest["kind"] == "Secret"]
     return [secret | {"metadata": {"name": name}} for secret in secrets for name in others[secret["metadata"]["name"]]]
@@ -113,20 +112,12 @@ def accepted(binary: Path) -> list[str]:
     return problems
 
 
-def owned(manifest: Manifest) -> Manifest:
-    """The object as Helm leaves it in a cluster."""
-    owner = {"meta.helm.sh/release-name": "heronry", "meta.helm.sh/release-namespace": "default"}
-    metadata = manifest["metadata"]
-    return manifest | {"metadata": metadata | {"annotations": metadata.get("annotations", {}) | owner}}
-
-
 def upgrades() -> list[str]:
     """An upgrade finds the secrets that were made before, and changes nothing that does not have to change."""
     values = ["--set", "domain=example.org"]
     installed = render(*values)
-    with cluster_with([owned(manifest) for manifest in installed]) as kubeconfig:
-        ask = [*values, "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", str(kubeconfig)]
-        again, moved = render(*ask), render(*ask, "--set", "domain=example.com")
+    again = render(*values, existing=installed)
+    moved = render("--set", "domain=example.com", existing=installed)
     problems = []
     for manifest in installed:
         kind, name = manifest["kind"], manifest["metadata"]["name"]
@@ -135,6 +126,32 @@ def upgrades() -> list[str]:
         changes = manifest.get("data") != (named(moved, kind, name) or {}).get("data")
         if kind == "Secret" and changes != (name == "heronry-tls"):
             problems.append(f"another domain should change the certificate for devices alone, not so the Secret {name}")
+    return problems
+
+
+def first_sync(binary: Path) -> list[str]:
+    """Argo CD runs the hook of upgrades before anything else of the release exists."""
+    job = named(render(), "Job", "heronry-upgrade-check")
+    assert job
+    with tempfile.TemporaryDirectory() as directory:
+        pod = Pod("check", "127.0.0.1", job["spec"]["template"]["spec"], [], Path(directory), binary)
+        done = pod.run("heronry", *pod.container["args"])
+    return [] if done.returncode == 0 else [f"the hook of upgrades fails in an empty namespace: {done.stderr}"]
+
+
+def certificate() -> list[str]:
+    """Other servers ask for the services of a domain by their own names."""
+    values = "domain=a.example,tls.issuer.name=ca,tls.furtherNames={mqtt.example},config.muc.service=rooms"
+    problems = []
+    for more, expected in {
+        "federation.enabled=false": "a mqtt",
+        "federation.enabled=true": "a pubsub.a rooms.a things.a mqtt",
+        "federation.enabled=true,config.things.enabled=false": "a pubsub.a rooms.a mqtt",
+        "federation.enabled=true,federation.certifyServices=false": "a mqtt",
+    }.items():
+        found = named(render("--set", f"{values},{more}"), "Certificate", "heronry-tls")
+        if not found or found["spec"]["dnsNames"] != [f"{name}.example" for name in expected.split()]:
+            problems.append(f"with {more} the certificate is not for {expected}: {found}")
     return problems
 
 
@@ -154,7 +171,8 @@ def refused() -> list[str]:
 
 
 if __name__ == "__main__":
-    failures = lint() + keys_of_the_broker() + accepted(program()) + upgrades() + refused()
+    failures = lint() + keys_of_the_broker() + accepted(program()) + upgrades() + first_sync(program())
+    failures += certificate() + refused()
     for problem in failures:
         print(f"heronry: {problem}", file=sys.stderr)
     sys.exit(1 if failures else 0)

@@ -45,11 +45,11 @@
 
 {{- define "heronry.gatewaySecretVariable" -}}
 - name: HERONRY_GATEWAY__SECRET
-  valueFrom: {secretKeyRef: {name: {{ .Values.gateways.existingSecret | default (print (include "heronry.fullname" .) "-gateway") }}, key: secret}}
+  valueFrom: {secretKeyRef: {name: {{ .Values.gateways.existingSecret | default (print (include "heronry.fullname" .) "-gateway") | quote }}, key: secret}}
 {{- end }}
 
 {{/* Gateway pods have no Admin service, so the brokers' selector must not match them. */}}
 {{- define "heronry.gatewaySelector" -}}
 app.kubernetes.io/name: heronry-gateway
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}

@@ -1,14 +1,18 @@
-{{/* Names of everything in this release begin with it. */}}
+{{/* Names of everything in this release begin with it. A Service's name has no dot, and before Kubernetes 1.36 no digit first. */}}
 {{- define "heronry.fullname" -}}
-{{- $name := .Release.Name }}
+{{- $name := replace "." "-" .Release.Name }}
 {{- if not (contains "heronry" $name) }}{{ $name = printf "%s-heronry" $name }}{{ end }}
-{{- $name | trunc 40 | trimSuffix "-" }}
+{{- $name = $name | trunc 40 | trimSuffix "-" }}
+{{- if and (regexMatch "^[0-9]" $name) (not (include "heronry.existing" (list . "v1" "Service" $name) | fromJson)) }}
+{{- $name = printf "heronry-%s" .Release.Name | replace "." "-" | trunc 40 | trimSuffix "-" }}
+{{- end }}
+{{- $name }}
 {{- end }}
 
 {{/* Labels by which pods of this release are chosen; they never change. */}}
 {{- define "heronry.selector" -}}
 app.kubernetes.io/name: heronry
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
 {{- define "heronry.labels" -}}
@@ -67,4 +71,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- define "heronry.edgeGrace" -}}
 {{ .Values.edges.terminationGracePeriodSeconds | default (add (include "heronry.handoverSeconds" .) (include "heronry.endSeconds" .)) }}
+{{- end }}
+
+{{/* A quantity of Kubernetes as a number of bytes: the API server writes 0.5Ti as 512Gi. */}}
+{{- define "heronry.bytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" . }}
+{{- $bytes := trimSuffix $unit . | float64 }}
+{{- range until (get (dict "k" 1 "K" 1 "M" 2 "G" 3 "T" 4 "P" 5 "E" 6) (trimSuffix "i" $unit) | int) }}
+{{- $bytes = mulf $bytes (hasSuffix "i" $unit | ternary 1024 1000) }}
+{{- end }}
+{{- eq $unit "m" | ternary (divf $bytes 1000) $bytes | ceil | int64 }}
 {{- end }}

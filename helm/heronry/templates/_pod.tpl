@@ -14,27 +14,11 @@ metadata:
 spec:
   {{- include "heronry.podSecurity" .root | nindent 2 }}
   terminationGracePeriodSeconds: {{ .grace }}
-  topologySpreadConstraints:
-    {{- range $topology, $unsatisfiable := dict "kubernetes.io/hostname" (eq .role "edge" | ternary "ScheduleAnyway" "DoNotSchedule") "topology.kubernetes.io/zone" "ScheduleAnyway" }}
-    - maxSkew: 1
-      topologyKey: {{ $topology }}
-      whenUnsatisfiable: {{ $unsatisfiable }}
-      labelSelector:
-        matchLabels:
-          {{- include "heronry.selector" $.root | nindent 10 }}
-          app.kubernetes.io/component: {{ $.role }}
-    {{- end }}
-  {{- with .values.nodeSelector }}
-  nodeSelector: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with .values.tolerations }}
-  tolerations: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with .values.affinity }}
-  affinity: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "heronry.selector" .root) .role }}
+  {{- $spread := eq .role "core" | ternary (.values.spread | default "even") "preferred" }}
+  {{- include "heronry.placement" (dict "selector" $selector "spread" $spread "values" .values) | nindent 2 }}
   {{- with .values.priorityClassName }}
-  priorityClassName: {{ . }}
+  priorityClassName: {{ quote . }}
   {{- end }}
   containers:
     - name: heronry
@@ -47,7 +31,7 @@ spec:
         - name: HERONRY_COMPONENT__LISTEN
           value: "{{ include "heronry.any" $.root }}:5347"
         - name: HERONRY_COMPONENT__SECRETS
-          valueFrom: {secretKeyRef: {name: {{ . }}, key: secrets}}
+          valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secrets}}
         {{- end }}
         {{- include "heronry.tokenVariable" .root | nindent 8 }}
         {{- if and (include "heronry.hasGateways" .root) (ne .role "core") }}
@@ -69,7 +53,7 @@ spec:
         {{- end }}
       {{- if and .root.Values.upload.existingSecret (ne .role "core") }}
       envFrom:
-        - secretRef: {name: {{ .root.Values.upload.existingSecret }}}
+        - secretRef: {name: {{ quote .root.Values.upload.existingSecret }}}
       {{- end }}
       ports:
         - {name: admin, containerPort: 5280}
@@ -129,15 +113,15 @@ spec:
       configMap: {name: {{ $name }}-{{ .role }}}
     {{- if ne .role "core" }}
     - name: tls
-      secret: {secretName: {{ include "heronry.tlsSecret" .root }}, defaultMode: 0440}
+      secret: {secretName: {{ include "heronry.tlsSecret" .root | quote }}, defaultMode: 0440}
     {{- end }}
     {{- if ne .role "single" }}
     - name: peer
-      secret: {secretName: {{ include "heronry.peerSecret" .root }}, defaultMode: 0440}
+      secret: {secretName: {{ include "heronry.peerSecret" .root | quote }}, defaultMode: 0440}
     {{- end }}
     {{- with .root.Values.files.existingSecret }}
     - name: files
-      secret: {secretName: {{ . }}, defaultMode: 0440}
+      secret: {secretName: {{ quote . }}, defaultMode: 0440}
     {{- end }}
     {{- if eq .role "edge" }}
     - name: data
@@ -171,12 +155,12 @@ securityContext:
 
 {{- define "heronry.tokenVariable" -}}
 - name: HERONRY_ADMIN_TOKEN
-  valueFrom: {secretKeyRef: {name: {{ include "heronry.adminSecret" . }}, key: token}}
+  valueFrom: {secretKeyRef: {name: {{ include "heronry.adminSecret" . | quote }}, key: token}}
 {{- end }}
 
 {{/* Labels of pods that are no broker: the NetworkPolicy knows them, and no Service does. */}}
 {{- define "heronry.helperLabels" -}}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/component: helper
 {{- end }}
 
@@ -190,5 +174,7 @@ app.kubernetes.io/component: helper
 {{- define "heronry.askVariables" -}}
 - name: HERONRY_ADMIN__LISTEN
   value: {{ include "heronry.serviceAddress" (dict "root" . "suffix" "-admin" "port" 5280) }}
-{{ include "heronry.tokenVariable" . }}
+# Optional: Argo CD runs the hook of upgrades before the first installation, too.
+- name: HERONRY_ADMIN_TOKEN
+  valueFrom: {secretKeyRef: {name: {{ include "heronry.adminSecret" . | quote }}, key: token, optional: true}}
 {{- end }}

@@ -27,9 +27,19 @@ upload:
 {{- end }}
 {{- end }}
 
-{{/* The names in the certificate that clients see, as JSON: the domains, and the hosts of the HTTPS listeners. */}}
+{{/* The names in the certificate that clients and other servers see, as JSON: the domains, their services, and the hosts of the HTTPS listeners. */}}
 {{- define "heronry.certificateNames" -}}
-{{- $names := include "heronry.domains" . | fromJsonArray }}
+{{- $domains := include "heronry.domains" . | fromJsonArray }}
+{{- $names := $domains }}
+{{- if and .Values.federation.enabled (dig "certifyServices" true .Values.federation) }}
+{{- $config := .Values.config }}
+{{- $things := dig "things" "enabled" true $config | ternary "things" "" }}
+{{- $upload := and .Values.upload.url "upload" }}
+{{- range $label := list (dig "pubsub" "service" "pubsub" $config) (dig "muc" "service" "conference" $config) $things $upload | compact }}
+{{- range $domains }}{{ $names = append $names (printf "%s.%s" $label .) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $names = concat $names (.Values.tls.furtherNames | default list) }}
 {{- if .Values.web.tls }}
 {{- range list .Values.upload.url (dig "edge" "http_url" "" .Values.config) | compact }}
 {{- $names = append $names (urlParse .).hostname }}

@@ -8,7 +8,7 @@ metadata:
 spec:
   secretName: {{ include "heronry.tlsSecret" . }}
   dnsNames: {{- include "heronry.certificateNames" . | fromJsonArray | toYaml | nindent 4 }}
-  issuerRef: {name: {{ .Values.tls.issuer.name }}, kind: {{ .Values.tls.issuer.kind }}}
+  issuerRef: {name: {{ quote .Values.tls.issuer.name }}, kind: {{ .Values.tls.issuer.kind }}}
   privateKey: {rotationPolicy: Always}
 {{- end }}
 {{- if and .Values.peer.certManager (not .Values.peer.existingSecret) (not .Values.single) }}
@@ -51,7 +51,7 @@ metadata:
   labels: {{- include "heronry.labels" . | nindent 4 }}
 spec:
   secretName: {{ include "heronry.peerSecret" . }}
-  dnsNames: [{{ include "heronry.clusterName" . }}]
+  dnsNames: [{{ include "heronry.clusterName" . | quote }}]
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   issuerRef: {name: {{ $name }}-authority, kind: Issuer}

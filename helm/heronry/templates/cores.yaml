@@ -26,8 +26,8 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.cores.volume.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.cores.volume.size }}
+            storage: {{ quote .Values.cores.volume.size }}

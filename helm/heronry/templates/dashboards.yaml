@@ -7,7 +7,7 @@ metadata:
   name: {{ include "heronry.fullname" $ }}-dashboard-{{ base $path | trimSuffix ".json" }}
   labels:
     {{- include "heronry.labels" $ | nindent 4 }}
-    {{ $.Values.monitoring.dashboards.label }}: {{ $.Values.monitoring.dashboards.labelValue | quote }}
+    {{ quote $.Values.monitoring.dashboards.label }}: {{ $.Values.monitoring.dashboards.labelValue | quote }}
 data:
   heronry-{{ base $path }}: |-
     {{- $.Files.Get $path | nindent 4 }}

@@ -10,6 +10,13 @@ metadata:
 spec:
   {{- if not .Values.edges.autoscaling.enabled }}
   replicas: {{ .Values.edges.count }}
+  {{- else }}
+  {{- /* Without the field an upgrade leaves one edge, unless Helm applies on the server and the autoscaler has taken the field over. */}}
+  {{- $old := include "heronry.existing" (list . "apps/v1" "Deployment" (print $name "-edge")) | fromJson }}
+  {{- $managers := dig "metadata" "managedFields" list $old | toJson }}
+  {{- if and $old (not (and (contains `"operation":"Apply"` $managers) (contains `"subresource":"scale"` $managers))) }}
+  replicas: {{ $old.spec.replicas }}
+  {{- end }}
   {{- end }}
   # A device that has to move should not be moved again by the next pod.
   minReadySeconds: 15

@@ -35,7 +35,7 @@ spec:
         checksum/config: {{ sha256sum $config }}
     spec:
       {{- include "heronry.podSecurity" . | nindent 6 }}
-      {{- pick .Values.gateways.pods "nodeSelector" "tolerations" "affinity" | toYaml | nindent 6 }}
+      {{- include "heronry.placement" (dict "selector" (include "heronry.gatewaySelector" .) "spread" "preferred" "values" .Values.gateways.pods) | nindent 6 }}
       containers:
         - name: heronry
           {{- include "heronry.container" . | nindent 10 }}
@@ -57,6 +57,12 @@ spec:
             httpGet: {path: /healthz, port: admin}
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # Load balancers send new clients for some seconds after a pod has left its Service.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 15}
+          {{- end }}
           resources: {{- toYaml .Values.gateways.pods.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/heronry}
@@ -71,11 +77,22 @@ spec:
         - name: config
           configMap: {name: {{ $name }}-gateway}
         - name: tls
-          secret: {secretName: {{ include "heronry.tlsSecret" . }}, defaultMode: 0440}
+          secret: {secretName: {{ include "heronry.tlsSecret" . | quote }}, defaultMode: 0440}
         {{- with .Values.files.existingSecret }}
         - name: files
-          secret: {secretName: {{ . }}, defaultMode: 0440}
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}-gateway
+  labels: {{- include "heronry.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 25%
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- include "heronry.gatewaySelector" . | nindent 6 }}
 ---
 # Where gateway pods reach the edges.
 apiVersion: v1

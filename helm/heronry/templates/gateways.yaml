@@ -1,6 +1,6 @@
 {{- $name := include "heronry.fullname" . }}
 {{- if and (include "heronry.hasGateways" .) (not .Values.gateways.existingSecret) }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-gateway" $name) }}
+{{- $old := include "heronry.existing" (list . "v1" "Secret" (printf "%s-gateway" $name)) | fromJson }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -24,14 +24,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ $service.type }}
-  {{- if ne $service.type "ClusterIP" }}
-  externalTrafficPolicy: {{ $.Values.service.externalTrafficPolicy }}
-  {{- end }}
-  {{- if and (eq $service.type "LoadBalancer") $.Values.service.loadBalancerClass }}
-  loadBalancerClass: {{ $.Values.service.loadBalancerClass }}
-  {{- end }}
-  sessionAffinity: {{ $service.sessionAffinity }}
+  {{- include "heronry.exposure" (dict "root" $ "name" (print $name "-gateways") "values" $service "ports" .) | nindent 2 }}
   selector:
     {{- if $.Values.gateways.pods.count }}
     {{- include "heronry.gatewaySelector" $ | nindent 4 }}

@@ -13,7 +13,7 @@ spec:
     - from:
         - podSelector:
             matchLabels:
-              app.kubernetes.io/instance: {{ .Release.Name }}
+              app.kubernetes.io/instance: {{ quote .Release.Name }}
       ports:
         {{- if .Values.gateways.pods.count }}
         - {port: 5224}

@@ -1,7 +1,7 @@
-{{- /* What is made here is found again by `lookup`, so that an upgrade changes nothing. */}}
+{{- /* What is made here is found again in the cluster, so that an upgrade changes nothing. */}}
 {{- $name := include "heronry.fullname" . }}
 {{- if not .Values.admin.existingSecret }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-admin" $name) }}
+{{- $old := include "heronry.existing" (list . "v1" "Secret" (printf "%s-admin" $name)) | fromJson }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -12,7 +12,7 @@ data:
 {{- end }}
 {{- if not (or .Values.tls.existingSecret .Values.tls.issuer.name) }}
 {{- $domains := include "heronry.certificateNames" . }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-tls" $name) }}
+{{- $old := include "heronry.existing" (list . "v1" "Secret" (printf "%s-tls" $name)) | fromJson }}
 ---
 apiVersion: v1
 kind: Secret
@@ -34,7 +34,7 @@ data:
 {{- end }}
 {{- if not (or .Values.single .Values.peer.existingSecret .Values.peer.certManager) }}
 {{- $cluster := include "heronry.clusterName" . }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (printf "%s-peer" $name) }}
+{{- $old := include "heronry.existing" (list . "v1" "Secret" (printf "%s-peer" $name)) | fromJson }}
 ---
 apiVersion: v1
 kind: Secret

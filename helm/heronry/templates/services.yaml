@@ -1,4 +1,10 @@
 {{- $name := include "heronry.fullname" . }}
+{{- $ports := list (dict "name" "c2s" "service" .Values.service.c2s "pod" "c2s") (dict "name" "c2s-tls" "service" .Values.service.c2sTls "pod" "c2s-tls") }}
+{{- $ports = concat $ports (include "heronry.gatewayPorts" (dict "root" . "of" "mqtt") | fromJsonArray) }}
+{{- if .Values.federation.enabled }}
+{{- $ports = append $ports (dict "name" "s2s" "service" .Values.federation.s2s "pod" "s2s") }}
+{{- $ports = append $ports (dict "name" "s2s-tls" "service" .Values.federation.s2sTls "pod" "s2s-tls") }}
+{{- end }}
 # Where devices connect: only pods at which they can log in.
 apiVersion: v1
 kind: Service
@@ -9,25 +15,13 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
-  {{- if ne .Values.service.type "ClusterIP" }}
-  externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
-  {{- end }}
-  {{- with .Values.service.loadBalancerClass }}
-  loadBalancerClass: {{ . }}
-  {{- end }}
+  {{- include "heronry.exposure" (dict "root" . "name" $name "values" .Values.service "ports" $ports) | nindent 2 }}
   selector:
     {{- include "heronry.selector" . | nindent 4 }}
     app.kubernetes.io/component: {{ .Values.single | ternary "single" "edge" }}
   ports:
-    - {name: c2s, port: {{ .Values.service.c2s }}, targetPort: c2s}
-    - {name: c2s-tls, port: {{ .Values.service.c2sTls }}, targetPort: c2s-tls}
-    {{- range include "heronry.gatewayPorts" (dict "root" . "of" "mqtt") | fromJsonArray }}
+    {{- range $ports }}
     - {name: {{ .name }}, port: {{ .service }}, targetPort: {{ .pod }}}
-    {{- end }}
-    {{- if .Values.federation.enabled }}
-    - {name: s2s, port: {{ .Values.federation.s2s }}, targetPort: s2s}
-    - {name: s2s-tls, port: {{ .Values.federation.s2sTls }}, targetPort: s2s-tls}
     {{- end }}
 ---
 # Names of cores. They have to find each other before any of them is ready.

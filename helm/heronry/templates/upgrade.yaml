@@ -17,6 +17,7 @@ spec:
       labels: {{- include "heronry.helperLabels" . | nindent 8 }}
     spec:
       {{- include "heronry.podSecurity" . | nindent 6 }}
+      {{- include "heronry.helperHosts" . | nindent 6 }}
       restartPolicy: Never
       containers:
         - name: ask

@@ -13,14 +13,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ $service.type }}
-  {{- if ne $service.type "ClusterIP" }}
-  externalTrafficPolicy: {{ $.Values.service.externalTrafficPolicy }}
-  {{- end }}
-  {{- if and (eq $service.type "LoadBalancer") $.Values.service.loadBalancerClass }}
-  loadBalancerClass: {{ $.Values.service.loadBalancerClass }}
-  {{- end }}
-  sessionAffinity: {{ $service.sessionAffinity }}
+  {{- include "heronry.exposure" (dict "root" $ "name" (print (include "heronry.fullname" $) "-web") "values" $service "ports" .) | nindent 2 }}
   selector:
     {{- include "heronry.selector" $ | nindent 4 }}
     app.kubernetes.io/component: {{ $.Values.single | ternary "single" "edge" }}

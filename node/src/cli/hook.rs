@@ -30,7 +30,13 @@ pub(super) enum HookCommand {
     },
 }
 
-pub(super) fn run(command: HookCommand, config: &Config) -> Result<(), Failure> {
+/// Runs a hook, with the configuration that `load` gives.
+pub(super) fn run(command: HookCommand, load: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    if matches!(command, HookCommand::PreUpgrade { .. }) && !service_exists() {
+        say("the broker has no Service yet: there is nothing to upgrade");
+        return Ok(());
+    }
+    let config = &load()?;
     match command {
         // A node that failed its liveness probe is restarted in place: it has nothing to hand over, and stays a member.
         HookCommand::PreStop { .. } if probe::get("/healthz", config).is_err() => Ok(()),
@@ -40,6 +46,12 @@ pub(super) fn run(command: HookCommand, config: &Config) -> Result<(), Failure> 
         HookCommand::PreStop { timeout } => repeat(timeout, || cluster::drain(String::new(), true, config)),
         HookCommand::PreUpgrade { cores } => may_be_upgraded(&cores, config),
     }
+}
+
+/// Kubernetes leaves `$(NAME_SERVICE_HOST)` as it is while there is no such Service. Argo CD runs the hook of upgrades
+/// before the first installation, too.
+fn service_exists() -> bool {
+    !std::env::var("HERONRY_ADMIN__LISTEN").is_ok_and(|address| address.contains("_SERVICE_HOST)"))
 }
 
 /// Tries until it succeeds, is refused, or the time is over.
@@ -73,10 +85,14 @@ fn may_be_upgraded(cores: &[String], config: &Config) -> Result<(), Failure> {
     };
     let sentence = match status.nodes.iter().find(is_removed) {
         Some(ClusterNode { address, .. }) => {
-            format!("the upgrade removes {address}, which has not left: run `heronry cluster drain --wait {address}` first")
+            format!(
+                "the upgrade removes {address}, which has not left: run `heronry cluster drain --wait {address}` first"
+            )
         }
         None if status.health() == Health::Healthy => return Ok(()),
-        None => "the cluster is degraded: upgrade when it is healthy, or leave this check out (Helm: --set upgradeCheck=false)".to_owned(),
+        None => {
+            "the cluster is degraded: upgrade when it is healthy, or leave this check out (Helm: --no-hooks)".to_owned()
+        }
     };
     Err(Failure::new(failure::DEGRADED, sentence))
 }

@@ -170,7 +170,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::SelfTest(args) => self_test::run(&args, &config()?)?,
         Command::DebugBundle(args) => bundle::run(&args, &config()?)?,
         Command::Context(command) => context::run(command, flags)?,
-        Command::Hook(command) => hook::run(command, &flags.load()?.config)?,
+        Command::Hook(command) => hook::run(command, || Ok(flags.load()?.config))?,
         Command::Log(args) => operate::log(args, &config()?)?,
         Command::Stop => operate::stop(&config()?)?,
         Command::Probe(args) => probe::run(&args, &config()?)?,

@@ -9,6 +9,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
   {{- include "heronry.podSecurity" . | nindent 2 }}
+  {{- include "heronry.helperHosts" . | nindent 2 }}
   restartPolicy: Never
   containers:
     - name: test
