@@ -7,7 +7,7 @@ package=node/tests/interop/package.json
 cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
 modules=$cache/npm-$(sha256sum "$package" | cut -c 1-12)
 if [ ! -f "$modules/complete" ]; then
-  command -v npm >/dev/null || { echo "heronry: npm is needed for the tests with xmpp.js: install Node.js 20 or newer" >&2; exit 1; }
+  command -v npm >/dev/null || { echo "heronry: npm is needed for the tests with xmpp.js: tools/setup.sh tests installs it" >&2; exit 1; }
   mkdir -p "$cache"
   exec 9>"$modules.lock"
   flock 9

@@ -18,10 +18,13 @@ needed=(g++ make curl ca-certificates clang libclang-dev)
 [ "${1:-}" != tests ] || needed+=(biboumi)
 # For the interoperability tests, and for those that cut wires and freeze disks.
 [ "${1:-}" != tests ] || needed+=(chromium iproute2 nftables e2fsprogs)
-# For the linters, which tests run too.
-[ -z "${1:-}" ] || needed+=(python3-venv shellcheck)
-# For the image.
-[ "${1:-}" != tests ] || needed+=(buildah)
+# For the linters, which tests run too. Node.js from elsewhere comes with npm, and Debian's packages would remove it.
+[ -z "${1:-}" ] || needed+=(git python3-venv shellcheck)
+[ -z "${1:-}" ] || command -v npm >/dev/null || needed+=(nodejs npm)
+# For the image and the Debian package.
+[ "${1:-}" != tests ] || needed+=(buildah debootstrap dpkg-dev)
+# Signals for processes, and the clock of the day on which released data was made.
+[ "${1:-}" != tests ] || needed+=(procps libfaketime)
 # Clients of the gateways, and the counter of instructions.
 [ "${1:-}" != tests ] || needed+=(mosquitto-clients libcoap3-bin libxml2-utils valgrind)
 # Reads the log with the filter of the manual.
@@ -43,8 +46,8 @@ if command -v dpkg-query >/dev/null; then
     if [[ " ${missing[*]} " = *" biboumi "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now biboumi; fi
     if [[ " ${missing[*]} " = *" fail2ban "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now fail2ban; fi
   fi
-  # Other servers and a signed DNS, for the tests of bridges and federation.
-  [ "${1:-}" != tests ] || tools/install-servers.sh mosquitto prosody lua-unbound ejabberd unbound ldnsutils openssl
+  # Other servers and a signed DNS, for the tests of federation, bridges and metrics.
+  [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl mosquitto prometheus
 else
   for program in g++ make curl clang; do
     command -v "$program" >/dev/null || { say "not a Debian system: install what gives '$program', and libclang"; exit 1; }
@@ -63,4 +66,8 @@ found=$("$cargo" --version | awk '{print $2}')
 if [ "$(printf '%s\n' "$wanted" "$found" | sort -V | head -n 1)" != "$wanted" ]; then
   say "Rust $wanted or newer is needed, $cargo is $found: run 'rustup update stable'"
   exit 1
+fi
+if [ -n "${1:-}" ] && ! { "$cargo" fmt --version && "$cargo" clippy --version; } >/dev/null 2>&1; then
+  say "installing rustfmt and clippy"
+  PATH=$PATH:$HOME/.cargo/bin rustup component add rustfmt clippy >&2
 fi

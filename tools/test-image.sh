@@ -36,7 +36,7 @@ fi
 
 # Debian's smallest system, under the name that the Dockerfile knows.
 release=$(sed -n 's/^ARG DEBIAN=//p' Dockerfile)
-base=$(tools/debian-base.sh "$release") || { say "there is no Debian to make an image of, so the image is not tested"; exit 0; }
+base=$(tools/debian-base.sh "$release")
 mkdir "$work/base"
 ln "$base" "$work/base/base.tar" 2>/dev/null || cp "$base" "$work/base/base.tar"
 printf 'FROM scratch\nADD base.tar /\n' >"$work/base/Dockerfile"

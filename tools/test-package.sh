@@ -14,7 +14,7 @@ finish() {
   rm -rf "$work"
 }
 trap finish EXIT
-base=$(tools/debian-base.sh bookworm) || { say "there is no Debian to install the package in, so it is not tested"; exit 0; }
+base=$(tools/debian-base.sh bookworm)
 mkdir "$root"
 tar -C "$root" -xf "$base"
 mkdir -p "$root/dev"

@@ -1,10 +1,13 @@
 // A device of a stranger, spoken by xmpp.js, and a cable that can be cut: what the checks of this directory are made of.
 
 import assert from "node:assert/strict";
+import { webcrypto } from "node:crypto";
 import net from "node:net";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
+
+globalThis.crypto ??= webcrypto; // xmpp.js wants it, and Node.js 18 lacks it
 
 export const PATIENCE = 20_000; // milliseconds for anything that has to happen
 

@@ -48,7 +48,7 @@ fn files_are_uploaded_served_safely_and_expire() {
 
 #[test]
 fn files_and_web_sessions_outlive_their_nodes() {
-    checks("clustered.py", 3);
+    checks("clustered.py", 4);
 }
 
 #[test]

@@ -150,6 +150,6 @@ def run(names: dict[str, Any]) -> None:
             print("ok", name, flush=True)
 
 
-def tool(name: str) -> str:
+def tool(name: str, *arguments: str) -> str:
     """What an installer in tools/ prints: the place of what it has installed."""
-    return subprocess.check_output([Path(__file__).parents[4] / "tools" / name], text=True).strip()
+    return subprocess.check_output([Path(__file__).parents[4] / "tools" / name, *arguments], text=True).strip()
