@@ -1,15 +1,45 @@
-//! All nodes are restarted, one after another, with the program that comes after this one.
+//! Rolling upgrade: all nodes are restarted, one after another, with the next program, while XMPP and MQTT devices talk.
+//!
+//! `HERON_OLD` names the program of the last release, from which the nodes come to this one (`make test-upgrade`).
+//! Without it they go from this program to one that claims the next feature level.
 
-use crate::fleet::{CORES, EDGES, Fleet, SHARDS, until};
+use crate::{
+    fleet::{CORES, EDGES, Fleet, SHARDS, until},
+    gateways::mqtt::{self, Flow},
+};
 
-/// A build with debug assertions says of itself what this names.
-const NEXT: [&str; 2] = ["env", "NEXT_HERONRY_FEATURE_LEVEL=11"];
+/// What starts a node before and after its upgrade, as [`Place::through`](crate::process::Place::through) takes it.
+fn starters() -> [Vec<String>; 2] {
+    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+    match std::env::var("HERON_OLD") {
+        // The shell drops this program from the command line.
+        Ok(old) => [words(&["sh", "-c", r#"shift; exec "$0" "$@""#, &old]), Vec::new()],
+        // A build with debug assertions says of itself what this names.
+        Err(_) => [Vec::new(), words(&["env", "NEXT_HERONRY_FEATURE_LEVEL=11"])],
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
-    let mut fleet = Fleet::start();
+    let [old, new] = starters();
+    let mut places: Vec<_> = (0..CORES + EDGES).map(|_| mqtt::place()).collect();
+    for place in &mut places {
+        place.through.clone_from(&old);
+    }
+    let mut fleet = Fleet::start_at(places);
+    let level = fleet.status()["feature_level"].as_u64().unwrap();
+    let upgrade = |fleet: &mut Fleet, node: usize| {
+        fleet.end(node, "TERM").ok();
+        fleet.nodes[node].place.through.clone_from(&new);
+        fleet.restart(node);
+        until("it says that it knows more", || {
+            fleet.member(node)["feature_level"] == level + 1
+        });
+    };
     let load = fleet.load(16).await;
+    let mut flow = Flow::start(&fleet, "mqtt_roaming.py", &["d0", "d1", "d2", "d3"]);
     load.goes_on(20).await;
+    flow.goes_on();
     for core in 0..CORES {
         load.longest();
         upgrade(&mut fleet, core);
@@ -17,6 +47,7 @@ async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
         fleet.holds(core, SHARDS);
         fleet.are_healthy(&[core, CORES]);
         load.catches_up().await;
+        flow.goes_on();
         eprintln!("core {core} upgraded: the longest wait was {:?}", load.longest());
     }
     assert_eq!(load.seen().lost, 0, "no edge was restarted yet");
@@ -27,24 +58,19 @@ async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
     for edge in CORES..CORES + EDGES {
         upgrade(&mut fleet, edge);
         load.catches_up().await;
+        flow.goes_on();
         eprintln!("edge {edge} upgraded: the longest wait was {:?}", load.longest());
     }
-    assert_eq!(fleet.status()["feature_level"], 10, "nobody has asked for more");
+    assert_eq!(fleet.status()["feature_level"], level, "nobody has asked for more");
     let raised = fleet.run(&["cluster", "upgrade"]).stdout;
-    assert!(raised.ends_with("at feature level 10, and is at 11 now\n"), "{raised}");
-    until("it is known", || fleet.status()["feature_level"] == 11);
+    let expected = format!("at feature level {level}, and is at {} now\n", level + 1);
+    assert!(raised.ends_with(&expected), "{raised}");
+    until("it is known", || fleet.status()["feature_level"] == level + 1);
     load.goes_on(10).await;
+    flow.goes_on();
+    flow.judge();
     let (seen, _) = load.judge().await;
     // Half of the devices were at the first, and all at the other when its turn came.
     assert_eq!((seen.lost, seen.resumed, seen.begun_anew), (24, 24, 0), "{seen:?}");
     assert_eq!(seen.refused, 0, "{seen:?}");
-}
-
-fn upgrade(fleet: &mut Fleet, node: usize) {
-    fleet.end(node, "TERM").ok();
-    fleet.nodes[node].place.through = NEXT.map(str::to_owned).to_vec();
-    fleet.restart(node);
-    until("it says that it knows more", || {
-        fleet.member(node)["feature_level"] == 11
-    });
 }

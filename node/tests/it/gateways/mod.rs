@@ -5,7 +5,7 @@ mod coap;
 mod devices;
 mod http;
 mod m2m;
-mod mqtt;
+pub(crate) mod mqtt;
 mod omi;
 mod smallest;
 

@@ -4,10 +4,10 @@ mod devices;
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
+    io::{BufRead as _, BufReader, Lines, Read as _, Write as _},
     net::TcpStream,
     path::Path,
-    process::{Command, Stdio},
+    process::{Child, ChildStdout, Command, Stdio},
 };
 
 use heronry_mqtt::{Connect, Framer, Packet, Reason, Version};
@@ -25,7 +25,7 @@ const INTEROP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop");
 const CERTIFICATE: &str = "tls/self-signed.pem";
 
 /// A place with all four listeners.
-fn place() -> Place {
+pub(crate) fn place() -> Place {
     let mut place = Place::new();
     for (suffix, port) in [
         ("", 1883),
@@ -66,6 +66,38 @@ fn script(interpreter: &str, name: &str, place: &Place) -> Command {
 fn checks(script: &mut Command) -> usize {
     let said = ended(script.output().unwrap()).ok().stdout;
     said.lines().filter(|line| line.starts_with("ok ")).count()
+}
+
+/// A script that keeps MQTT messages flowing through the edges of a fleet; killed when dropped.
+pub(crate) struct Flow(Child, Lines<BufReader<ChildStdout>>);
+
+impl Flow {
+    /// Starts a script with these accounts, which must exist.
+    pub(crate) fn start(fleet: &Fleet, name: &str, users: &[&str]) -> Self {
+        let mut load = script(&python(), name, &fleet.nodes[CORES].place);
+        load.arg(fleet.nodes[CORES + 1].place.ip.to_string()).args(users);
+        let mut load = load.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let answers = BufReader::new(load.stdout.take().unwrap()).lines();
+        Self(load, answers)
+    }
+
+    /// Waits until every subscriber has got messages that are published after this call.
+    pub(crate) fn goes_on(&mut self) {
+        writeln!(self.0.stdin.as_mut().unwrap()).unwrap();
+        assert_eq!(self.1.next().unwrap().unwrap(), "flowing");
+    }
+
+    /// Ends the load, and fails when the script misses a message.
+    pub(crate) fn judge(mut self) {
+        assert!(self.0.wait().unwrap().success());
+    }
+}
+
+impl Drop for Flow {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 /// A connection that sends any bytes.
@@ -255,24 +287,17 @@ fn cores_are_killed_under_load_and_no_message_is_lost_or_repeated() {
     let users = ["juliet", "romeo", "nurse", "tybalt"];
     let mut fleet = Fleet::start_at((0..CORES + EDGES).map(|_| place()).collect());
     add_users(&fleet.nodes[CORES].place, &users);
-    let mut load = script(&python(), "mqtt_load.py", &fleet.nodes[CORES].place);
-    load.arg(fleet.nodes[CORES + 1].place.ip.to_string()).args(users);
-    let mut load = load.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let mut answers = BufReader::new(load.stdout.take().unwrap()).lines();
-    let mut flows = || {
-        writeln!(load.stdin.as_mut().unwrap()).unwrap();
-        assert_eq!(answers.next().unwrap().unwrap(), "flowing");
-    };
-    flows();
+    let mut flow = Flow::start(&fleet, "mqtt_load.py", &users);
+    flow.goes_on();
     for core in 0..CORES {
         fleet.leads(core);
         fleet.end(core, "KILL");
-        flows();
+        flow.goes_on();
         if core + 1 < CORES {
             fleet.restart(core);
             fleet.holds(core, SHARDS);
             fleet.are_healthy(&[0, 1, 2]);
         }
     }
-    assert!(load.wait().unwrap().success());
+    flow.judge();
 }
