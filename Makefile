@@ -3,7 +3,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions deny docs clean
-.PHONY: check lint clippy test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
+.PHONY: test-quick test-upgrade test-kubernetes
+.PHONY: check lint clippy rustdoc test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
 
@@ -29,8 +30,11 @@ help:
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
 	@echo 'make test     formatting, lints, licences, and every test'
+	@echo 'make test-quick  the Rust tests that need no other process'
+	@echo 'make test-upgrade  a cluster of the last release is upgraded under load (OLD=PATH names its program, else it is built)'
+	@echo 'make test-kubernetes  the chart at a real API server, scheduler and controller manager'
 	@echo 'make test-install  cargo install into a folder outside of the checkout, and try the result'
-	@echo 'make check    formatting and lints only'
+	@echo 'make check    formatting, lints and links of doc comments only'
 	@echo 'make docs     write the pages that the program generates'
 	@echo 'make deny     check licences and sources of dependencies, installing cargo-deny first'
 
@@ -94,14 +98,13 @@ fuzz: setup
 # Downloads and most tests leave the processors idle, so compilers run beside them.
 test: setup_for := tests
 test: setup
-	@tools/prometheus.sh
 	@tools/beside.sh '$(MAKE) test-clients test-operations-tools' '$(MAKE) lint test-build'
-	@tools/beside.sh 'chrt --idle 0 $(MAKE) clippy test-doc' '$(MAKE) test-built test-measuring test-operations'
+	@tools/beside.sh 'chrt --idle 0 $(MAKE) clippy rustdoc test-doc' '$(MAKE) test-built test-measuring test-operations'
 	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
 	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
 
 check: setup_for := lints
-check: setup lint clippy
+check: setup lint clippy rustdoc
 
 lint:
 	@cargo fmt --all --check
@@ -110,11 +113,31 @@ lint:
 clippy:
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 
+# With the examples, dependencies have the features that they have for clippy, and are not checked again.
+rustdoc:
+	@export RUSTDOCFLAGS='-D warnings'; $(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --quiet
+
+# The profile `quick` of .config/nextest.toml selects them.
+test-quick: setup
+	@tools/nextest.sh
+	@$(CARGO) nextest run --workspace --profile quick
+
+# The same selection of packages as in test-rust, so that nothing is compiled again.
+test-upgrade: setup
+	@tools/nextest.sh
+	@HERON_OLD=$(if $(OLD),$$(realpath -e '$(OLD)'),$$(tools/released.sh)); export HERON_OLD; \
+	  $(CARGO) nextest run --workspace --no-capture -E 'package(heronry-node) & test(/^faults::rolling::/)'
+
+test-kubernetes: setup_for := lints
+test-kubernetes: setup
+	@tools/test-chart.sh cluster
+
 test-rust: test-clients test-build test-built test-doc
 
 test-clients:
 	@tools/venv.sh >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/acme-requirements.txt >/dev/null
+	@tools/venv.sh node/tests/interop/web/s3-requirements.txt >/dev/null
 	@tools/npm.sh >/dev/null
 	@tools/prometheus.sh
 
@@ -130,11 +153,9 @@ test-built:
 test-doc:
 	@$(CARGO) test --workspace --doc --quiet
 
-# What cannot be fetched is reported by the test that needs it.
 test-operations-tools:
 	@tools/chart/setup.sh >/dev/null
-	@tools/minio.sh >/dev/null || true
-	@[ "$$(id -u)" != 0 ] || tools/debian-base.sh bookworm >/dev/null || true
+	@[ "$$(id -u)" != 0 ] || tools/debian-base.sh bookworm >/dev/null
 
 # Small runs of bench, million and scale-out.
 test-measuring:
