@@ -42,7 +42,9 @@ class Site:
 
     def install(self, values: str = "", *flags: str, chart: Path = CHART, release: str = "heronry") -> None:
         here = [f"{pods}.nodeSelector.site={self.name}" for pods in ("cores", "edges", "gateways.pods")]
-        ours = ",".join([*here, f"cores.volume.storageClass={self.name}", "monitoring.dashboards.enabled=false", values])
+        ours = ",".join(
+            [*here, f"cores.volume.storageClass={self.name}", "monitoring.dashboards.enabled=false", values]
+        )
         helm("install", release, chart, "--namespace", self.name, "--set", ours, *flags)
 
     def upgrade(self, values: str, *flags: str, hooks: bool = False) -> str:
@@ -147,7 +149,9 @@ def check_hooks_run_where_all_hosts_are_tainted(site: Site) -> None:
             site.placed(pod, 1)
             (hook,) = site.pods(pod)
             assert hook["spec"]["nodeName"].startswith(site.name)
-            site.plane.send("PATCH", f"{site.core}/pods/{hook['metadata']['name']}/status", {"status": {"phase": "Succeeded"}})
+            site.plane.send(
+                "PATCH", f"{site.core}/pods/{hook['metadata']['name']}/status", {"status": {"phase": "Succeeded"}}
+            )
             running.result()
 
 
@@ -239,14 +243,18 @@ def check_the_manifest_is_placed_beside_a_tainted_host(site: Site) -> None:
 
 def main() -> None:
     isolate()
-    checks: dict[str, Callable[[Site], None]] = {name: it for name, it in globals().items() if name.startswith("check_")}
+    checks: dict[str, Callable[[Site], None]] = {
+        name: it for name, it in globals().items() if name.startswith("check_")
+    }
     with tempfile.TemporaryDirectory(prefix="heronry-cluster-", ignore_cleanup_errors=True) as directory:
         plane = ControlPlane(Path(directory))
         for number, (name, check) in enumerate(checks.items()):
             if any(part in name for part in sys.argv[1:] or [""]):
                 began = time.monotonic()
                 check(Site(plane, f"site{number}"))
-                print(f"ok {time.monotonic() - began:5.1f} s  {name.removeprefix('check_').replace('_', ' ')}", flush=True)
+                print(
+                    f"ok {time.monotonic() - began:5.1f} s  {name.removeprefix('check_').replace('_', ' ')}", flush=True
+                )
 
 
 if __name__ == "__main__":

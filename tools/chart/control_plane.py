@@ -1,4 +1,4 @@
-"""Kubernetes' control plane: etcd, API server, scheduler and controller manager. Hosts are objects only; no pod runs."""
+"""Kubernetes' control plane: etcd, API server, scheduler and controller manager. Hosts are objects; no pod runs."""
 
 import json
 import os
@@ -26,7 +26,9 @@ class ControlPlane:
         subprocess.run(["openssl", "genrsa", "-out", root / "accounts.key", "2048"], check=True, capture_output=True)
         (root / "tokens.csv").write_text(f"{self.token},admin,1,system:masters\n")
         config = {
-            "clusters": [{"name": "here", "cluster": {"server": SERVER, "certificate-authority": str(self.certificate)}}],
+            "clusters": [
+                {"name": "here", "cluster": {"server": SERVER, "certificate-authority": str(self.certificate)}}
+            ],
             "users": [{"name": "admin", "user": {"token": self.token}}],
             "contexts": [{"name": "here", "context": {"cluster": "here", "user": "admin"}}],
             "current-context": "here",
@@ -34,7 +36,10 @@ class ControlPlane:
         # JSON is YAML.
         (root / "kubeconfig").write_text(json.dumps(config))
         os.environ["KUBECONFIG"] = str(root / "kubeconfig")
-        self.start("etcd", "--unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")
+        self.start(
+            "etcd",
+            "--unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379",
+        )
         self.start(
             "kube-apiserver",
             """--etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1 --advertise-address=127.0.0.1
@@ -65,10 +70,14 @@ class ControlPlane:
         """One request; an error of the server is an OSError with its reason."""
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind}
-        request = urllib.request.Request(SERVER + path, json.dumps(body).encode() if body else None, headers, method=method)
+        request = urllib.request.Request(
+            SERVER + path, json.dumps(body).encode() if body else None, headers, method=method
+        )
         tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.certificate))
         try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=PATIENCE) as answer:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(
+                request, timeout=PATIENCE
+            ) as answer:
                 return bytes(answer.read())
         except urllib.error.HTTPError as error:
             raise OSError(f"{method} {path}: {error.read().decode()}") from error

@@ -1,7 +1,7 @@
 """Load for a cluster whose nodes restart: paho clients with persistent sessions publish numbers with QoS 1.
 
-The edges are at MQTT_HOST and at the address in the first argument; a client that loses one goes to the other. The other
-arguments are accounts. Each line of input is answered with "flowing" once every subscriber has got all that was
+The edges are at MQTT_HOST and at the address in the first argument; a client that loses one goes to the other. The
+other arguments are accounts. Each line of input is answered with "flowing" once every subscriber has got all that was
 published before it, and more. When the input ends, every number must have been acknowledged and have arrived, also at
 a subscriber that was away all the time.
 """
