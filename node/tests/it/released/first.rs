@@ -1,20 +1,17 @@
-//! Promises to users of the first released version (commit 6985679): what was made for it works. `node/tests/released` has what they made.
+//! The first released version, commit 6985679.
 
-use std::{collections::BTreeSet, path::Path, process::Command};
+use std::collections::BTreeSet;
 
 use heronry_client::{
     Client, Event, Events, Options, Password, Request, Server, Tls, Trust, jid::BareJid, xml::Element,
 };
 use tokio::time::timeout;
 
+use super::{released, unpack};
 use crate::{
     guide, load,
     process::{PATIENCE, Place},
 };
-
-fn released(file: &str) -> std::path::PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(file)
-}
 
 async fn log_in(place: &Place, name: &str) -> (Client, Events) {
     let account = BareJid::parse(&format!("{name}@localhost")).unwrap();
@@ -33,15 +30,7 @@ async fn answered(client: &Client, request: Request) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_opens_with_all_that_was_in_it() {
     let place = Place::new();
-    std::fs::create_dir_all(place.data()).unwrap();
-    let unpacked = Command::new("tar")
-        .arg("-xzf")
-        .arg(released("data.tar.gz"))
-        .arg("--strip-components=1")
-        .arg("-C")
-        .arg(place.data())
-        .status();
-    assert!(unpacked.unwrap().success());
+    unpack("data.tar.gz", &place.data());
     let _broker = place.start();
     let users = place.run(&["user", "list"]).ok().stdout;
     assert_eq!(

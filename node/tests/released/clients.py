@@ -1,0 +1,283 @@
+"""What record.py and use.py share: namespaces, the broker's settings, and XMPP, MQTT and HTTP clients."""
+
+import base64
+import hashlib
+import json
+import os
+import re
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+from typing import Any, Self
+from urllib.request import ProxyHandler, Request, build_opener
+from xml.etree.ElementTree import Element, XMLPullParser, tostring
+
+HERE = Path(__file__).parent
+sys.path.append(str(HERE.parent / "interop/web"))
+
+from nodes import PASSWORD, PATIENCE, Bench, Node, run, until  # noqa: E402
+from streams import Tcp  # noqa: E402
+
+__all__ = ["PASSWORD", "PATIENCE", "Bench", "Node", "run", "until"]
+
+HOST = "127.0.0.1"
+MQTT_PORT, API_PORT, COMPONENT_PORT, WEBHOOK_PORT = 1883, 8080, 5347, 8090
+# `heronry config show` leaves them out.
+SECRETS = ["gateway.secret=a-secret-of-the-tests-only", "component.secrets=bots.localhost=wherefore"]
+PUBSUB, THINGS, ROOM = "pubsub.localhost", "things.localhost", "hall@conference.localhost"
+PROTOCOL = "http://jabber.org/protocol"
+
+
+def isolate() -> None:
+    """Runs this program again in namespaces with loopback only: stored addresses stay valid, and ports are free."""
+    if os.getpid() != 1:
+        as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
+        namespaces = ["--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
+        os.execvp("unshare", ["unshare", *as_root, *namespaces, *sys.orig_argv, "--host", HOST])
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["mount", "--bind", HERE / "resolv.conf", "/etc/resolv.conf"], check=True)
+
+
+def silence_dns(bench: Bench) -> None:
+    """A name server that never answers, so that stanzas for other servers wait."""
+    bench.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, 53))
+
+
+def form(fields: dict[str, Any]) -> str:
+    """A submitted data form; a list is several values."""
+    values = {var: value if isinstance(value, list) else [value] for var, value in fields.items()}
+    texts = {var: "".join(f"<value>{value}</value>" for value in each) for var, each in values.items()}
+    inner = "".join(f"<field var='{var}'>{text}</field>" for var, text in texts.items())
+    return f"<x xmlns='jabber:x:data' type='submit'>{inner}</x>"
+
+
+def pubsub(payload: str) -> str:
+    return f"<pubsub xmlns='{PROTOCOL}/pubsub'>{payload}</pubsub>"
+
+
+def command(node: str, fields: dict[str, Any] | None) -> str:
+    return f"<command xmlns='{PROTOCOL}/commands' node='{node}'>{form(fields) if fields else ''}</command>"
+
+
+def text_of(element: Element) -> str:
+    """XML without prefixes and namespaces, and with single quotes, to be searched."""
+    text = re.sub(r' xmlns:\w+="[^"]*"|(?<=[</])ns\d+:', "", tostring(element, encoding="unicode"))
+    return text.replace('"', "'")
+
+
+class Xmpp(Tcp):
+    """A stream that keeps what has come until a check asks for it."""
+
+    def __init__(self, node: Node) -> None:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        # The broker's clock is not this program's.
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        plain = socket.create_connection(node.address("edge.c2s_tls"), PATIENCE)
+        self.socket = node.bench.enter_context(tls.wrap_socket(plain))
+        self.heard: list[str] = []
+        self.asked = 0
+
+    def available(self, user: str, payload: str = "") -> Self:
+        self.log_in(user).send(f"<presence>{payload}</presence>")
+        return self.settled()
+
+    def settled(self) -> Self:
+        """Returns when the account has done all that was sent before."""
+        self.get("", "<ping xmlns='urn:xmpp:ping'/>")
+        return self
+
+    def hear(self, *parts: str) -> str:
+        """The first element that has all these parts, which may have come before."""
+        while not (found := [text for text in self.heard if all(part in text for part in parts)]):
+            try:
+                self.heard.append(text_of(self.receive()))
+            except TimeoutError as error:
+                raise AssertionError(f"{parts} is not among {[text[:600] for text in self.heard]}") from error
+        self.heard.remove(found[0])
+        return found[0]
+
+    def request(self, kind: str, to: str, payload: str, sender: str = "") -> str:
+        self.asked += 1
+        addresses = "".join(f" {name}='{jid}'" for name, jid in (("to", to), ("from", sender)) if jid)
+        return f"<iq type='{kind}' id='q{self.asked}'{addresses}>{payload}</iq>"
+
+    def ask(self, kind: str, to: str, payload: str, sender: str = "") -> str:
+        """The answer to a request, also if it is an error."""
+        self.send(self.request(kind, to, payload, sender))
+        return self.hear("<iq ", f"id='q{self.asked}'")
+
+    def get(self, to: str, payload: str) -> str:
+        return has(self.ask("get", to, payload), "type='result'")
+
+    def set(self, to: str, payload: str, sender: str = "") -> str:
+        answer = self.ask("set", to, payload, sender)
+        assert "<error" not in answer, (payload, answer)
+        return answer
+
+    def set_all(self, to: str, payloads: list[str]) -> None:
+        """Many requests, a hundred at a time."""
+        for at in range(0, len(payloads), 100):
+            self.send("".join(self.request("set", to, payload) for payload in payloads[at : at + 100]))
+            for _ in payloads[at : at + 100]:
+                self.hear("<iq ", "type='result'")
+
+    def pubsub(self, payload: str, to: str = PUBSUB, sender: str = "") -> str:
+        return self.set(to, pubsub(payload), sender)
+
+    def create(self, node: str, fields: dict[str, Any] | None = None, to: str = PUBSUB) -> None:
+        self.pubsub(f"<create node='{node}'/><configure>{form(fields or {})}</configure>", to)
+
+    def subscribe(self, node: str, fields: dict[str, Any] | None = None, to: str = PUBSUB) -> str:
+        return self.pubsub(
+            f"<subscribe node='{node}' jid='{self.jid.split('/')[0]}'/><options>{form(fields or {})}</options>", to
+        )
+
+    def publish(self, node: str, value: object, to: str = PUBSUB) -> None:
+        self.pubsub(f"<publish node='{node}'><item><v xmlns='urn:example' celsius='{value}'/></item></publish>", to)
+
+    def command(self, to: str, node: str, fields: dict[str, Any] | None = None) -> str:
+        return self.set(to, command(node, fields))
+
+    def chat(self, to: str, text: str, kind: str = "chat") -> None:
+        self.send(f"<message to='{to}' type='{kind}'><body>{text}</body></message>")
+        self.settled()
+
+    def enter(self, nick: str, room: str = ROOM) -> str:
+        """The own presence in a room."""
+        self.send(f"<presence to='{room}/{nick}'><x xmlns='{PROTOCOL}/muc'/></presence>")
+        return self.hear("<presence ", f"from='{room}/{nick}'")
+
+    def enter_at_once(self, mechanism: str, response: bytes, extension: str) -> str:
+        """The answer to a login by XEP-0388."""
+        self.features()
+        inner = f"<initial-response>{base64.b64encode(response).decode()}</initial-response>"
+        inner += f"<user-agent id='d4565fa7-4d72-4749-b3d3-740edbf87770'/>{extension}"
+        self.send(f"<authenticate xmlns='urn:xmpp:sasl:2' mechanism='{mechanism}'>{inner}</authenticate>")
+        return text_of(self.receive())
+
+    def leave(self) -> None:
+        self.send("</stream:stream>")
+        while self.socket.recv(65536):
+            pass
+
+
+class Component(Xmpp):
+    """The component bots.localhost (XEP-0114)."""
+
+    def __init__(self, bench: Bench) -> None:
+        self.socket = bench.enter_context(socket.create_connection((HOST, COMPONENT_PORT), PATIENCE))
+        self.heard, self.asked = [], 0
+        namespaces = "xmlns='jabber:component:accept' xmlns:stream='http://etherx.jabber.org/streams'"
+        self.send(f"<stream:stream {namespaces} to='bots.localhost'>")
+        header = self.socket.recv(65536)
+        self.parser, self.depth = XMLPullParser(["start", "end"]), 0
+        self.parser.feed(header)
+        proof = hashlib.sha1((attribute(header.decode().replace('"', "'"), "id") + PASSWORD).encode()).hexdigest()
+        self.send(f"<handshake>{proof}</handshake>")
+        self.hear("<handshake")
+
+
+def string(text: str | bytes) -> bytes:
+    data = text.encode() if isinstance(text, str) else text
+    return struct.pack(">H", len(data)) + data
+
+
+def sized(data: bytes) -> bytes:
+    """After its length as a Variable Byte Integer (MQTT 5 §1.5.5)."""
+    length, left = b"", len(data)
+    while left > 127:
+        length, left = length + bytes([left & 127 | 128]), left >> 7
+    return length + bytes([left]) + data
+
+
+class Mqtt:
+    """An MQTT 5 client whose session lasts 30 days. It acknowledges only what it is told to, unlike libraries."""
+
+    PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = 0x30, 0x40, 0x50, 0x62, 0x70
+
+    def __init__(self, bench: Bench, client: str, user: str = "juliet", will: str = "", delay: int = 0) -> None:
+        """`will` is the topic of a retained will, which waits `delay` seconds."""
+        self.socket = bench.enter_context(socket.create_connection((HOST, MQTT_PORT), PATIENCE))
+        self.input = self.socket.makefile("rb")
+        last = sized(struct.pack(">BI", 0x18, delay)) + string(will) + string("gone") if will else b""
+        head = string("MQTT") + bytes([5, 0xEC if will else 0xC0, 0, 0]) + sized(struct.pack(">BI", 0x11, 30 * 86400))
+        self.send(0x10, head + string(client) + last + string(user) + string(PASSWORD))
+        answer = self.expect(0x20)
+        assert answer[1] == 0, answer
+        self.session_present = answer[0] == 1
+
+    def send(self, first: int, body: bytes = b"") -> None:
+        self.socket.sendall(bytes([first]) + sized(body))
+
+    def expect(self, kind: int) -> bytes:
+        """The rest of the next packet, which must be of this kind."""
+        (first,), length, shift = self.input.read(1), 0, 0
+        while (byte := self.input.read(1)[0]) > 127:
+            length, shift = length | (byte & 127) << shift, shift + 7
+        body = self.input.read(length | byte << shift)
+        assert first >> 4 == kind >> 4, (hex(first), body[:200])
+        return body
+
+    def subscribe(self, topic: str, qos: int = 1) -> Self:
+        self.send(0x82, b"\0\1\0" + string(topic) + bytes([qos]))
+        assert self.expect(0x90)[-1] == qos
+        return self
+
+    def offer(
+        self, topic: str, payload: str, qos: int = 1, retain: bool = False, properties: bytes = b"", identifier: int = 7
+    ) -> None:
+        rest = identifier.to_bytes(2) + sized(properties) + payload.encode()
+        self.send(self.PUBLISH | qos << 1 | retain, string(topic) + rest)
+
+    def publish(self, topic: str, payload: str, qos: int = 1, **options: Any) -> None:
+        """Returns with PUBACK or PUBREC."""
+        self.offer(topic, payload, qos, **options)
+        assert self.expect(self.PUBACK if qos == 1 else self.PUBREC)[2:3] < b"\x80"
+
+    def message(self) -> tuple[str, str]:
+        """Topic and payload of the next message, which has QoS 1 or 2; `identifier` and `properties` have the rest."""
+        body = self.expect(self.PUBLISH)
+        end = 2 + int.from_bytes(body[:2])
+        self.identifier, self.properties = body[end : end + 2], body[end + 3 : end + 3 + body[end + 2]]
+        return body[2:end].decode(), body[end + 3 + len(self.properties) :].decode()
+
+    def leave(self, with_will: bool = False) -> None:
+        self.send(0xE0, b"\4" if with_will else b"")
+        self.input.read()
+
+
+def api(method: str, path: str, body: Any = None, token: str = "") -> Any:
+    """A request to the HTTP gateway, by juliet or with a token."""
+    basic = base64.b64encode(f"juliet:{PASSWORD}".encode()).decode()
+    headers = {"Authorization": f"Bearer {token}" if token else f"Basic {basic}", "Content-Type": "application/json"}
+    data = None if body is None else json.dumps(body).encode()
+    request = Request(f"http://{HOST}:{API_PORT}/v1{path}", data, headers, method=method)
+    with build_opener(ProxyHandler({})).open(request, timeout=PATIENCE) as answer:
+        return json.loads(answer.read() or "null")
+
+
+def has(text: str, *parts: str) -> str:
+    """Asserts that a text has all these parts, and returns it."""
+    assert all(part in text for part in parts), (parts, text)
+    return text
+
+
+def attribute(text: str, name: str) -> str:
+    """The first of that name."""
+    return re.findall(f" {name}='(.*?)'", text)[0]
+
+
+def metrics(node: Node) -> dict[str, set[str]]:
+    """Each metric that is served, with its type and every `label=value` of its series."""
+    found, current = defaultdict(set), ""
+    for line in node.http("admin.listen", "GET", "/metrics").body.decode().splitlines():
+        if line.startswith("# TYPE "):
+            current, kind = line.split()[2:]
+            found[current].add(kind)
+        elif not line.startswith("#"):
+            found[current] |= {f"{label}={value}" for label, value in re.findall(r'(\w+)="(.*?)"', line)}
+    return found
