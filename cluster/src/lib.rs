@@ -12,6 +12,10 @@
 //!
 //! All of openraft is below [`mod@group`]; nothing here knows what a row means.
 
+// The first crate that needs it, so that this is the first error.
+#[cfg(not(target_os = "linux"))]
+compile_error!("the Heronry broker needs Linux: elsewhere, run its image (Dockerfile)");
+
 pub mod bans;
 mod blocking;
 pub mod certificate_file;
