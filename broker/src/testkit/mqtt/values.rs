@@ -74,3 +74,24 @@ fn a_deleted_value_is_gone_for_all_readers() {
         );
     }
 }
+
+#[test]
+fn a_stored_message_or_notification_expires_with_its_payload() {
+    let payload = |seconds| format!("<payload xmlns='urn:heronry:payload:0' expiry='{seconds}'>{seconds} s</payload>");
+    let event = |seconds| {
+        let items = format!("<items node='t'><item id='1'>{}</item></items>", payload(seconds));
+        format!("<event xmlns='http://jabber.org/protocol/pubsub#event'>{items}</event>")
+    };
+    let mut world = world();
+    world.stanza("bob", "<presence type='unavailable'/>");
+    for content in [payload(10), event(20), payload(100), event(200)] {
+        world.stanza(
+            "ann",
+            &format!("<message to='bob@example.org' type='chat'>{content}</message>"),
+        );
+    }
+    world.sleep(30);
+    let heard = world.stanza("bob", "<presence/>");
+    let has = |seconds| heard.contains(&format!(">{seconds} s<"));
+    assert_eq!([10, 20, 100, 200].map(has), [false, false, true, true]);
+}

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use crate::stanza::Stanza;
+use crate::xep::pubsub::NS_EVENT;
 use crate::xml::{Element, Limits, are_chars, escaped_text_len};
 
 /// The namespace of `<payload/>`.
@@ -163,10 +164,21 @@ pub fn has_expired(element: &Element, age_micros: u64) -> bool {
     element.is("payload", NS) && expiry.is_some_and(|seconds| seconds.max(1) <= age_micros / 1_000_000)
 }
 
-/// As [`has_expired`], for the payload of a message.
+/// As [`has_expired`], for the payload of a message, or for all items of a notification.
 pub fn message_has_expired(message: &Stanza, age_micros: u64) -> bool {
-    let is_over = |root: Element| root.children().any(|child| has_expired(child, age_micros));
+    let is_over = |root: Element| {
+        root.children().any(|child| has_expired(child, age_micros)) || events_have_expired(&root, age_micros)
+    };
     message.mentions("expiry") && message.root_element().is_ok_and(is_over)
+}
+
+/// Whether an element has elements of notifications, and each of them leads to nothing but expired payloads.
+fn events_have_expired(parent: &Element, age_micros: u64) -> bool {
+    let mut events = parent.children().filter(|child| child.ns() == NS_EVENT).peekable();
+    events.peek().is_some()
+        && events.all(|event| {
+            event.children().any(|child| has_expired(child, age_micros)) || events_have_expired(event, age_micros)
+        })
 }
 
 /// Whether a `<payload/>` deletes its topic's value: it is retained and has neither content nor an `encoding`
