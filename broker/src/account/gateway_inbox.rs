@@ -116,6 +116,9 @@ impl Shard {
         let (account, reads) = (session.full.bare(), session.takes_bare());
         let at = self.stamp(io);
         if !self.store(transaction, &account, stanza, at, io) {
+            if owed.is_none() {
+                self.count_lost_stanza(&account, stanza, io);
+            }
             let full = StanzaError::service_unavailable().with_text("no more messages are kept for this account");
             return self.return_to_sender(transaction, stanza, owed, &full, io);
         }

@@ -5,7 +5,8 @@
 /// Lists, maps and arrays within each other.
 const DEPTH_MAX: usize = 16;
 
-/// Takes the first value off `input`, and returns it as the library may read it; `None` if it is malformed or nested too deeply.
+/// Takes the first value off `input`, and returns it as the library may read it; `None` if it is malformed or nested
+/// too deeply.
 pub(crate) fn first_value(input: &mut &[u8]) -> Option<Vec<u8>> {
     let mut checked = Vec::new();
     copy_value(input, &mut checked, DEPTH_MAX)?;

@@ -36,7 +36,8 @@ pub(crate) fn to_payload(message: Message) -> Result<Payload, Error> {
     Ok(payload)
 }
 
-/// How long a message lasts: the earlier of `ttl` and `absolute-expiry-time` (§3.2.1, §3.2.4). Some clients write 0 for none.
+/// How long a message lasts: the earlier of `ttl` and `absolute-expiry-time` (§3.2.1, §3.2.4). Some clients write 0 for
+/// none.
 pub(crate) fn expiry(message: &Message) -> Option<Duration> {
     let ttl = message
         .header

@@ -155,7 +155,8 @@ impl Transfer {
     }
 }
 
-/// Removes a message that is accepted or rejected. `Some` if it is to come again on this link: whether the attempt has failed.
+/// Removes a message that is accepted or rejected. `Some` if it is to come again on this link: whether the attempt has
+/// failed.
 fn settle(delivery: &Delivery, outcome: &Outcome) -> Option<bool> {
     match outcome {
         Outcome::Accepted(_) | Outcome::Rejected(_) => {

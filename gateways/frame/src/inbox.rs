@@ -1,6 +1,7 @@
 //! Inboxes: an account's messages, which stay in the broker's store until a client has accepted them.
 //!
-//! A gateway holds only copies (`urn:heronry:inbox:0`). So neither a client that leaves nor a process that dies loses one.
+//! A gateway holds only copies (`urn:heronry:inbox:0`). So neither a client that leaves nor a process that dies loses
+//! one.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -23,8 +24,8 @@ const GIVEN_MAX: usize = 4096;
 
 /// The messages of an account, stored ones first.
 ///
-/// A message that is not [accepted](Delivery::accept) comes again in the next inbox. Those that the broker never stores,
-/// such as headlines, come at most once.
+/// A message that is not [accepted](Delivery::accept) comes again in the next inbox. Those that the broker never
+/// stores, such as headlines, come at most once.
 #[derive(Debug)]
 pub struct Inbox {
     /// What comes while the inbox is open.

@@ -1,4 +1,5 @@
-//! Messages in a stream of events, and `/v1/inbox`. Server-sent events have no acknowledgements, so a message is accepted
+//! Messages in a stream of events, and `/v1/inbox`. Server-sent events have no acknowledgements, so a message is
+//! accepted
 //!
 //! - by a request that names its `receipt`,
 //! - by a stream that resumes with its `Last-Event-ID`, or

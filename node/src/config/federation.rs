@@ -43,8 +43,8 @@ pub struct Federation {
     pub dnssec: Option<bool>,
     /// Whether one connection may carry both directions (XEP-0288).
     pub bidirectional: bool,
-    /// Networks that are never connected to, whatever DNS says. With `allow = ["*"]` on the Internet, add `not-public`: loopback, private and
-    /// reserved networks, as for callbacks.
+    /// Networks that are never connected to, whatever DNS says. With `allow = ["*"]` on the Internet, add `not-public`:
+    /// loopback, private and reserved networks, as for callbacks.
     pub blocked_networks: Vec<String>,
 }
 

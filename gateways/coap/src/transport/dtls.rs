@@ -83,7 +83,8 @@ impl Dtls {
         }
     }
 
-    /// Asks the broker for the key, if the datagram names the identity of a handshake. To be called before [`Self::receive`].
+    /// Asks the broker for the key, if the datagram names the identity of a handshake. To be called before
+    /// [`Self::receive`].
     pub(super) async fn look_up_key(&mut self, datagram: &[u8], gateway: &Gateway) {
         if let Some(handshake) = self.handshake.as_mut().filter(|handshake| !handshake.is_looked_up)
             && let Some(identity) = psk_identity(datagram)

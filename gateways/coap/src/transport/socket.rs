@@ -1,4 +1,5 @@
-//! UDP sockets that answer from the address that a request was sent to (RFC 7252 §5.3.2), also when bound to a wildcard.
+//! UDP sockets that answer from the address that a request was sent to (RFC 7252 §5.3.2), also when bound to a
+//! wildcard.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},

@@ -13,7 +13,8 @@ const VALID: [&str; 4] = [
      <msg><Objects/></msg></read><cancel><requestID>7</requestID></cancel></omiEnvelope>",
     "<omiEnvelope version='1.0' ttl='0'><response><result><return returnCode='200'/><requestID>7</requestID></result>\
      </response></omiEnvelope>",
-    "msg=%3ComiEnvelope+version='1.0'+ttl='1e3'><read+interval='5'+msgformat='odf'><msg><Objects/></msg></read></omiEnvelope>",
+    "msg=%3ComiEnvelope+version='1.0'+ttl='1e3'><read+interval='5'+msgformat='odf'>\
+     <msg><Objects/></msg></read></omiEnvelope>",
 ];
 
 /// An envelope that was read can be written, as it is for a device's queue, and read again.
