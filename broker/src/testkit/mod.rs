@@ -32,6 +32,8 @@ mod component_tests;
 #[cfg(test)]
 mod crowd_tests;
 #[cfg(test)]
+mod inbox_tests;
+#[cfg(test)]
 mod lost_sessions_tests;
 #[cfg(test)]
 mod mqtt;

@@ -146,3 +146,19 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     }
     config.limits.federation.check()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn not_public_stands_for_every_network_of_the_callbacks() {
+        let federation = Federation {
+            blocked_networks: vec![NOT_PUBLIC.to_owned(), "192.0.2.0/24".to_owned()],
+            ..Federation::default()
+        };
+        let blocked = federation.blocked_networks();
+        assert_eq!(blocked.len(), heronry_gateway::Callbacks::default().deny.len() + 1);
+        assert!(blocked.contains(&"10.0.0.0/8".parse().unwrap()));
+    }
+}
