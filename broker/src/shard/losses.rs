@@ -49,6 +49,8 @@ pub enum Loss {
     MqttSharedMember,
     /// A message matches more shared subscriptions than one effect can name.
     MqttSharedGroups,
+    /// A topic has become a collection or a redirection while a message with QoS 2 was on its way there.
+    MqttTopicReplaced,
     /// An account stores no more messages.
     StoreFull,
     /// An XMPP session has ended with a message that is not stored.
@@ -87,7 +89,7 @@ struct LossesRow {
 
 impl Loss {
     /// All causes.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::MqttQueueFull,
         Self::MqttMessageExpired,
         Self::MqttTooLarge,
@@ -95,6 +97,7 @@ impl Loss {
         Self::MqttSessionEnded,
         Self::MqttSharedMember,
         Self::MqttSharedGroups,
+        Self::MqttTopicReplaced,
         Self::StoreFull,
         Self::SessionEnded,
         Self::Superseded,
@@ -115,6 +118,7 @@ impl Loss {
             Self::MqttSessionEnded => "mqtt-session-ended",
             Self::MqttSharedMember => "mqtt-shared-member",
             Self::MqttSharedGroups => "mqtt-shared-groups",
+            Self::MqttTopicReplaced => "mqtt-topic-replaced",
             Self::StoreFull => "store-full",
             Self::SessionEnded => "session-ended",
             Self::Superseded => "superseded",
@@ -135,6 +139,7 @@ impl Loss {
             Self::MqttSessionExpired | Self::MqttSharedMember => "limits.mqtt.session_expiry_max",
             Self::MqttSessionEnded => "Session Expiry Interval",
             Self::MqttSharedGroups => "96 KiB of members",
+            Self::MqttTopicReplaced => "the owner of the topic",
             Self::StoreFull => "limits.shard.stored_messages_max, limits.shard.stored_bytes_max",
             Self::SessionEnded => "limits.shard.resume_timeout_max, limits.shard.session_queue_bytes_max",
             Self::Superseded => "heronry#slow_subscribers",

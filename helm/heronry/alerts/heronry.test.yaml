@@ -406,6 +406,7 @@ tests:
       - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-session-expired"}', values: '0x20 1x20'}
       - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-shared-member"}', values: '0x20 1x20'}
       - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-shared-groups"}', values: '0x20 1x20'}
+      - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="mqtt-topic-replaced"}', values: '0x20 1x20'}
       - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="store-full"}', values: '0x20 1x20'}
       - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="federation"}', values: '0x20 1x20'}
       - {series: 'heronry_messages_lost_total{job="bad", instance="1", cause="component"}', values: '0x20 1x20'}
@@ -417,7 +418,7 @@ tests:
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="HeronryMessagesLost", alertstate="firing"})
         eval_time: 28m
-        exp_samples: [{labels: '{job="bad"}', value: 10}]
+        exp_samples: [{labels: '{job="bad"}', value: 11}]
 
   - name: HeronryMessagesDiscarded
     interval: 1m

@@ -355,7 +355,7 @@ groups:
       - alert: HeronryMessagesLost
         expr: |
           sum by (namespace, job, cause) (
-            increase(heronry_messages_lost_total{cause=~"mqtt-queue-full|mqtt-too-large|mqtt-session-expired|mqtt-shared-member|mqtt-shared-groups|store-full|federation|component|callback|items-evicted"}[15m])
+            increase(heronry_messages_lost_total{cause=~"mqtt-queue-full|mqtt-too-large|mqtt-session-expired|mqtt-shared-member|mqtt-shared-groups|mqtt-topic-replaced|store-full|federation|component|callback|items-evicted"}[15m])
           ) > 0
         labels:
           severity: warning

@@ -13,7 +13,7 @@ use crate::mqtt::rows::account_of;
 use crate::mqtt::session::session_id;
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{Evaluation, NodeAddress, Pressure, Refusal, Waiver, attachments};
-use crate::shard::{Event, Io, Output, Shard, Transaction};
+use crate::shard::{Event, Io, Loss, Output, Shard, Transaction};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -241,7 +241,10 @@ impl Shard {
             waiting.retain(|parked| parked.publish.publisher != publish.publisher);
         }
         let waiver = if publish.is_will() { Waiver::Room } else { Waiver::All };
-        self.evaluate_message(transaction, &address, publish, Mode::Accepted(waiver), io);
+        let reason = self.evaluate_message(transaction, &address, publish, Mode::Accepted(waiver), io);
+        if reason.is_error() && !publish.is_will() {
+            self.count_loss(Loss::MqttTopicReplaced, &publish.topic, 1, io);
+        }
     }
 
     /// Publishes a message as an item. *Server busy* says that subscribers are too far behind.
