@@ -174,7 +174,8 @@ impl Shard {
         }
         if losses.logged.len() < LOGGED_MAX && losses.logged.insert((address.into(), loss)) {
             let (cause, bound) = (loss.name(), loss.bound());
-            tracing::warn!(target: "loss", cause, jid = address, messages, bound, "acknowledged messages are lost");
+            let jid = address;
+            tracing::warn!(target: "loss", parent: None, cause, jid, messages, bound, "acknowledged messages are lost");
         }
         let owner = if loss.is_of_session() {
             address

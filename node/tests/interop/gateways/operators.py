@@ -4,12 +4,14 @@ import base64
 import json
 import re
 import socket
+import ssl
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from bench import PASSWORD, PATIENCE, Bench, Node, Receiver, run, until
 from curl import PORT, Api
+from nodes import port
 
 ROOT = Path(__file__).parents[4]
 STREAM = (b"<stream:stream to='localhost' version='1.0' xmlns='jabber:client' "
@@ -166,7 +168,7 @@ def check_bytes_are_published_and_read_as_they_are(bench: Bench) -> None:
 
 
 def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -> None:
-    _, log = logged(bench, "tls.required=false", "limits.rate.enabled=false")
+    node, log = logged(bench, "limits.rate.enabled=false")
     forged = "\n2030-01-01T00:00:00.000000Z  INFO login: login refused address=127.0.0.9"
     forged += " protocol=mqtt reason=not-authorized "
     assert Mqtt(bench, "Juliet", "garage", "wrong", "127.0.0.2").code == 4
@@ -174,7 +176,9 @@ def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -
     Api(bench, "-u", "romeo:wrong", "--interface", "127.0.0.4")(401, "GET", "/v1/topics")
     Api(bench, "--oauth2-bearer", "wrong", "--interface", "127.0.0.5")(401, "GET", "/v1/topics")
     for source, passwords in [("127.0.0.6", ["wrong", PASSWORD]), ("127.0.0.7", ["wrong", "worse"])]:
-        with socket.create_connection((bench.host, 5301), PATIENCE, (source, 0)) as xmpp:
+        plain_socket = socket.create_connection((bench.host, port(0, "edge.c2s_tls")), PATIENCE, (source, 0))
+        tls = ssl.create_default_context(cafile=node.certificate)
+        with tls.wrap_socket(plain_socket, server_hostname="localhost") as xmpp:
             xmpp.sendall(STREAM)
             for password in passwords:
                 plain = base64.b64encode(f"\0romeo\0{password}".encode())
@@ -194,7 +198,7 @@ def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -
     [definition] = re.findall(r"```ini\n(# /etc/fail2ban/filter.d.*?)```", manual, re.S)
     (bench.directory / "heronry.conf").write_text(definition)
     found = subprocess.check_output(["fail2ban-regex", "-o", "ip", log, bench.directory / "heronry.conf"], text=True)
-    assert found.split() == [f"127.0.0.{host}" for host in [2, 3, 4, 5, 7, *[8] * 10, 2]], found
+    assert found.split() == [f"127.0.0.{host}" for host in [2, 3, 4, 5, 7, *[8] * 10, 2]], log.read_text()
 
 
 def check_losses_are_counted_and_logged_once(bench: Bench) -> None:
@@ -209,8 +213,8 @@ def check_losses_are_counted_and_logged_once(bench: Bench) -> None:
     until(lambda: parsed(node, "session", "show", "romeo/away")[0]["lost"] == {"mqtt-queue-full": 3})
     until(lambda: parsed(node, "messages", "juliet")["lost"] == {"callback": 5})
     assert node.metric('heronry_messages_lost_total{cause="mqtt-queue-full"}') == 3
-    lines = [line for line in log.read_text().splitlines() if "WARN loss" in line]
-    assert len(lines) == 2, lines
+    lines = [line for line in log.read_text().splitlines() if " loss: " in line]
+    assert len(lines) == 2, log.read_text()
     assert 'jid="romeo@localhost/away" messages=1 bound="limits.mqtt.queue_bytes_max"' in "".join(lines)
 
     metrics = node.http("admin.listen", "GET", "/metrics").body.decode()
