@@ -56,8 +56,17 @@ impl Catalog {
         Ok((self.follow_all(entries).await?, next))
     }
 
-    pub(super) async fn descendants(&self, path: &str) -> Result<Vec<Resource>> {
-        self.list(&format!("path:{}", prefix(path))).await
+    /// The descendants that have this owner, whose account bounds their number.
+    pub(super) async fn descendants_of(&self, path: &str, owner: &str) -> Result<Vec<Resource>> {
+        let (mut own, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let (page, next) = self.page(path, false, after.as_deref(), SEARCHED_MAX).await?;
+            own.extend(page.into_iter().filter(|below| below.owner == owner));
+            after = next;
+            if after.is_none() {
+                return Ok(own);
+            }
+        }
     }
 
     pub(super) async fn subscriptions(&self, path: &str) -> Result<Vec<Resource>> {

@@ -144,8 +144,8 @@ impl Tree {
             self.session.topic(resource.parent())?.retract(resource.name()).await?;
             return Ok(self.announce(Event::ChildDeleted, resource).await?);
         }
-        let mut doomed = self.catalog.descendants(&resource.path).await?;
-        doomed.retain(|below| below.owner == resource.owner && below.kind != Kind::Subscription);
+        let mut doomed = self.catalog.descendants_of(&resource.path, &resource.owner).await?;
+        doomed.retain(|below| below.kind != Kind::Subscription);
         doomed.insert(0, resource.clone());
         if resource.owner != self.account()
             && doomed

@@ -22,7 +22,7 @@ pub(crate) use self::{
 use self::{catalog::Catalog, resource::split};
 use crate::{Config, Result, Service, not_found, unless};
 
-/// Catalog entries that one change looks at.
+/// Catalog entries that are read at once.
 const SEARCHED_MAX: usize = 10_000;
 /// Resources in one response, and the newest instances of a container that a request looks at.
 pub(crate) const LISTED_MAX: usize = 1000;
