@@ -392,6 +392,7 @@ fn an_administrator_ends_many_clients_in_slices() {
     for (task, counts) in [("disable-user", (1, CROWD)), ("end-user-session", (1, 0))] {
         crowd.heard.clear();
         crowd.say(0, &command(task, &[("accountjids", "fleet@example.org")]));
+        crowd.pass(1, Duration::from_millis(250));
         assert_eq!(
             (crowd.counts(), crowd.times_heard("'completed'/>")),
             (counts, 1),

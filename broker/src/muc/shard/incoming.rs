@@ -29,7 +29,7 @@ const WAITING_MAX: usize = 4096;
 /// Deliveries after which other work of the shard has its turn.
 const DELIVERIES_PER_TURN: usize = 2048;
 
-/// Bytes of the batch that retires dispatches in one tick.
+/// Bytes of the batch that retires dispatches in one slice.
 const RETIRED_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -140,19 +140,21 @@ impl Shard {
         self.perform_ready(io);
     }
 
-    /// Moves the checkpoint past what no client can have missed any more.
-    pub(super) fn retire_incoming(&mut self, io: &mut Io<'_>) {
-        let (mut transaction, mut bytes) = (Transaction::of_shard(), 0);
+    /// Moves the checkpoint past what no client can have missed any more. Says whether there may be more.
+    pub(super) fn retire_incoming(&mut self, transaction: &mut Transaction, io: &Io<'_>) -> bool {
+        let (mut rows, mut bytes) = (0, 0);
         let is_safe = |(since, _): &mut (Duration, Write)| self.alone || io.elapsed.saturating_sub(*since) > KEEP;
-        while bytes < RETIRED_BYTES
-            && let Some((_, write)) = self.rooms.incoming.checkpoint.pop_front_if(is_safe)
-        {
-            bytes += write.size();
+        while rows < super::RETIRED && bytes < RETIRED_BYTES {
+            let Some((_, write)) = self.rooms.incoming.checkpoint.pop_front_if(is_safe) else {
+                return false;
+            };
+            (rows, bytes) = (rows + 1, bytes + write.size());
             transaction.writes.push(write);
         }
-        if bytes > 0 {
-            self.finish(transaction, io);
-        }
+        true
+    }
+
+    pub(super) fn tick_incoming(&mut self, io: &mut Io<'_>) {
         self.rooms.incoming.deliveries = 0;
         if !self.rooms.incoming.waiting.is_empty() {
             // A read may have failed.

@@ -30,7 +30,7 @@ use super::routing::refusal;
 use crate::link::{Forward, SessionId};
 use crate::services::Service;
 use crate::session::Receipt;
-use crate::shard::{Config, Event, Io, Output, SessionIndex, Shard};
+use crate::shard::{Config, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, MessageType, PresenceType, Stanza, StanzaError};
 
@@ -50,6 +50,8 @@ pub(crate) struct Rooms {
 /// What rooms do after a commit.
 #[derive(Debug)]
 pub(crate) enum RoomTask {
+    /// A slice of retired dispatches is committed.
+    Retire,
     /// Deliver the incoming dispatches up to this stamp.
     Deliver(u64),
     /// Do the next slice of this room's sweep.
@@ -57,6 +59,9 @@ pub(crate) enum RoomTask {
     /// Tell this room that a client's session has ended.
     Exit(BareJid, Box<Client>),
 }
+
+/// Incoming and outgoing dispatches that are retired in one slice, each.
+const RETIRED: usize = 512;
 
 /// The room service of each domain.
 pub(crate) struct RoomService;
@@ -130,12 +135,24 @@ impl Shard {
         match task {
             RoomTask::Deliver(committed) => self.deliver_dispatches(committed, io),
             RoomTask::Exit(room, client) => self.exit_room(&room, *client, io),
+            RoomTask::Retire => self.retire_dispatches(io),
             RoomTask::Sweep(room) => self.sweep_room(&room, io),
         }
     }
 
     pub(crate) fn tick_rooms(&mut self, io: &mut Io<'_>) {
-        self.retire_incoming(io);
-        self.retire_outgoing(io);
+        self.retire_dispatches(io);
+        self.tick_incoming(io);
+    }
+
+    /// Removes a slice of the dispatches that are done with; the next follows its commit.
+    fn retire_dispatches(&mut self, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        if self.retire_incoming(&mut transaction, io) | self.retire_outgoing(&mut transaction) {
+            transaction.effects.push(Effect::Room(RoomTask::Retire));
+        }
+        if !transaction.writes.is_empty() {
+            self.finish(transaction, io);
+        }
     }
 }

@@ -13,9 +13,6 @@ use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::stanza::Stanza;
 
-/// Rows that are removed in one tick.
-const RETIRED: usize = 4096;
-
 /// [`Table::RoomOutgoing`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct OutgoingRow {
@@ -112,9 +109,10 @@ impl Shard {
     }
 
     /// Removes dispatches that no outbox refers to. One for a shard without a leader holds up no other.
-    pub(super) fn retire_outgoing(&mut self, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of_shard();
-        for _ in 0..self.rooms.outgoing.len().min(RETIRED) {
+    /// Says whether there may be more.
+    pub(super) fn retire_outgoing(&mut self, transaction: &mut Transaction) -> bool {
+        let before = self.rooms.outgoing.len();
+        for _ in 0..before.min(super::RETIRED) {
             let Some(kept) = self.rooms.outgoing.pop_front() else {
                 break;
             };
@@ -126,9 +124,7 @@ impl Shard {
                 transaction.delete(self.outgoing_key(kept.stamp));
             }
         }
-        if !transaction.writes.is_empty() {
-            self.finish(transaction, io);
-        }
+        before > super::RETIRED && self.rooms.outgoing.len() < before
     }
 
     fn outgoing_key(&self, stamp: u64) -> Key {
