@@ -252,8 +252,11 @@ impl Device {
         element.write_str(&mut text, CLIENT);
         if let Some(id) = element.attr("id").filter(|_| element.name() == "iq") {
             // RFC 6120 §8.3.1, §10.3.3: the address itself, the server for what is none, the account for no address.
-            let to = element.attr("to").map_or(Ok((&self.account).into()), Jid::parse);
-            let to = to.unwrap_or_else(|_| self.account.to_domain().into());
+            let to = match element.attr("to").map(Jid::parse) {
+                Some(Ok(to)) => to,
+                Some(Err(_)) => self.account.to_domain().into(),
+                None => self.account.clone().into(),
+            };
             self.told.get_or_insert_default().asked.insert((id.to_owned(), to));
         }
         if element.ns() == CLIENT {

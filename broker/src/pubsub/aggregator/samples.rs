@@ -59,7 +59,10 @@ fn in_json(json: &Value, field: &str) -> Vec<f64> {
 
 /// The number that a value is, or those of an array.
 fn numbers(value: &Value) -> impl Iterator<Item = f64> {
-    let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    let values = match value {
+        Value::Array(values) => values,
+        one => std::slice::from_ref(one),
+    };
     values.iter().filter_map(|value| match value {
         Value::Number(number) => number.as_f64().filter(is_summable),
         Value::Bool(is) => Some(f64::from(*is)),

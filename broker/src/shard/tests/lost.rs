@@ -90,3 +90,17 @@ fn who_had_lost_its_connection_before_resumes() {
     assert!(heard.contains("<resumed "), "{heard}");
     assert_eq!(times(&heard, ["one"]), [1], "{heard}");
 }
+
+/// Its edge says what a session's presence is.
+#[test]
+fn a_refused_presence_is_not_attached_to_the_next_leader() {
+    let mut broker = Lone::new(|_, _, _| {});
+    broker.add(super::pubsub::account("juliet"));
+    let (juliet, _) = session(&mut broker, &plain("juliet", "juliet"));
+    for refused in ["<presence to='a b@example.org'/>", "<presence type='asleep'/>"] {
+        assert!(broker.say(juliet, refused).contains("type='error'"));
+        broker.fail_over(true);
+        let sessions = broker.shard().sessions.iter();
+        assert_eq!(Vec::from_iter(sessions.map(|(_, session)| session.priority)), [None]);
+    }
+}
