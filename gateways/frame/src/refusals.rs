@@ -36,7 +36,7 @@ pub struct RefusedLogin {
     pub reason: &'static str,
     /// The account or user name that it has named, if any.
     pub account: Box<str>,
-    /// Its MQTT client identifier, if any.
+    /// Its MQTT client identifier or the identity of its pre-shared key, if any.
     pub client: Box<str>,
 }
 

@@ -1,9 +1,9 @@
 //! DTLS 1.2 with pre-shared keys (RFC 7252 §9.1.3.1), by dimpl.
 
-use std::{cell::Cell, mem, panic::AssertUnwindSafe, sync::Arc, time::Instant};
+use std::{cell::Cell, mem, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Instant};
 
 use dimpl::{Output, PskResolver};
-use heronry_gateway::{Credentials, Gateway, Psk, StartError};
+use heronry_gateway::{Credentials, Gateway, Psk, RefusedLogin, StartError};
 
 const HANDSHAKE: u8 = 22;
 const APPLICATION_DATA: u8 = 23;
@@ -69,6 +69,8 @@ struct Association {
     offered: Option<(Vec<u8>, Psk)>,
     /// Not proved until the handshake is complete.
     claimed: Option<Credentials>,
+    /// What is logged if it ends before the client has proved the key of its identity.
+    unproved: Option<Box<RefusedLogin>>,
     connected: bool,
     deadline: Instant,
 }
@@ -85,13 +87,20 @@ impl Dtls {
 
     /// Asks the broker for the key, if the datagram names the identity of a handshake. To be called before
     /// [`Self::receive`].
-    pub(super) async fn look_up_key(&mut self, datagram: &[u8], gateway: &Gateway) {
+    pub(super) async fn look_up_key(&mut self, datagram: &[u8], from: IpAddr, gateway: &Gateway) {
         if let Some(handshake) = self.handshake.as_mut().filter(|handshake| !handshake.is_looked_up)
             && let Some(identity) = psk_identity(datagram)
         {
             handshake.is_looked_up = true;
             let psk = Box::pin(gateway.psk(identity)).await;
             handshake.offered = psk.ok().map(|psk| (identity.into(), psk));
+            // Not the reason of wrong credentials, which leads to bans: the address of a datagram may be forged.
+            let mut login = RefusedLogin::of(from, "gateway", "psk");
+            login.client = identity.into();
+            match handshake.offered {
+                Some(_) => handshake.unproved = Some(Box::new(login)),
+                None => login.log(),
+            }
         }
     }
 
@@ -159,9 +168,18 @@ impl Association {
             is_looked_up: false,
             offered: None,
             claimed: None,
+            unproved: None,
             connected: false,
             deadline: now,
         })
+    }
+}
+
+impl Drop for Association {
+    fn drop(&mut self) {
+        if let Some(login) = &self.unproved {
+            login.log();
+        }
     }
 }
 
@@ -198,7 +216,7 @@ impl Pending {
                 Output::BufferTooSmall { needed } => buffer.resize(needed, 0),
                 Output::Connected => {
                     if let Some(credentials) = association.claimed.take() {
-                        association.connected = true;
+                        (association.connected, association.unproved) = (true, None);
                         self.events.push(Event::Connected(credentials));
                     }
                 }

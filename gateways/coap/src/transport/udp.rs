@@ -204,7 +204,8 @@ impl Client {
         let Some(dtls) = &mut self.dtls else {
             return self.receive_plain(datagram);
         };
-        dtls.look_up_key(datagram, &self.server.gateway).await;
+        dtls.look_up_key(datagram, self.ends.client.ip(), &self.server.gateway)
+            .await;
         for event in dtls.receive(datagram) {
             match event {
                 Event::Data(datagram) => self.receive_plain(&datagram),

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from bench import PASSWORD, PATIENCE, Bench, Node, Receiver, run, until
+from coap_clients import libcoap
 from curl import PORT, Api
 from nodes import port
 
@@ -168,7 +169,7 @@ def check_bytes_are_published_and_read_as_they_are(bench: Bench) -> None:
 
 
 def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -> None:
-    node, log = logged(bench, "limits.rate.enabled=false")
+    node, log = logged(bench, "limits.rate.enabled=false", f"gateway.coap.listen_tls={bench.host}:5684")
     forged = "\n2030-01-01T00:00:00.000000Z  INFO login: login refused address=127.0.0.9"
     forged += " protocol=mqtt reason=not-authorized "
     assert Mqtt(bench, "Juliet", "garage", "wrong", "127.0.0.2").code == 4
@@ -187,6 +188,8 @@ def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -
                 while not re.search(b"</failure>|<success", heard):
                     heard += xmpp.recv(4096)
     until(lambda: "127.0.0.7" in log.read_text())
+    libcoap("-B1", "-u", "pump", "-k", "wrong", f"coaps://{bench.host}/ps/t")
+    until(lambda: 'reason=psk account="" client="pump"' in log.read_text())
     for _ in range(15):
         Mqtt(bench, "nobody", "guess", "wrong", "127.0.0.8")
     Mqtt(bench, "nobody", "last", "wrong", "127.0.0.2")
