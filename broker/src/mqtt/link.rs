@@ -137,6 +137,9 @@ pub struct Publish {
     /// What is published.
     #[prost(message, required, tag = "2")]
     pub message: Message,
+    /// It has QoS 2 and no DUP flag (§3.3.1.1). Older programs neither say nor read it.
+    #[prost(bool, tag = "60")]
+    pub is_first: bool,
 }
 
 /// The filters of a SUBSCRIBE or UNSUBSCRIBE.

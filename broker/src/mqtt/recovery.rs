@@ -99,6 +99,7 @@ impl Shard {
                 let row = SubscriptionRow::decode(value.clone()).ok()?;
                 self.set_subscription(name, std::str::from_utf8(rest).ok()?, Some(row), io);
             }
+            (Table::MqttReceived, true) => transaction.put(key.clone(), &true),
             (table, true) => {
                 if table == Table::MqttQueue {
                     self.load_queue_row(name, key)?;

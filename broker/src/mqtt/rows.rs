@@ -193,6 +193,7 @@ pub(super) fn subscription_key(client: &str, filter: &str) -> Key {
     client_key(Table::MqttSubscription, client, filter.as_bytes())
 }
 
+/// The row says whether it has come from a backup.
 pub(super) fn received_key(client: &str, id: u32) -> Key {
     client_key(Table::MqttReceived, client, &id.to_be_bytes())
 }

@@ -186,6 +186,8 @@ fn lasting(rows: &Rows) -> BTreeMap<String, Texts> {
                 // Each shard has its own time for a notice.
                 Table::Notice => NoticeRow::decode(value.clone()).expect("a notice").text,
                 Table::AccessList => ListRow::decode(value.clone()).expect("a list").entries.join(" "),
+                // The row notes that it was restored.
+                Table::MqttReceived => String::new(),
                 // No nodes, as if there never had been any.
                 Table::PubsubNodeCount if value.is_empty() => return None,
                 _ => value.escape_ascii().to_string(),

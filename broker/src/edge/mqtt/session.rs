@@ -154,6 +154,7 @@ impl Session {
 
     fn publish(&mut self, publish: Publish, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         let (qos, id) = (publish.qos, publish.id);
+        let is_first = qos == QoS::ExactlyOnce && !publish.dup;
         let Incoming { mut message, alias, .. } = Incoming::of(publish)?;
         if let Some(alias) = alias {
             let aliases = self.aliases.get_or_insert_default();
@@ -172,7 +173,15 @@ impl Session {
             QoS::ExactlyOnce => Reply::PubRec(id),
         };
         cx.count(Event::Received(qos));
-        self.request(Action::Publish(link::Publish { id: id.into(), message }), reply, cx);
+        self.request(
+            Action::Publish(link::Publish {
+                id: id.into(),
+                message,
+                is_first,
+            }),
+            reply,
+            cx,
+        );
         Ok(())
     }
 

@@ -58,15 +58,18 @@ impl Shard {
         publish: link::Publish,
         io: &mut Io<'_>,
     ) -> Result<(), Reason> {
-        let link::Publish { id, message } = publish;
-        if message.qos == 2 && self.has_received(&ticket.client, id, io) {
+        let id = publish.id;
+        if publish.is_first {
+            self.release_restored(&ticket.client, id, io);
+        }
+        if publish.message.qos == 2 && self.has_received(&ticket.client, id, io) {
             self.accept_exactly_once(ticket, id, None, io);
             return Ok(());
         }
-        let target = self.target_of(&ticket.client, &message);
+        let target = self.target_of(&ticket.client, &publish.message);
         let topic = match target.inspect_err(|_| io.out.push(Output::Count(Event::Refused("mqtt-publish"))))? {
             Target::Topic(topic) => topic,
-            Target::Jid(to) => return self.client_sends(ticket, repeat, to, &link::Publish { id, message }, io),
+            Target::Jid(to) => return self.client_sends(ticket, repeat, to, &publish, io),
         };
         let to = self.config.shard_of(&topic);
         if self.would_overtake_will(&ticket.client, to) {
@@ -77,7 +80,7 @@ impl Shard {
         let query = PeerBody::Publish(Publish {
             topic,
             publisher: ticket.client,
-            message,
+            message: publish.message,
             connection: ticket.connection,
             frame: ticket.frame,
             repeat,
@@ -99,6 +102,16 @@ impl Shard {
 
     fn has_received(&self, client: &str, id: u32, io: &Io<'_>) -> bool {
         self.mqtt_row::<()>(&received_key(client, id), io).is_some()
+    }
+
+    /// Frees a packet identifier that has come from a backup: its client has released it since, and uses it again.
+    fn release_restored(&mut self, client: &str, id: u32, io: &mut Io<'_>) {
+        let key = received_key(client, id);
+        if self.mqtt_row::<bool>(&key, io) == Some(true) {
+            let mut transaction = transaction_of(client);
+            transaction.delete(key);
+            self.finish(transaction, io);
+        }
     }
 
     /// Notes a packet identifier, and has the message published unless the identifier was known.

@@ -212,6 +212,36 @@ fn a_backup_has_each_acknowledged_publish_once() {
 }
 
 #[test]
+fn a_restored_packet_identifier_stops_a_repeat_and_no_new_message() {
+    for (dup, expected) in [(true, vec!["t first"]), (false, vec!["t first", "t second"])] {
+        let mut world = world();
+        let (away, publisher) = (
+            world.subscriber("bob/c", "t", 2),
+            world.client_with("ann/c", lasting(1000)),
+        );
+        world.leave_silently(away);
+        world.send_publish(publisher, message("t", "first", 2));
+        assert!(world.until(0, |world| world.rows_in(Table::MqttReceived) == 1));
+        world.leave_silently(publisher);
+        world.clients[publisher].unanswered.clear();
+
+        let clients = std::mem::take(&mut world.clients);
+        let mut world = restored::restore(&restored::rows(&world));
+        world.clients = clients;
+        assert!(world.reconnect(publisher) && world.reconnect(away));
+        assert_eq!(world.rows_in(Table::MqttReceived), 1);
+        world.publish(
+            publisher,
+            Publish {
+                dup,
+                ..message("t", "second", 2)
+            },
+        );
+        assert_eq!(world.got(away), expected);
+    }
+}
+
+#[test]
 fn a_backup_has_each_notification_for_an_account_that_is_away_once() {
     let mut world = world();
     let stored = "<configure><x xmlns='jabber:x:data' type='submit'>\
