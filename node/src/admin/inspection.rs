@@ -15,7 +15,7 @@ use heronry_xmpp::jid::{self, BareJid, Jid};
 use tonic::{Code, Status};
 
 use super::{
-    Broker, SessionCursor,
+    Broker, BrokerError, SessionCursor,
     service::{AdminService, status},
 };
 
@@ -29,11 +29,28 @@ impl<B: Broker> AdminService<B> {
         let (bare, resource) = text.split_at(text.find('/').unwrap_or(text.len()));
         let bare = match self.known_account(bare).await {
             Ok(account) => account.to_string(),
-            Err(error) if self.is_name(bare) => return Err(error),
+            Err(error) if self.is_name(bare) => self.only_account_named(bare).await?.ok_or(error)?.to_string(),
             Err(_) => bare.to_owned(),
         };
         Jid::parse(&format!("{bare}{resource}"))
             .map_err(|_| Status::invalid_argument(format!("{text:?} is not an address")))
+    }
+
+    /// The account of this name, if exactly one of our domains has one.
+    async fn only_account_named(&self, name: &str) -> Result<Option<BareJid>, Status> {
+        let mut found = None;
+        for domain in &self.config().domains {
+            let Ok(account) = BareJid::new(Some(name), domain) else {
+                return Ok(None);
+            };
+            match self.broker().user_messages(account.clone(), false).await {
+                Ok(_) if found.is_some() => return Ok(None),
+                Ok(_) => found = Some(account),
+                Err(BrokerError::NotFound(_)) => {}
+                Err(error) => return Err(status(error)),
+            }
+        }
+        Ok(found)
     }
 
     /// As [`Self::account`]. A name with a dot, which reads as a domain, is enough too if there is such an account.

@@ -123,7 +123,9 @@ def check_sessions_are_shown_and_ended_under_every_name_from_another_node(bench:
 
 
 def check_a_trace_has_the_packets_of_a_client_and_no_payload(bench: Bench) -> None:
-    node = bench.single(*listeners(bench))
+    node = bench.single(*listeners(bench), "domains=localhost,other.example")
+    node.command("user", "add", "romeo@other.example", "--password", PASSWORD)
+    assert "romeo@localhost or romeo@other.example" in node.attempt("session", "list", "romeo").stderr
     Mqtt(bench, "juliet", "away").subscribe("t").leave()
     app = Mqtt(bench, "juliet", "app").subscribe("t")
     command = [bench.options.heronry, "trace", "juliet", "--for", f"{PATIENCE}s", *node.flags]
