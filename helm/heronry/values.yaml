@@ -145,6 +145,8 @@ gateways:
     onem2mTls: 0
     amqp: 0
     amqpTls: 0
+  # gateway.mqtt.will_grace: an MQTT client that loses its edge causes no will if it is back within this time. Empty: the broker's default.
+  willGrace: 60s
   service:
     type: LoadBalancer
     # As web.service.sessionAffinity. CoAP needs all datagrams of a client at one pod.

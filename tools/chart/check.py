@@ -139,6 +139,24 @@ def first_sync(binary: Path) -> list[str]:
     return [] if done.returncode == 0 else [f"the hook of upgrades fails in an empty namespace: {done.stderr}"]
 
 
+def will_grace(binary: Path) -> list[str]:
+    """Cores and edges have the same, also with the values of a release that had no such value."""
+    problems = []
+    for values, expected in {
+        "single=false": "1m",
+        "gateways.willGrace=null": "1m",
+        "gateways.willGrace=5m": "5m",
+        "gateways.willGrace=": "0s",
+    }.items():
+        manifests = render("--set", values)
+        for workload in (m for m in manifests if m["kind"] in ("StatefulSet", "Deployment")):
+            with tempfile.TemporaryDirectory() as directory:
+                pod = Pod("a", "127.0.0.1", workload["spec"]["template"]["spec"], manifests, Path(directory), binary)
+                if f'\nwill_grace = "{expected}"' not in pod.heronry("config", "show"):
+                    problems.append(f"with {values} the will grace of {workload['metadata']['name']} is not {expected}")
+    return problems
+
+
 def certificate() -> list[str]:
     """Other servers ask for the services of a domain by their own names."""
     values = "domain=a.example,tls.issuer.name=ca,tls.furtherNames={mqtt.example},config.muc.service=rooms"
@@ -172,7 +190,7 @@ def refused() -> list[str]:
 
 if __name__ == "__main__":
     failures = lint() + keys_of_the_broker() + accepted(program()) + upgrades() + first_sync(program())
-    failures += certificate() + refused()
+    failures += will_grace(program()) + certificate() + refused()
     for problem in failures:
         print(f"heronry: {problem}", file=sys.stderr)
     sys.exit(1 if failures else 0)

@@ -33,6 +33,12 @@ spec:
         - name: HERONRY_COMPONENT__SECRETS
           valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secrets}}
         {{- end }}
+        {{- /* Not in the file: pods of the former version that restart during an upgrade read that, and would refuse the key. */}}
+        {{- $willGrace := dig "willGrace" "60s" .root.Values.gateways }}
+        {{- if and $willGrace (not (dig "gateway" "mqtt" "will_grace" "" .root.Values.config)) }}
+        - name: HERONRY_GATEWAY__MQTT__WILL_GRACE
+          value: {{ quote $willGrace }}
+        {{- end }}
         {{- include "heronry.tokenVariable" .root | nindent 8 }}
         {{- if and (include "heronry.hasGateways" .root) (ne .role "core") }}
         {{- include "heronry.gatewaySecretVariable" .root | nindent 8 }}
