@@ -31,6 +31,8 @@ SECRETS = ["gateway.secret=a-secret-of-the-tests-only", "component.secrets=bots.
 PUBSUB, THINGS, ROOM = "pubsub.localhost", "things.localhost", "hall@conference.localhost"
 PROTOCOL = "http://jabber.org/protocol"
 
+Metrics = dict[str, set[str]]
+
 
 def isolate() -> None:
     """Runs this program again in namespaces with loopback only: stored addresses stay valid, and ports are free."""
@@ -271,7 +273,7 @@ def attribute(text: str, name: str) -> str:
     return re.findall(f" {name}='(.*?)'", text)[0]
 
 
-def metrics(node: Node) -> dict[str, set[str]]:
+def metrics(node: Node) -> Metrics:
     """Each metric that is served, with its type and every `label=value` of its series."""
     found, current = defaultdict(set), ""
     for line in node.http("admin.listen", "GET", "/metrics").body.decode().splitlines():
@@ -281,3 +283,9 @@ def metrics(node: Node) -> dict[str, set[str]]:
         elif not line.startswith("#"):
             found[current] |= {f"{label}={value}" for label, value in re.findall(r'(\w+)="(.*?)"', line)}
     return found
+
+
+def declared(page: str) -> Metrics:
+    """Each metric of docs/metrics.md, which a test compares with the program, with its type and its labels' names."""
+    rows = re.findall(r"^\| `(\w+)` \| (counter|gauge|histogram) \| (.*)", page, re.MULTILINE)
+    return defaultdict(set, {name: {kind, *re.findall(r"; `(\w+)`:", means)} for name, kind, means in rows})

@@ -16,8 +16,8 @@ import time
 
 from clients import (
     API_PORT, COMPONENT_PORT, HERE, HOST, MQTT_PORT, PASSWORD, PROTOCOL, PUBSUB, ROOM, SECRETS, THINGS, WEBHOOK_PORT,
-    Bench, Component, Mqtt, Node, Xmpp, api, attribute, command, form, has, isolate, metrics, pubsub, run,
-    silence_dns, until,
+    Bench, Component, Metrics, Mqtt, Node, Xmpp,
+    api, attribute, command, declared, form, has, isolate, metrics, pubsub, run, silence_dns, until,
 )  # fmt: skip
 
 SETTINGS = [
@@ -318,6 +318,14 @@ def kill_at_work(node: Node) -> None:
     node.kill()
 
 
+def lines(found: Metrics) -> str:
+    return "".join(f"{name} {' '.join(sorted(facts))}\n" for name, facts in sorted(found.items()))
+
+
+def file_of(commit: str, path: str) -> str:
+    return subprocess.check_output(["git", "show", f"{commit}:{path}"], cwd=HERE, text=True)
+
+
 def check_record(bench: Bench) -> None:
     commit = (HERE.parents[2] / "tools/released.txt").read_text().strip()
     folder = HERE / commit
@@ -330,10 +338,9 @@ def check_record(bench: Bench) -> None:
         archive.add(node.data, "data", filter=lambda file: None if "/LOG" in file.name else file)
     shown = Node(bench, 0, *SETTINGS, *SECRETS).command("config", "show").replace(str(node.data), "heronry-data")
     (folder / "heronry.toml").write_text("".join(f"{line}\n" for line in shown.splitlines() if line and line[0] != "#"))
-    (folder / "metrics.txt").write_text(
-        "".join(f"{name} {' '.join(sorted(facts))}\n" for name, facts in sorted(served.items()))
-    )
-    source = subprocess.check_output(["git", "show", f"{commit}:broker/src/tables/mod.rs"], cwd=HERE, text=True)
+    (folder / "metrics.txt").write_text(lines(served))
+    (folder / "metrics-declared.txt").write_text(lines(declared(file_of(commit, "docs/metrics.md"))))
+    source = file_of(commit, "broker/src/tables/mod.rs")
     tables = sorted((int(number), name) for name, number in re.findall(r"^    (\w+) = (\d+),$", source, re.MULTILINE))
     (folder / "tables.txt").write_text("".join(f"{number} {name}\n" for number, name in tables))
 

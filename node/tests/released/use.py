@@ -14,7 +14,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from clients import (
     HERE, HOST, PASSWORD, PATIENCE, PROTOCOL, PUBSUB, ROOM, SECRETS, THINGS, WEBHOOK_PORT,
-    Bench, Component, Mqtt, Node, Xmpp, api, attribute, form, has, isolate, metrics, run, silence_dns, until,
+    Bench, Component, Metrics, Mqtt, Node, Xmpp,
+    api, attribute, declared, form, has, isolate, metrics, run, silence_dns, until,
 )  # fmt: skip
 from record import ACCOUNTS, FIRMWARE, SLEEPERS, TEDS, fill
 
@@ -247,19 +248,22 @@ def check_years_later_only_what_expires_is_gone(bench: Bench) -> None:
     assert not Mqtt(bench, "away").session_present
 
 
+def missing(file: str, present: Metrics) -> Metrics:
+    """What a file of the release has, and `present` has not."""
+    released = {name: set(facts) for name, *facts in map(str.split, (RELEASE / file).read_text().splitlines())}
+    return {name: facts - present[name] for name, facts in released.items() if facts - present[name]}
+
+
 def check_every_metric_is_there_with_its_labels(bench: Bench) -> None:
-    """After the same use, for gauges and histograms come with their first value."""
+    # Some are served only by a cluster, or when something is wrong.
+    undeclared = missing("metrics-declared.txt", declared((HERE.parents[2] / "docs/metrics.md").read_text()))
+    assert not undeclared, undeclared
+    # The same use, for gauges and histograms come with their first value.
     node, _ = fill(bench)
-    released = {name: set(facts) for name, *facts in map(str.split, (RELEASE / "metrics.txt").read_text().splitlines())}
-
-    def missing() -> dict[str, set[str]]:
-        served = metrics(node)
-        return {name: facts - served[name] for name, facts in released.items() if facts - served[name]}
-
     try:
-        until(lambda: not missing())
+        until(lambda: not missing("metrics.txt", metrics(node)))
     except AssertionError as error:
-        raise AssertionError(missing()) from error
+        raise AssertionError(missing("metrics.txt", metrics(node))) from error
 
 
 if __name__ == "__main__":
