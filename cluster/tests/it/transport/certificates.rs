@@ -74,6 +74,14 @@ async fn nodes_with_certificates_of_one_authority_for_the_cluster_are_linked() {
     assert_eq!(two.asks(&one, "echo").await, Ok(Bytes::from("echo")));
 }
 
+#[tokio::test]
+async fn tls_passes_a_relay_from_end_to_end() {
+    let ca = Authority::new("ours");
+    let [one, two, relay] = super::relays::cut([1, 2, 3].map(|node| secured(node, ca.good()))).await;
+    one.reaches(&two).await;
+    assert_eq!(one.transport.relay_of(two.id.node), Some(relay.id.node));
+}
+
 /// Node 1 with a certificate of its own kind meets node 2, whose certificate is good; what node 1 is told.
 async fn meets(ca: &Authority, security: Security, address: impl Fn(&Process, &Process) -> String) -> String {
     let one = secured(1, security).go().await;

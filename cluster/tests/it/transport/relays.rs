@@ -3,8 +3,8 @@
 use super::*;
 
 /// Three processes. The first has an address for the second at which connections are refused.
-async fn cut(relay: Start) -> [Process; 3] {
-    let (one, two, relay) = (Start::of(1).go().await, Start::of(2).go().await, relay.go().await);
+pub(super) async fn cut([one, two, relay]: [Start; 3]) -> [Process; 3] {
+    let (one, two, relay) = (one.go().await, two.go().await, relay.go().await);
     let nowhere = std::net::TcpListener::bind(address()).unwrap().local_addr().unwrap();
     let peers = vec![(two.id.node, nowhere.to_string()), (relay.id.node, relay.address())];
     one.transport.wanted(peers);
@@ -18,7 +18,7 @@ async fn cut(relay: Start) -> [Process; 3] {
 
 #[tokio::test]
 async fn messages_calls_and_transfers_pass_a_relay_until_the_direct_way_works() {
-    let [one, two, relay] = cut(Start::of(3)).await;
+    let [one, two, relay] = cut([1, 2, 3].map(Start::of)).await;
     assert_eq!(one.hears().await, Heard::Up(two.id, false));
     assert_eq!(two.hears().await, Heard::Up(one.id, false));
     one.send(&two, "hello");
@@ -40,7 +40,8 @@ async fn messages_calls_and_transfers_pass_a_relay_until_the_direct_way_works() 
 
 #[tokio::test]
 async fn a_relay_that_is_full_is_passed_over() {
-    let [one, two, full] = cut(Start::of(3).with(|start| start.limits.relayed_connections_max = 0)).await;
+    let full = Start::of(3).with(|start| start.limits.relayed_connections_max = 0);
+    let [one, two, full] = cut([Start::of(1), Start::of(2), full]).await;
     let free = Start::of(4).go().await;
     free.wants(&[&one, &two]);
     let nowhere = std::net::TcpListener::bind(address()).unwrap().local_addr().unwrap();

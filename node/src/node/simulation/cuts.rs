@@ -6,6 +6,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use futures::FutureExt as _;
 use heronry_cluster::{Leadership, map::METADATA};
 use heronry_loadtest::history::check;
 use heronry_xmpp::jid::BareJid;
@@ -285,6 +286,27 @@ fn a_link_that_comes_and_goes_stays_relayed() {
         }
         assert_eq!(plant.terms(), terms);
         plant.heal();
+    });
+}
+
+/// An edge is ready once messages pass. The connection for calls comes up by itself, and as often later as sooner.
+#[test]
+fn a_call_waits_for_its_connection_while_the_node_is_linked() {
+    play(APART, |plant| {
+        let (world, core) = (&mut plant.world, heronry_cluster::NodeId(1));
+        let edge = world.hosts[&4].node().and_then(|node| node.member()).expect("a member");
+        for _ in 0..12 {
+            world.network.reset(1, 4);
+            world.until("the link has broken", |_| edge.connected(core).is_none());
+            world.until("messages pass", |_| edge.connected(core).is_some());
+            let (asker, runtime) = (edge.clone(), world.hosts[&4].runtime().expect("a process"));
+            let asked = runtime.spawn(async move { asker.report_of(core).await.map(drop) });
+            world.until("the call has ended", |_| asked.is_finished());
+            assert_eq!(asked.now_or_never().expect("its end").expect("no panic"), Ok(()));
+            // A link that breaks at once is dialed later each time.
+            let steady = world.now + 1_100;
+            world.until("the link is steady", |world| world.now >= steady);
+        }
     });
 }
 
