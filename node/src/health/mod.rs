@@ -265,7 +265,7 @@ fn overload(facts: &Facts, verdict: &mut Verdict) {
         let shards = shards_in_words(&facts.shedding);
         let sentence = format!(
             "load is being shed in {shards}: commits take longer than limits.shard.commit_delay_target, \
-             so some messages and publishes are refused"
+             so some messages are refused or held back"
         );
         verdict.add_about(Kind::Overload, "shards", false, sentence);
     }

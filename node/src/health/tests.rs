@@ -338,7 +338,7 @@ fn a_node_that_comes_or_goes_takes_no_clients() {
         },
         expect![[r#"
         degraded, ready
-        load is being shed in shards 1, 2: commits take longer than limits.shard.commit_delay_target, so some messages and publishes are refused
+        load is being shed in shards 1, 2: commits take longer than limits.shard.commit_delay_target, so some messages are refused or held back
         load is being shed at the edge: it is further behind than limits.before_auth.scheduling_delay_max, so new connections are refused
     "#]],
     );
