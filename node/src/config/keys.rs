@@ -253,7 +253,8 @@ mod tests {
             ("peer.certificate", ""),
             ("peer.key", ""),
             ("storage.data", r#""./heronry-data""#),
-            ("limits.stanza_bytes_max", r#""256 KiB""#),
+            ("limits.payload_bytes_max", r#""1 MiB""#),
+            ("limits.stanza_bytes_max", r#""2176 KiB""#),
             ("limits.rate.enabled", "true"),
         ];
         for (name, default) in relied_on {

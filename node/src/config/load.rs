@@ -624,7 +624,10 @@ mod tests {
     #[test]
     fn limits_must_fit_into_each_other() {
         assert_eq!(
-            sentence(&set(&["limits.stanza_bytes_max=512 KiB"])),
+            sentence(&set(&[
+                "limits.stanza_bytes_max=512 KiB",
+                "limits.frame_bytes_max=512 KiB"
+            ])),
             "`limits.stanza_bytes_max` in --set must be smaller than `limits.frame_bytes_max` (524288 bytes against 524288)"
         );
         assert_eq!(
