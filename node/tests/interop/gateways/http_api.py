@@ -72,7 +72,7 @@ def check_bad_input_is_refused_and_the_session_goes_on(bench: Bench) -> None:
     api(413, "PUT", "/v1/topics/t", b"x" * 200_001, "-H", "expect: 100-continue", "--expect100-timeout", str(PATIENCE))
     api(200, "PUT", "/v1/topics/t", b"[1]", *JSON)
     assert events.next()["text"] == "[1]"
-    assert node.metric('heronry_gateway_requests_total{protocol="http",result="invalid"}') == 15
+    assert node.metric('heronry_gateway_requests_total{protocol="http",result="invalid"}') == 16
 
 
 def check_streams_resume_and_end_with_the_right(bench: Bench) -> None:
