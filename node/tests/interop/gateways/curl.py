@@ -86,7 +86,10 @@ def assert_described(method: str, path: str, answer: Answer) -> None:
 def assert_members(value: Any, schema: dict[str, Any]) -> None:
     if "$ref" in schema:
         schema = OPENAPI["components"]["schemas"][schema["$ref"].split("/")[-1]]
-    if isinstance(value, dict):
+    if isinstance(value, dict) and "additionalProperties" in schema:
+        for member in value.values():
+            assert_members(member, schema["additionalProperties"])
+    elif isinstance(value, dict):
         assert set(schema["required"]) <= set(value) <= set(schema["properties"]), value
         for name, member in value.items():
             assert_members(member, schema["properties"][name])
