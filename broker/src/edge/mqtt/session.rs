@@ -298,7 +298,7 @@ impl Session {
             (Verdict::Write, Some(publish)) => {
                 if !self.write_publish(publish, cx) {
                     self.deliveries.complete(id, awaits);
-                    let (seqs, too_large) = (Vec::new(), 1);
+                    let (seqs, too_large) = (self.deliveries.take_completed().unwrap_or_default(), 1);
                     self.tell(Action::Acknowledged(Acknowledged { seqs, too_large }), cx);
                 }
             }
