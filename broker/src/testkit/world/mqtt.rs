@@ -99,7 +99,11 @@ impl World {
         edge.connections.insert(Conn(edge.conns), socket);
         let (connect, unanswered) = (client.connect.clone(), std::mem::take(&mut client.unanswered));
         self.mqtt_send(number, Packet::Connect(Box::new(connect)));
-        for (_, packet) in unanswered {
+        for (_, mut packet) in unanswered {
+            // §3.3.1.1
+            if let Packet::Publish(publish) = &mut packet {
+                publish.dup = true;
+            }
             self.mqtt_send(number, packet);
         }
     }
