@@ -70,7 +70,7 @@ fn a_wrong_component_setting_is_named_without_its_secret() {
             "component.delegations=a.localhost=urn:xmpp:delegation:2",
             "cannot be delegated",
         ),
-        ("limits.component.credit_bytes=1 MiB", "`limits.frame_bytes_max`"),
+        ("limits.component.credit_bytes=64 MiB", "`limits.frame_bytes_max`"),
     ] {
         let place = Place::new().with(&[
             "--set=component.secrets=a.localhost=hunter2",
