@@ -70,7 +70,7 @@ impl<B: Broker> AdminService<B> {
         loop {
             match self.inspect(shard, question.clone()).await {
                 Err(error) if error.code() == Code::Unavailable && Instant::now() < until => {
-                    sleep(LOOK_EVERY * 25).await
+                    sleep(LOOK_EVERY * 25).await;
                 }
                 found => return found,
             }
