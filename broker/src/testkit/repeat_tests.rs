@@ -91,13 +91,13 @@ fn run(setup: fn(&mut World, &str), request: &str, repeat: Option<(Repeat, usize
     for _ in 0..steps {
         world.step();
     }
-    let (device, keep) = (world.told(&full("admin")), steps % 4 == 0);
+    let (device, keep) = (world.told(&full("admin")), steps.is_multiple_of(4));
     match repeat {
         None => {}
         Some((Repeat::Leader(shard), _)) => world.fault(Fault::Leader {
             shard,
             keep_messages: keep,
-            keep_batches: steps % 3 != 0,
+            keep_batches: !steps.is_multiple_of(3),
         }),
         Some((how, _)) => {
             world.cut(&full("admin"));
