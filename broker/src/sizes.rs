@@ -37,14 +37,21 @@ impl Bound {
         }
     }
 
+    /// The bound on the bytes of a payload.
+    pub const fn payload(bytes: usize) -> Self {
+        Self::new("a payload", "limits.payload_bytes_max", bytes)
+    }
+
     /// The bound on a stanza or an MQTT packet at a feature level.
     pub const fn stanza(bytes: usize, former: usize, level: u32) -> Self {
-        Self::new("a stanza or packet", "limits.stanza_bytes_max", bytes).at(level, former)
+        let key = "limits.stanza_bytes_max, which by default follows limits.payload_bytes_max";
+        Self::new("a stanza or packet", key, bytes).at(level, former)
     }
 
     /// The bound on the XML of an item at a feature level.
     pub const fn item(bytes: usize, former: usize, level: u32) -> Self {
-        Self::new("a payload as XML", "limits.pubsub.payload_bytes_max", bytes).at(level, former)
+        let key = "limits.pubsub.payload_bytes_max, which by default follows limits.payload_bytes_max";
+        Self::new("a payload as XML", key, bytes).at(level, former)
     }
 
     const fn at(mut self, level: u32, former: usize) -> Self {

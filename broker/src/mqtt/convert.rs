@@ -50,7 +50,7 @@ impl Message {
     /// The bound that it is beyond in whatever form it is stored: that on payloads, or that on an `item`.
     pub(crate) fn exceeds(&self, payload_bytes_max: usize, item: Bound) -> Option<Bound> {
         if self.payload.len() > payload_bytes_max {
-            return Some(Bound::new("a payload", "limits.payload_bytes_max", payload_bytes_max));
+            return Some(Bound::payload(payload_bytes_max));
         }
         (self.payload.len() + self.properties.len() > item.bytes).then_some(item)
     }

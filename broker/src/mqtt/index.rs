@@ -53,6 +53,11 @@ pub(super) fn is_reserved(name: &str) -> bool {
     is_private(name) || (is_system(name) && !is_bridge_state())
 }
 
+/// Whether MQTT clients can publish to the pubsub node of this name.
+pub fn is_topic(name: &str) -> bool {
+    heronry_mqtt::topic::is_name(name) && !is_reserved(name)
+}
+
 /// The entries whose keys begin with `prefix`.
 pub(super) fn with_prefix<'m, V, P: AsRef<str>>(
     map: &'m BTreeMap<Box<str>, V>,

@@ -22,6 +22,7 @@ mod rows;
 mod session;
 pub(crate) mod topic;
 
+pub use index::is_topic;
 pub use limits::Limits;
 pub(crate) use recovery::is_session_row;
 pub(crate) use rows::topic_of_retained;

@@ -13,9 +13,11 @@ use super::rows::{Affiliation, ItemRow, item_key, order_key, order_prefix, order
 use crate::pubsub::attachments;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::{order_by, social_feed};
+use crate::sizes::Bound;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::Form;
+use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xep::pubsub::{NS, NS_EVENT};
 use heronry_xmpp::xml::{Element, Limits, Verbatim};
 
@@ -88,8 +90,10 @@ impl Evaluation<'_> {
                 at: self.now.0,
                 place: place(number, position),
             };
-            let bound = node.config.payload_bound(self.limits(), self.feature_level);
-            if row.payload.len() > bound.bytes && self.waiver != Waiver::All {
+            if let Some(bound) = self
+                .exceeded_by(node, &row.payload)
+                .filter(|_| self.waiver != Waiver::All)
+            {
                 return Err(errors::payload_too_big().with_text(bound.to_string()));
             }
             let id = match &item.id {
@@ -111,6 +115,22 @@ impl Evaluation<'_> {
             self.expire_later(node)?;
         }
         Ok(published)
+    }
+
+    /// The bound that the XML of an item is beyond, or the bytes in it if it is a `<payload/>`.
+    fn exceeded_by(&self, node: &Node, xml: &str) -> Option<Bound> {
+        let content = Bound::payload(self.config.limits.mqtt.payload_bytes_max);
+        let bytes_in = |xml| {
+            Some(
+                Payload::parse(&Element::parse(xml, &Limits::trusted()).ok()?)?
+                    .bytes
+                    .len(),
+            )
+        };
+        if xml.len() > content.bytes && bytes_in(xml).is_some_and(|bytes| bytes > content.bytes) {
+            return Some(content);
+        }
+        Some(node.config.payload_bound(self.limits(), self.feature_level)).filter(|item| xml.len() > item.bytes)
     }
 
     /// The node, made if there is none (§7.1.4, §7.1.5), and what who asks is to it.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use heronry_broker::mqtt::is_topic;
 use heronry_proto::admin::{MqttSubscription, PubsubListRequest, PubsubQueryRequest, PubsubSubscribersRequest};
 use heronry_xmpp::{
     xep::{
@@ -129,6 +130,10 @@ pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure>
         retain,
         id,
     } = args;
+    if (raw || file.is_some()) && !is_topic(&node.node) {
+        let sentence = format!("{:?} is no topic: it has a wildcard, or is reserved", node.node);
+        return Err(Failure::new(failure::USAGE, sentence));
+    }
     let argument = payload.unwrap_or_default();
     let as_they_are = |bytes: Vec<u8>| {
         Payload {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Topics;
 use super::access::Access;
 use crate::link::ShardId;
-use crate::mqtt::index::is_reserved;
+use crate::mqtt::index::is_topic;
 use crate::mqtt::link::Message;
 use crate::mqtt::peer::Publication;
 use crate::mqtt::rows::{RetainedRow, retained_key};
@@ -15,7 +15,6 @@ use crate::pubsub::payload::NewItem;
 use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress};
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::Table;
-use heronry_mqtt::topic;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::payload::{self, Payload, RETAINED_ITEM};
@@ -48,8 +47,7 @@ impl Evaluation<'_> {
 
     /// Whether MQTT can name the node.
     pub(super) fn has_topic_name(&self) -> bool {
-        let name = self.address.node.as_str();
-        self.can_be_topic() && topic::is_name(name) && !is_reserved(name)
+        self.can_be_topic() && is_topic(self.address.node.as_str())
     }
 
     /// Whether the node that these items create is a topic: they are payloads of a gateway.

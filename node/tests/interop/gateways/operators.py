@@ -168,6 +168,8 @@ def check_bytes_are_published_and_read_as_they_are(bench: Bench) -> None:
     assert node.attempt("pubsub", "items", "cmd/lamp", "--raw", "--retained").returncode == 12
     for wrong in [[], ["ON", "--retain"], ["ON", "--file", "-"], ["--file", str(bench.directory / "none")]]:
         assert node.attempt("publish", "cmd/lamp", *wrong).returncode == 2, wrong
+    for name in ["cmd/#", "cmd/+/x", "$SYS/x"]:
+        assert node.attempt("publish", name, "ON", "--raw").returncode == 2, name
 
 
 def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -> None:

@@ -131,10 +131,10 @@ def check_xmpp_takes_a_burst_of_large_items_and_stored_messages(bench: Bench) ->
         await service.publish("pubsub.localhost", "t", payload=element(noise()))
         assert Device().connect().subscribe("t").message().payload == noise()
         try:
-            await service.publish("pubsub.localhost", "t", payload=element(bytes(MIB * 3 // 2)))
+            await service.publish("pubsub.localhost", "t", payload=element(bytes(MIB + 1)))
             raise AssertionError("it is taken")
         except IqError as error:
-            assert "2097152 bytes (limits.pubsub.payload_bytes_max)" in error.text
+            assert "1048576 bytes (limits.payload_bytes_max)" in error.text
         await client.leave()
 
     asyncio.run(exchange())
