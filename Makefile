@@ -113,9 +113,10 @@ lint:
 clippy:
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 
+# Private items are documented, so links to them lead somewhere.
 # With the examples, dependencies have the features that they have for clippy, and are not checked again.
 rustdoc:
-	@export RUSTDOCFLAGS='-D warnings'; $(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --quiet
+	@export RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links'; $(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --quiet
 
 # The profile `quick` of .config/nextest.toml selects them.
 test-quick: setup

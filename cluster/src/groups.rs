@@ -315,7 +315,7 @@ impl GroupsHandle {
         self.0.peers.liveness.is_alive(node)
     }
 
-    /// Answers a request of another node that [belongs](Self::is_ours) to groups.
+    /// Answers a request of another node that belongs to groups.
     ///
     /// # Errors
     /// A sentence for the asker.

@@ -2,7 +2,7 @@
 //! §9.2).
 //!
 //! The shard that has a device's session finds it out: it looks up the hash in the device's presence, and asks the device when nobody has
-//! told it yet what that stands for. Nothing waits for the answer. What it says is kept in the session's [`SessionFlags`](crate::link::Memory), so the next
+//! told it yet what that stands for. Nothing waits for the answer. What it says is kept in the session's [`SessionFlags`](crate::link::SessionFlags), so the next
 //! leader knows it; one that was not answered yet is read by whoever leads when it comes, and asked for again when it does not.
 
 use std::collections::{HashMap, VecDeque};

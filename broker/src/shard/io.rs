@@ -25,8 +25,8 @@ pub struct Io<'a> {
 /// What a shard wants done. Everything but [`Self::Propose`] and [`Self::Read`] carries the shard's term.
 #[derive(Debug)]
 pub enum Output {
-    /// Make this batch durable, after all before it, if the shard is still in this term; then call [`Shard::committed`].
-    /// If it cannot be, call [`Shard::failed`].
+    /// Make this batch durable, after all before it, if the shard is still in this term; then call [`Shard::committed`](super::Shard::committed).
+    /// If it cannot be, call [`Shard::failed`](super::Shard::failed).
     Propose {
         /// Its number.
         no: BatchNo,
@@ -56,7 +56,7 @@ pub enum Output {
         /// The pair that needs a stream.
         pair: Box<Pair>,
     },
-    /// These edges are waited for: call [`Shard::edge_died`] for those that no longer live.
+    /// These edges are waited for: call [`Shard::edge_died`](super::Shard::edge_died) for those that no longer live.
     Await(Vec<EdgeId>),
     /// Send this to whoever leads that shard.
     Peer {
@@ -83,12 +83,12 @@ pub enum Output {
         /// This shard's term.
         term: Term,
     },
-    /// Read these rows as they are applied now, and call [`Shard::page`]. Work that may take a while: not on the shard's thread.
+    /// Read these rows as they are applied now, and call [`Shard::page`](super::Shard::page). Work that may take a while: not on the shard's thread.
     Read(Read),
-    /// Call [`Scan::read`] with the rows that are applied now, which may take a while: not on the shard's thread; then [`Shard::scanned`]. There is
+    /// Call [`Scan::read`] with the rows that are applied now, which may take a while: not on the shard's thread; then [`Shard::scanned`](super::Shard::scanned). There is
     /// no other before that.
     Scan(Box<Scan>),
-    /// An [`Administer`] request has been carried out.
+    /// An [`Administer`](super::Administer) request has been carried out.
     Administered {
         /// The caller's number for it.
         ticket: u64,

@@ -10,12 +10,12 @@
 //! frames   Answer ► the frame is done ► Accepted
 //! ```
 //!
-//! Each evaluation is a [`turn::Transaction`]: its writes become one batch, its effects wait for that batch, or for the
+//! Each evaluation is a [`Transaction`]: its writes become one batch, its effects wait for that batch, or for the
 //! entity's last one, to be committed ([`pipeline`]). [`attach`] is how a new term begins, [`negotiation`] is bind, resume
 //! and enable, [`detach`] how sessions lose their socket and end, [`endings`] when,
 //! [`displacement`] which of them make room for others, [`handover`] who gets what their devices
 //! have not confirmed, [`peers`] what is owed to and by other shards, [`scans`] what takes many rows,
-//! [`presence`] who sees whom, [`capabilities`] who wants to be notified of what, [`subscriptions`] how they come to, [`consequences`] what a feature may cause,
+//! [`presence`](crate::account::presence) who sees whom, `capabilities` who wants to be notified of what, `subscription` how they come to, [`consequences`] what a feature may cause,
 //! [`heard`] which answers wait for other shards.
 
 mod attach;

@@ -1,6 +1,6 @@
 //! Placement. Which nodes should hold which replicas, and how to get there: pure functions.
 //!
-//! [`solve`] says where the voters of every shard should be; [`next_steps`] says what to do now so that it becomes true, one
+//! [`solve()`] says where the voters of every shard should be; [`next_steps`] says what to do now so that it becomes true, one
 //! thing at a time per shard. Neither remembers anything.
 //!
 //! # What a plan keeps to
@@ -33,7 +33,7 @@ pub use solve::solve;
 pub(crate) use solve::voters_wished;
 pub use steps::{Step, next_steps};
 
-/// What [`solve`] is asked.
+/// What [`solve()`] is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// Every node that has or could have replicas. A node that is not here is treated as one that must lose everything.
@@ -87,7 +87,7 @@ pub struct Present {
     pub holders: BTreeSet<NodeId>,
 }
 
-/// What [`solve`] puts first.
+/// What [`solve()`] puts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
     /// Few moves: only what is missing or against the rules is placed anew. A shard that has one voter and can have three is

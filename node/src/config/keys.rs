@@ -1,4 +1,4 @@
-//! The list of all keys, read out of the schema of [`Config`](super::Config).
+//! The list of all keys, read out of the schema of [`Config`].
 
 use std::sync::LazyLock;
 

@@ -54,7 +54,7 @@ pub(crate) struct ClusterFacts {
     pub(crate) me: NodeId,
     /// All that have not left, this node among them.
     pub(crate) members: BTreeMap<NodeId, MemberFacts>,
-    /// All of them, [`METADATA`] included.
+    /// All of them, that of the metadata group included.
     pub(crate) shards: BTreeMap<ShardId, ShardFacts>,
     /// Nodes that are still to come, of those that found the cluster.
     pub(crate) to_join: usize,

@@ -11,7 +11,7 @@ use heronry_xmpp::stream::StreamError;
 /// What an import does with an account that exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Existing {
-    /// It gets the new keys, and its sessions end: as [`Administer::SetKeys`].
+    /// It gets the new keys, and its sessions end: as [`SetKeys`](super::Administer::SetKeys).
     #[default]
     Replace,
     /// It stays as it is.

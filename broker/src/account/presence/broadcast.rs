@@ -1,7 +1,7 @@
 //! RFC 6121 §4: what a resource shows, and who sees it.
 //!
 //! Presence is ephemeral: a resource says it once to its shard, which tells every shard where somebody may see it ([`PresenceBroadcast`]).
-//! A session's last presence is kept by its edge, so a new leader goes on with it and says nothing ([`crate::shard::attach`]).
+//! A session's last presence is kept by its edge, so a new leader goes on with it and says nothing (`shard::attach`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! RFC 6121 §4.6: to whom a resource has shown itself of its own accord.
 //!
-//! The session keeps a list ([`SessionFlags::directed`](crate::link::Memory)). Its edge has it, too, and its row while it has no socket.
+//! The session keeps a list ([`SessionFlags::directed`](crate::link::SessionFlags)). Its edge has it, too, and its row while it has no socket.
 
 use prost::Message;
 

@@ -2,7 +2,7 @@
 //!
 //! A child and its collections are entities of different shards (`docs/decisions/0013-collection-nodes.md`). The child knows its parents
 //! (`pubsub#collection`) and tells them what happens to it; a collection knows its children, tells its subscribers, and its own parents.
-//! What they owe each other are durable effects ([`kin`]). Before one becomes the other's, it is asked ([`relation`]).
+//! What they owe each other are durable effects ([`notice`]). Before one becomes the other's, it is asked ([`relation`]).
 //!
 //! `associating`: who becomes a child of whom; `relaying`: how news go up, `root`: where they end; `rows`: what a collection keeps.
 

@@ -23,7 +23,7 @@ pub(crate) enum Role {
     Target = 3,
 }
 
-/// A question to a node, as the bytes of [`crate::link::Ask`].
+/// A question to a node, as the bytes of [`crate::link::RelationQuery`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Question {
     /// [`NodeAddress::entity`].

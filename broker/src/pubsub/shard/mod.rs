@@ -2,7 +2,7 @@
 //! (`docs/decisions/0011-publish-subscribe.md`).
 //!
 //! [`asked`] finds whom a stanza for a service is for; [`evaluating`] has nodes evaluate and carries out what they cause;
-//! [`gathering`] asks all shards, which look at their nodes in [slices](crate::shard::scans); [`evicting`] removes what a node has no room for any more, [`roster_relation`] asks rosters, [`grants`] tells when they change; [`notifying`] notifies this shard's
+//! [`gathering`] asks all shards, which look at their nodes in [slices](crate::shard::scans); [`evicting`] removes what a node has no room for any more, [`relations`] asks rosters, [`grants`] tells when they change; [`notifying`] notifies this shard's
 //! subscribers, [`fanout`] a page of them, [`digests`] gathers what they want together, [`followers`] knows them; [`contacts`] notifies those who are interested in nodes of accounts,
 //! [`blocked`] are not;
 //! [`directed_presence`] are devices that are because they show themselves;
