@@ -50,7 +50,8 @@ class ControlPlane:
         )
         until("the API server is ready", PATIENCE, self.is_ready)
         client = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=200"
-        self.start("kube-scheduler", client)
+        # A pod whose waking event the scheduler has missed would wait five minutes.
+        self.start("kube-scheduler", f"{client} --pod-max-in-unschedulable-pods-duration=5s")
         # Without kubelets that controller would take every host for dead.
         self.start("kube-controller-manager", f"{client} --controllers=*,-node-lifecycle-controller")
 
