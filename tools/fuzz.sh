@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # fuzz.sh SECONDS [PART-OF-A-NAME]: searches with each fuzz target for so long, or with those that are called so.
+# The folder of a crate names its targets, and no other crate is compiled.
 #
 # A target is a test named fuzz_… in any crate of the workspace, in its library or in one of its test programs.
 # libFuzzer, on stable Rust: the compiler counts what is reached by flags that it has, and no sanitizer is needed for what has no unsafe code.
@@ -23,6 +24,7 @@ suites() {
 
 found=0
 while read -r -u 3 crate suite; do
+  [ ! -d "$part" ] || [ "$crate" = "$part" ] || continue
   # With a target that is named the flags are not for build scripts.
   program=$(RUSTFLAGS=$flags cargo test --no-run --profile fuzz --target "$host" --target-dir target/fuzz --all-features \
     --manifest-path "$crate/Cargo.toml" "$suite" --message-format json-render-diagnostics | grep -o '"executable":"[^"]*"' | tail -n 1 | cut -d'"' -f4)
