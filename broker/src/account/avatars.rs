@@ -169,7 +169,7 @@ impl Evaluation<'_> {
     pub(crate) fn changes_avatar(&self) -> bool {
         self.address.node.as_str() == METADATA
             && self.address.is_of_account()
-            && !self.writes.is_empty()
+            && !self.rows.writes().is_empty()
             && self.feature_level >= FEATURE_LEVEL
     }
 

@@ -10,6 +10,7 @@ use heronry_xmpp::xml::Element;
 use prost::Message;
 
 use crate::feature::{Context, Feature, Payload, Target};
+use crate::rows::decode;
 use crate::shard::{Config, Io, Loss, Shard, Transaction};
 use crate::tables::{Table, account_key};
 
@@ -170,7 +171,7 @@ fn write(
     if expected.is_some_and(|expected| expected != version) {
         return Err(StanzaError::conflict());
     }
-    let mut summary: SummaryRow = decode(context.row(&row_key(context, &[]))?.unwrap_or_default())?;
+    let mut summary: SummaryRow = context.rows.read(&row_key(context, &[]))?.unwrap_or_default();
     let is_service = context.account.as_str() == context.origin.bare_str();
     let is_full = summary.records >= if is_service { SERVICE_RECORDS_MAX } else { RECORDS_MAX };
     match value {
@@ -204,10 +205,6 @@ fn entry(key: &[u8], row: Value) -> Result<Entry, StanzaError> {
         version,
         value,
     })
-}
-
-fn decode<T: Message + Default>(row: Value) -> Result<T, StanzaError> {
-    T::decode(row).map_err(|_| StanzaError::internal_server_error())
 }
 
 fn row_key(context: &Context<'_>, key: &[u8]) -> Key {

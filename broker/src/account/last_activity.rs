@@ -7,6 +7,7 @@ use prost::Message;
 
 use crate::account::roster::row::{roster_key, state_of};
 use crate::feature::{Context, Feature, Payload, Target};
+use crate::rows::unreadable;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;
@@ -70,7 +71,7 @@ impl Feature for LastActivity {
 /// §3: when the account was last here; that is now while it has a session. Whoever may not see its presence hears `forbidden`, and so he does
 /// of an account that is not there: that is how he does not learn whether there is one.
 fn last_seen(context: &Context<'_>) -> Result<Timestamp, StanzaError> {
-    let state = state_of(&context.rows, context.account, context.origin.bare_str()).map_err(unreadable)?;
+    let state = state_of(&context.rows.view(), context.account, context.origin.bare_str()).map_err(unreadable)?;
     if !state.discloses() {
         return Err(StanzaError::forbidden());
     }
@@ -78,7 +79,7 @@ fn last_seen(context: &Context<'_>) -> Result<Timestamp, StanzaError> {
     if !context.scan(&sessions, &sessions, 1)?.is_empty() {
         return Ok(context.now);
     }
-    left_at(&context.rows, context.account).ok_or_else(StanzaError::item_not_found)
+    left_at(&context.rows.view(), context.account).ok_or_else(StanzaError::item_not_found)
 }
 
 /// When the last session of an account ended, if that is known.
@@ -103,9 +104,4 @@ pub(crate) fn left(rows: &dyn Rows, account: &BareJid, at: Timestamp) -> Result<
 
 fn key(account: &BareJid) -> Key {
     account_key(Table::LastActivity, account.as_str(), &[])
-}
-
-fn unreadable(error: RowsError) -> StanzaError {
-    tracing::error!(%error, "a roster cannot be read");
-    StanzaError::internal_server_error()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::feature::{Context, Feature, Payload, Target};
+use crate::rows::unreadable;
 use crate::tables::{Table, account_key};
 use heronry_rows::Key;
 use heronry_xmpp::spec::Spec;
@@ -85,7 +86,7 @@ fn get(context: &Context<'_>, query: &Element) -> Result<Element, StanzaError> {
         return Err(unqualified());
     }
     let stored = match context.row(&element_key(context, asked))? {
-        Some(xml) => Element::parse(&xml, &Limits::trusted()).map_err(|_| StanzaError::internal_server_error())?,
+        Some(xml) => Element::parse(&xml, &Limits::trusted()).map_err(unreadable)?,
         None => Element::new(asked.name().to_owned(), asked.ns().to_owned()),
     };
     Ok(Element::new("query", NS).with_child(stored))

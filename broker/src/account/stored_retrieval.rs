@@ -111,7 +111,7 @@ pub(super) fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, 
     let row = StoredRow::decode(row).ok()?;
     let age = context.now.0.saturating_sub(row.at);
     let (node, message) = (date_time_micros(row.at), row.delivered(context.account)?);
-    let is_blocked = |from| blocking::matches(&context.rows, context.account, from).unwrap_or(true);
+    let is_blocked = |from| blocking::matches(&context.rows.view(), context.account, from).unwrap_or(true);
     let is_unwanted = message.from.as_ref().is_some_and(is_blocked)
         || Rules::has_expired(&message, context.now)
         || message_has_expired(&message, age);

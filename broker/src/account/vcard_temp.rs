@@ -2,6 +2,7 @@
 
 use crate::account::avatars;
 use crate::feature::{Context, Feature, Payload, Target};
+use crate::rows::unreadable;
 use crate::tables::{Table, account_key};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -76,5 +77,5 @@ fn stored(context: &Context<'_>) -> Result<Option<Element>, StanzaError> {
         return Ok(None);
     };
     let vcard = Element::parse(&xml, &Limits::trusted());
-    vcard.map(Some).map_err(|_| StanzaError::internal_server_error())
+    vcard.map(Some).map_err(unreadable)
 }

@@ -69,7 +69,8 @@ impl Feature for AccountArchive {
         {
             return Err(StanzaError::feature_not_implemented().with_text("the nodes of an account have no archive"));
         }
-        let archive = Archive::new(context.account, &context.rows, context.config, context.now);
+        let rows = context.rows.view();
+        let archive = Archive::new(context.account, &rows, context.config, context.now);
         let (results, content) = archive.results(request, true, |entry| entry.stanza)?;
         context.results(results);
         Ok(Some(content))

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use super::rows::{ArchiveRow, decode};
-use super::{Archive, Class, micros, unreadable};
+use super::rows::ArchiveRow;
+use super::{Archive, Class, micros};
+use crate::rows::{decode, unreadable};
 use crate::shard::{Event, Io, Output, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value, Write};

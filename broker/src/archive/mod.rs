@@ -30,7 +30,7 @@ use std::time::Duration;
 use crate::shard::Config;
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
-use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::stanza::Stanza;
 
 /// The feature level of the cluster from which archives are written.
 pub const FEATURE_LEVEL: u32 = 8;
@@ -85,9 +85,4 @@ impl<'a> Archive<'a> {
 
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
-}
-
-fn unreadable(error: impl std::fmt::Display) -> StanzaError {
-    tracing::error!(%error, "an archive cannot be read");
-    StanzaError::internal_server_error()
 }

@@ -2,10 +2,10 @@
 
 use prost::Message;
 
-use super::rows::decode;
-use super::{Archive, Class, unreadable};
+use super::{Archive, Class};
 use crate::account::roster::row::{ContactRow, contact_key};
 use crate::feature::Context;
+use crate::rows::read_row;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -38,7 +38,7 @@ struct PreferencesRow {
 /// §2.1: gets or sets the preferences, and answers with those in force.
 pub(super) fn answer(context: &mut Context<'_>, request: &Stanza) -> Result<Element, StanzaError> {
     if request.kind == Kind::Iq(IqType::Get) {
-        let row = read(&context.rows, context.account)?;
+        let row = read(&context.rows.view(), context.account)?;
         let addresses = |list: &[String]| list.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
         let default = Rule::of_name(&row.rule).unwrap_or_default();
         let preferences = Preferences {
@@ -83,11 +83,8 @@ impl Archive<'_> {
             Rule::Always => true,
             Rule::Never => false,
             Rule::Roster => {
-                let contact = self
-                    .rows
-                    .row(&contact_key(self.owner, with.bare_str()))
-                    .map_err(unreadable)?;
-                decode::<ContactRow>(contact.unwrap_or_default())?.listed
+                let contact = read_row::<ContactRow>(self.rows, &contact_key(self.owner, with.bare_str()))?;
+                contact.is_some_and(|contact| contact.listed)
             }
         };
         Ok(is_wanted.then_some(class))
@@ -95,7 +92,7 @@ impl Archive<'_> {
 }
 
 fn read(rows: &dyn Rows, account: &BareJid) -> Result<PreferencesRow, StanzaError> {
-    decode(rows.row(&key(account)).map_err(unreadable)?.unwrap_or_default())
+    Ok(read_row(rows, &key(account))?.unwrap_or_default())
 }
 
 fn key(account: &BareJid) -> Key {

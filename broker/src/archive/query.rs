@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use super::rows::{ArchiveRow, MessageRow, WEEK, decode, fingerprint, followed_by, last_number};
-use super::{Archive, ArchiveId, Class, Entry, unreadable};
+use super::rows::{ArchiveRow, MessageRow, WEEK, fingerprint, followed_by, last_number};
+use super::{Archive, ArchiveId, Class, Entry};
+use crate::rows::{decode, unreadable};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use super::{Archive, Class, Entry, unreadable};
+use super::{Archive, Class, Entry};
+use crate::rows::{decode, read_row, unreadable};
 use crate::tables::{Table, account_key, shard_key};
-use heronry_rows::{Key, Timestamp, Value};
+use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -160,15 +161,11 @@ impl Archive<'_> {
     }
 
     pub(super) fn row(&self) -> Result<ArchiveRow, StanzaError> {
-        decode(self.rows.row(&self.key()).map_err(unreadable)?.unwrap_or_default())
+        Ok(read_row(self.rows, &self.key())?.unwrap_or_default())
     }
 
     pub(super) fn message_row(&self, class: Class, at: u64) -> Result<Option<MessageRow>, StanzaError> {
-        self.rows
-            .row(&self.message_key(class, at))
-            .map_err(unreadable)?
-            .map(decode)
-            .transpose()
+        read_row(self.rows, &self.message_key(class, at))
     }
 
     /// The offset of the first message of this time or later; the end of the series if there is none.
@@ -201,8 +198,4 @@ pub(super) fn followed_by(prefix: &[u8], number: u64) -> Key {
 /// The number that a key ends with.
 pub(super) fn last_number(key: &[u8]) -> u64 {
     key.last_chunk().map_or(0, |number| u64::from_be_bytes(*number))
-}
-
-pub(super) fn decode<Row: Message + Default>(value: Value) -> Result<Row, StanzaError> {
-    Row::decode(value).map_err(unreadable)
 }

@@ -2,8 +2,9 @@
 
 use prost::Message;
 
-use super::rows::{ArchiveRow, MessageRow, Offset, Series, WEEK, decode, fingerprint, followed_by};
+use super::rows::{ArchiveRow, MessageRow, Offset, Series, WEEK, fingerprint, followed_by};
 use super::{Archive, ArchiveId, Class, Entry};
+use crate::rows::decode;
 use heronry_rows::{Value, Write};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::random::Random;

@@ -7,9 +7,9 @@ use crate::account::commands::Gather;
 use crate::account::roster::reading::RosterReading;
 use crate::account::roster::row::state_of;
 use crate::pubsub::RosterRelation;
-use crate::rows::View;
+use crate::rows::EvaluationRows;
 use crate::shard::{Act, Audit, Config};
-use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
+use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random::Random;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -27,19 +27,18 @@ pub struct Context<'a> {
     pub config: &'a Config,
     /// The cluster's feature level: what older programs do not know is not there below theirs.
     pub feature_level: u32,
-    pub(crate) rows: View<'a>,
+    pub(crate) rows: EvaluationRows<'a>,
     pub(crate) random: &'a mut dyn Random,
-    pub(crate) writes: Vec<Write>,
     pub(crate) consequences: Vec<Consequence>,
 }
 
 impl Context<'_> {
-    /// A row as this account's earlier evaluations left it. The writes of this very evaluation do not show.
+    /// A row as this account's evaluations have left it, this one included.
     ///
     /// # Errors
     /// `internal-server-error` when the store cannot be read.
     pub fn row(&self, key: &[u8]) -> Result<Option<Value>, StanzaError> {
-        self.rows.row(key).map_err(unreadable)
+        self.rows.read_bytes(key)
     }
 
     /// Up to `limit` rows under `prefix`, from `from` on.
@@ -47,23 +46,23 @@ impl Context<'_> {
     /// # Errors
     /// `internal-server-error` when the store cannot be read.
     pub fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, StanzaError> {
-        self.rows.scan(prefix, from, limit).map_err(unreadable)
+        self.rows.scan(prefix, from, limit)
     }
 
     /// Whether who asks may see the presence of the account that is asked.
     pub fn is_seen_by_origin(&self) -> bool {
-        let state = state_of(&self.rows, self.account, self.origin.bare_str());
+        let state = state_of(&self.rows.view(), self.account, self.origin.bare_str());
         state.is_ok_and(|state| state.discloses())
     }
 
     /// Creates or replaces a row, durable before anybody hears of it.
     pub fn put(&mut self, key: Key, value: impl Into<Value>) {
-        self.writes.push(Write::Put(key, value.into()));
+        self.rows.put_bytes(key, value.into());
     }
 
     /// Removes a row.
     pub fn delete(&mut self, key: Key) {
-        self.writes.push(Write::Delete(key));
+        self.rows.delete(key);
     }
 
     /// Pushes an iq set with this content to resources of the account.
@@ -162,7 +161,36 @@ impl Context<'_> {
     }
 }
 
-fn unreadable(error: RowsError) -> StanzaError {
-    tracing::error!(%error, "a request could not read its rows");
-    StanzaError::internal_server_error()
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testkit::disk::Disk;
+    use heronry_rows::{Batch, Write};
+
+    #[test]
+    fn an_evaluation_of_an_account_sees_its_own_writes() {
+        let (account, mut disk) = (BareJid::parse("juliet@example.org").unwrap(), Disk::default());
+        disk.apply(&Batch {
+            writes: vec![Write::Put("a/1".into(), "old".into())],
+            ..Batch::default()
+        });
+        let mut context = Context {
+            origin: &Jid::from(&account),
+            account: &account,
+            now: Timestamp(1),
+            config: &Config::alone("example.org", 1),
+            feature_level: 0,
+            rows: EvaluationRows::new(&disk),
+            random: &mut |_: &mut [u8]| {},
+            consequences: Vec::new(),
+        };
+        context.delete("a/1".into());
+        context.put("a/2".into(), "new");
+        assert_eq!(context.row(b"a/1").unwrap(), None);
+        assert_eq!(context.row(b"a/2").unwrap(), Some(Value::from("new")));
+        assert_eq!(
+            context.scan(b"a/", b"a/", 1).unwrap(),
+            [(Key::from("a/2"), Value::from("new"))]
+        );
+    }
 }

@@ -93,7 +93,7 @@ impl Room<'_> {
             Position::Before(_) | Position::Last => return Err(StanzaError::feature_not_implemented()),
         };
         let max = max.unwrap_or(usize::MAX).min(self.limits.items_max);
-        let mut rows = self.store.scan::<T>(prefix, &after, max + 1)?.into_iter();
+        let mut rows = self.rows.page::<T>(prefix, &after, max + 1)?.into_iter();
         let (mut list, mut given, mut bytes) = (Element::new("query", NS_ADMIN), Given::default(), 0);
         for (rest, row) in rows.by_ref().take(max) {
             let entry = URL_SAFE_NO_PAD.encode(rest);

@@ -21,7 +21,7 @@ impl Room<'_> {
     /// The row of a bare JID; an unaffiliated one if it has none.
     pub(super) fn affiliation_row(&self, user: &str) -> Result<AffiliationRow> {
         for affiliation in Affiliation::ALL {
-            if let Some(row) = self.store.get(&self.affiliation_key(affiliation, user))? {
+            if let Some(row) = self.rows.read(&self.affiliation_key(affiliation, user))? {
                 return Ok(row);
             }
         }
@@ -40,8 +40,8 @@ impl Room<'_> {
         if let (Affiliation::None, Some((_, domain))) = (row.affiliation(), row.jid.split_once('@')) {
             for affiliation in [Affiliation::Outcast, Affiliation::Member] {
                 if self
-                    .store
-                    .get::<()>(&self.affiliation_key(affiliation, domain))?
+                    .rows
+                    .read::<()>(&self.affiliation_key(affiliation, domain))?
                     .is_some()
                 {
                     return Ok(affiliation);
@@ -54,14 +54,14 @@ impl Room<'_> {
     /// The first `max` bare JIDs with this affiliation.
     pub(super) fn affiliates(&self, affiliation: Affiliation, max: usize) -> Result<Vec<String>> {
         let rows = self
-            .store
+            .rows
             .first::<AffiliationRow>(&self.affiliation_key(affiliation, ""), max)?;
         Ok(rows.into_iter().map(|row| row.jid).collect())
     }
 
     /// The bare JID that has reserved a nickname.
     pub(super) fn nick_owner(&self, nick: &str) -> Result<Option<String>> {
-        self.store.get(&self.nick_key(nick))
+        self.rows.read(&self.nick_key(nick))
     }
 
     /// §5.1.2. `voice` is what a moderator has decided on an earlier visit.
@@ -142,23 +142,23 @@ impl Room<'_> {
         let tie = tie_key(self.shard, &after.jid, Tie::Affiliation, self.address.as_str());
         if before.is_stored() {
             self.row.affiliations = self.row.affiliations.saturating_sub(1);
-            self.store
+            self.rows
                 .delete(self.affiliation_key(before.affiliation(), &before.jid));
-            self.store.delete(tie.clone());
+            self.rows.delete(tie.clone());
         } else if after.is_stored() && self.row.affiliations >= self.limits.affiliations_max {
             return Err(too_many());
         }
         if after.is_stored() {
             self.row.affiliations += 1;
-            self.store
+            self.rows
                 .put(self.affiliation_key(after.affiliation(), &after.jid), after);
-            self.store.put(tie, &());
+            self.rows.put(tie, &());
         }
         if let Some(nick) = &before.nick {
-            self.store.delete(self.nick_key(nick));
+            self.rows.delete(self.nick_key(nick));
         }
         if let Some(nick) = &after.nick {
-            self.store.put(self.nick_key(nick), &after.jid);
+            self.rows.put(self.nick_key(nick), &after.jid);
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use sha1::{Digest, Sha1};
 use super::Result;
 use super::room::{Room, check_size, require};
 use super::routing::Sender;
-use super::store::unreadable;
+use crate::rows::unreadable;
 use crate::tables::Table;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::muc::{Affiliation, Status};
@@ -23,7 +23,7 @@ const PHOTOS_MAX: usize = 8;
 impl Room<'_> {
     /// §3.4.
     pub(super) fn vcard(&self) -> Result<Element> {
-        match self.store.get::<Bytes>(&self.key(Table::RoomVcard, &[]))? {
+        match self.rows.read::<Bytes>(&self.key(Table::RoomVcard, &[]))? {
             Some(xml) => Element::parse(xml, &Limits::trusted()).map_err(unreadable),
             None => Ok(Element::new("vCard", NS)),
         }
@@ -43,7 +43,7 @@ impl Room<'_> {
         if self.row.avatar_hashes.len() > PHOTOS_MAX {
             return Err(StanzaError::not_acceptable().with_text(format!("more than {PHOTOS_MAX} photos")));
         }
-        self.store.put(self.key(Table::RoomVcard, &[]), &xml);
+        self.rows.put(self.key(Table::RoomVcard, &[]), &xml);
         self.broadcast_statuses(&[Status::Reconfigured]);
         Ok(())
     }

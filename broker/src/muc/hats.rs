@@ -90,8 +90,8 @@ impl Room<'_> {
             return Ok(Vec::new());
         }
         let worn: WearerRow = self
-            .store
-            .get(&self.key(Table::RoomHats, user.as_bytes()))?
+            .rows
+            .read(&self.key(Table::RoomHats, user.as_bytes()))?
             .unwrap_or_default();
         Ok(self
             .row
@@ -106,17 +106,17 @@ impl Room<'_> {
         let key = self.key(Table::RoomHats, user.as_bytes());
         let tie = tie_key(self.shard, user, Tie::Hats, self.address.as_str());
         if hats.is_empty() {
-            self.store.delete(key);
-            self.store.delete(tie);
+            self.rows.delete(key);
+            self.rows.delete(tie);
         } else {
-            self.store.put(
+            self.rows.put(
                 key,
                 &WearerRow {
                     user: user.to_owned(),
                     hats,
                 },
             );
-            self.store.put(tie, &());
+            self.rows.put(tie, &());
         }
     }
 
@@ -266,7 +266,7 @@ impl Room<'_> {
     }
 
     fn wearers(&self) -> Result<Vec<WearerRow>> {
-        self.store
+        self.rows
             .first(&self.key(Table::RoomHats, &[]), self.limits.items_max + 1)
     }
 }

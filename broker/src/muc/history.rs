@@ -46,7 +46,7 @@ impl HistoryRequest {
 
 impl<'a> Room<'a> {
     pub(super) fn archive(&self) -> Archive<'a> {
-        Archive::new(self.address, self.store.rows, self.broker, self.now)
+        Archive::new(self.address, self.rows.before, self.broker, self.now)
     }
 
     pub(super) fn is_archived(&self) -> bool {

@@ -29,7 +29,6 @@ mod routing;
 mod rows;
 mod settings;
 pub(crate) mod shard;
-mod store;
 mod sweep;
 
 pub(crate) use disco::SPECS;

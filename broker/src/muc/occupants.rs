@@ -29,13 +29,13 @@ impl Group {
 impl Room<'_> {
     pub(super) fn occupant(&self, nick: &str) -> Result<Option<Occupant>> {
         let groups = [Group::Shown, Group::Moderators, Group::Hidden].into_iter();
-        let mut rows = groups.map(|group| self.store.get(&self.occupant_key(group, nick)));
+        let mut rows = groups.map(|group| self.rows.read(&self.occupant_key(group, nick)));
         rows.find_map(Result::transpose).transpose()
     }
 
     /// The occupant that a real full JID is.
     pub(super) fn occupant_of(&self, client: &str) -> Result<Option<Occupant>> {
-        match self.store.get::<String>(&self.client_key(client))? {
+        match self.rows.read::<String>(&self.client_key(client))? {
             Some(nick) => self.occupant(&nick),
             None => Ok(None),
         }
@@ -44,10 +44,10 @@ impl Room<'_> {
     /// The nickname of each client of a bare JID.
     pub(super) fn nicks_of(&self, user: &str) -> Result<Vec<String>> {
         let mut nicks = self
-            .store
+            .rows
             .first(&self.client_key(&format!("{user}/")), self.limits.items_max)?;
         // A component may enter without a resource.
-        nicks.extend(self.store.get::<String>(&self.client_key(user))?);
+        nicks.extend(self.rows.read::<String>(&self.client_key(user))?);
         Ok(nicks)
     }
 
@@ -64,7 +64,7 @@ impl Room<'_> {
 
     /// The occupants whose presence is broadcast, moderators first.
     pub(super) fn shown_occupants(&self) -> Result<Vec<Occupant>> {
-        let group = |group, max| self.store.first::<Occupant>(&self.occupant_key(group, ""), max);
+        let group = |group, max| self.rows.first::<Occupant>(&self.occupant_key(group, ""), max);
         let mut occupants = group(Group::Moderators, self.limits.items_max)?;
         occupants.retain(|moderator| moderator.shown);
         occupants.extend(group(
@@ -83,16 +83,16 @@ impl Room<'_> {
     /// Replaces an occupant in the rows and at the shards of its clients. `None`: it was not there, or is no more.
     pub(super) fn save_occupant(&mut self, before: Option<&Occupant>, after: Option<&Occupant>) {
         if let Some(before) = before {
-            self.store.delete(self.occupant_key(Group::of(before), &before.nick));
+            self.rows.delete(self.occupant_key(Group::of(before), &before.nick));
             self.count_occupant(before, -1);
         }
         if let Some(after) = after {
-            self.store.put(self.occupant_key(Group::of(after), &after.nick), after);
+            self.rows.put(self.occupant_key(Group::of(after), &after.nick), after);
             self.count_occupant(after, 1);
         }
         let gone = clients_not_in(before, after);
         for client in &gone {
-            self.store.delete(self.client_key(&client.jid));
+            self.rows.delete(self.client_key(&client.jid));
         }
         if !gone.is_empty() {
             self.step(&gone, Action::Unlisten(()));
@@ -100,7 +100,7 @@ impl Room<'_> {
         let Some(after) = after else { return };
         let seated = clients_not_in(Some(after), before.filter(|before| seat(before) == seat(after)));
         for client in &seated {
-            self.store.put(self.client_key(&client.jid), &after.nick);
+            self.rows.put(self.client_key(&client.jid), &after.nick);
         }
         if !seated.is_empty() {
             self.step(&seated, Action::Listen(seat(after)));

@@ -42,7 +42,7 @@ impl Room<'_> {
             creator: Some(sender.user().to_owned()),
             ..RoomRow::default()
         };
-        self.store.put(
+        self.rows.put(
             tie_key(self.shard, sender.user(), Tie::Creator, self.address.as_str()),
             &(),
         );
@@ -61,7 +61,7 @@ impl Room<'_> {
         }
         let max = self.limits.rooms_per_creator_max;
         if self
-            .store
+            .rows
             .first::<()>(&tie_key(self.shard, creator.bare_str(), Tie::Creator, ""), max)?
             .len()
             >= max
@@ -171,10 +171,10 @@ impl Room<'_> {
             }),
         );
         if let Some(creator) = row.creator {
-            self.store
+            self.rows
                 .delete(tie_key(self.shard, &creator, Tie::Creator, self.address.as_str()));
         }
-        self.store.delete(self.key(Table::RoomVcard, &[]));
+        self.rows.delete(self.key(Table::RoomVcard, &[]));
         self.state = StateRow::default();
         self.request_sweep();
         self.count("destroyed");

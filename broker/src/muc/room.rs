@@ -6,9 +6,9 @@ use prost::Message;
 
 use super::dispatch::{Action, Audience, Broadcast, Client, Dispatch, Step};
 use super::rows::{RoomRow, StateRow, directory_key};
-use super::store::Store;
 use super::{Limits, Result};
 use crate::link::ShardId;
+use crate::rows::EvaluationRows;
 use crate::shard::{Config, Event};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Timestamp, Write};
@@ -29,7 +29,7 @@ pub(super) struct Room<'a> {
     pub(super) limits: &'a Limits,
     pub(super) now: Timestamp,
     pub(super) random: &'a mut dyn Random,
-    pub(super) store: Store<'a>,
+    pub(super) rows: EvaluationRows<'a>,
     /// Written at the end if it has changed; `state` likewise.
     pub(super) row: RoomRow,
     pub(super) state: StateRow,
@@ -60,10 +60,10 @@ impl<'a> Room<'a> {
         now: Timestamp,
         random: &'a mut dyn Random,
     ) -> Result<Self> {
-        let store = Store::new(rows);
+        let rows = EvaluationRows::new(rows);
         let key = |table| account_key(table, address.as_str(), &[]);
-        let row: RoomRow = store.get(&key(Table::Room))?.unwrap_or_default();
-        let state: StateRow = store.get(&key(Table::RoomState))?.unwrap_or_default();
+        let row: RoomRow = rows.read(&key(Table::Room))?.unwrap_or_default();
+        let state: StateRow = rows.read(&key(Table::RoomState))?.unwrap_or_default();
         Ok(Self {
             address,
             shard: broker.shard_of(address.as_str()),
@@ -71,7 +71,7 @@ impl<'a> Room<'a> {
             limits: &broker.limits.muc,
             now,
             random,
-            store,
+            rows,
             loaded: (row.clone(), state.clone()),
             row,
             state,
@@ -89,15 +89,15 @@ impl<'a> Room<'a> {
             self.sweep()?;
         }
         match (row.is_listed(), self.row.is_listed()) {
-            (false, true) => self.store.put(directory_key(self.shard, self.address), &()),
-            (true, false) => self.store.delete(directory_key(self.shard, self.address)),
+            (false, true) => self.rows.put(directory_key(self.shard, self.address), &()),
+            (true, false) => self.rows.delete(directory_key(self.shard, self.address)),
             _ => {}
         }
         let keys = (self.key(Table::Room, &[]), self.key(Table::RoomState, &[]));
-        save(&mut self.store, keys.0, &row, &self.row);
-        save(&mut self.store, keys.1, &state, &self.state);
+        save(&mut self.rows, keys.0, &row, &self.row);
+        save(&mut self.rows, keys.1, &state, &self.state);
         let mut outcome = self.outcome;
-        outcome.writes.extend(self.store.into_writes());
+        outcome.writes.extend(self.rows.into_last_writes());
         outcome.dispatch.room = self.address.as_str().to_owned();
         outcome.sweeps = self.state.sweep.is_some();
         if outcome.dispatch_bytes + outcome.writes.iter().map(Write::size).sum::<usize>() > BATCH_BYTES_MAX {
@@ -181,14 +181,14 @@ impl<'a> Room<'a> {
 }
 
 /// Writes a row that has changed. Its default is not stored.
-fn save<T: Message + Default + PartialEq>(store: &mut Store<'_>, key: Key, before: &T, after: &T) {
+fn save<T: Message + Default + PartialEq>(rows: &mut EvaluationRows<'_>, key: Key, before: &T, after: &T) {
     if after == before {
         return;
     }
     if *after == T::default() {
-        store.delete(key);
+        rows.delete(key);
     } else {
-        store.put(key, after);
+        rows.put(key, after);
     }
 }
 

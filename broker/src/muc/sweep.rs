@@ -46,8 +46,8 @@ impl Room<'_> {
     /// Returns the last client that it has passed, if there may be more.
     fn reconcile_slice(&mut self, after: &[u8]) -> Result<Option<Bytes>> {
         let clients = self
-            .store
-            .scan::<String>(&self.key(Table::RoomClient, &[]), after, SLICE_ROWS)?;
+            .rows
+            .page::<String>(&self.key(Table::RoomClient, &[]), after, SLICE_ROWS)?;
         for (passed, (client, nick)) in (1..).zip(clients) {
             if let Some(occupant) = self.occupant(&nick)? {
                 self.reconcile(&occupant, &Cause::default())?;
@@ -69,14 +69,14 @@ impl Room<'_> {
             Table::RoomNick,
             Table::RoomHats,
         ] {
-            let rows = self.store.scan::<()>(&self.key(table, &[]), &[], SLICE_ROWS)?;
+            let rows = self.rows.page::<()>(&self.key(table, &[]), &[], SLICE_ROWS)?;
             for (deleted, (rest, ())) in (1..).zip(rows) {
                 if let Some((user, tie)) = tie_of(table, &rest) {
-                    self.store.delete(tie_key(self.shard, user, tie, self.address.as_str()));
+                    self.rows.delete(tie_key(self.shard, user, tie, self.address.as_str()));
                 }
                 let key = self.key(table, &rest);
                 bytes += key.len();
-                self.store.delete(key);
+                self.rows.delete(key);
                 if deleted == SLICE_ROWS || bytes > SLICE_BYTES {
                     return Ok(true);
                 }

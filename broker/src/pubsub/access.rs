@@ -5,6 +5,7 @@ use super::config::{AccessModel, Config, PublishModel};
 use super::errors;
 use super::evaluation::{Evaluation, Node, Refusal, RosterRelation};
 use super::rows::{Affiliation, SubscriptionRow, subscriber_of, subscription_key, subscriptions_prefix};
+use crate::rows::decode;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -189,10 +190,10 @@ impl Evaluation<'_> {
         let bare = subscription_key(self.address, node.incarnation(), entity.as_str(), "");
         let resources = [&prefix[..], entity.as_str().as_bytes(), b"/"].concat();
         for of in [&bare[..], &resources] {
-            for (key, value) in self.scan(of, of, max)? {
+            for (key, value) in self.rows.scan(of, of, max)? {
                 let subscriber = key.get(prefix.len()..).and_then(subscriber_of);
                 let (jid, subid) = subscriber.ok_or_else(StanzaError::internal_server_error)?;
-                let row = super::evaluation::decode(value)?;
+                let row = decode(value)?;
                 found.push(Found { jid, subid, row });
             }
         }
@@ -211,7 +212,7 @@ impl Evaluation<'_> {
             (&bare, &bare),
             (&resources, &resources),
         ] {
-            if !self.scan(of, from, 1)?.is_empty() {
+            if !self.rows.scan(of, from, 1)?.is_empty() {
                 return Ok(true);
             }
         }
@@ -226,7 +227,9 @@ impl Evaluation<'_> {
     /// The subscriptions of exactly this address.
     pub(crate) fn subscriptions_at(&self, node: &Node, jid: &Jid) -> Result<Vec<Found>, StanzaError> {
         let prefix = subscription_key(self.address, node.incarnation(), jid.as_str(), "");
-        let rows = self.scan(&prefix, &prefix, self.limits().subscriptions_per_jid_max)?;
+        let rows = self
+            .rows
+            .scan(&prefix, &prefix, self.limits().subscriptions_per_jid_max)?;
         let found = rows.into_iter().map(|(key, value)| {
             let subid = key
                 .get(prefix.len()..)
@@ -234,7 +237,7 @@ impl Evaluation<'_> {
             Ok(Found {
                 jid: jid.clone(),
                 subid: subid.unwrap_or_default().to_owned(),
-                row: super::evaluation::decode(value)?,
+                row: decode(value)?,
             })
         });
         found.collect()

@@ -1,8 +1,9 @@
 //! XEP-0060 §8.9 and §5.7: who is what to a node, seen and changed.
 
-use super::evaluation::{Answer, Evaluation, Node, Refusal, decode};
+use super::evaluation::{Answer, Evaluation, Node, Refusal};
 use super::index::entity_key;
 use super::rows::{Affiliation, AffiliationRow, affiliation_key, affiliations_prefix};
+use crate::rows::decode;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
@@ -35,10 +36,13 @@ impl Evaluation<'_> {
         let max = page.max.unwrap_or(most).min(most);
         let key = |name: &str| [&prefix[..], name.as_bytes()].concat();
         let (rows, backwards) = match &page.position {
-            Position::First => (self.scan(&prefix, &prefix, max)?, false),
-            Position::After(name) => (self.scan(&prefix, &[&key(name)[..], &[0]].concat(), max)?, false),
-            Position::Before(name) => (self.scan_back(&prefix, &key(name), max)?, true),
-            Position::Last => (self.scan_back(&prefix, &[&prefix[..], &[0xff]].concat(), max)?, true),
+            Position::First => (self.rows.scan(&prefix, &prefix, max)?, false),
+            Position::After(name) => (self.rows.scan(&prefix, &[&key(name)[..], &[0]].concat(), max)?, false),
+            Position::Before(name) => (self.rows.scan_back(&prefix, &key(name), max)?, true),
+            Position::Last => (
+                self.rows.scan_back(&prefix, &[&prefix[..], &[0xff]].concat(), max)?,
+                true,
+            ),
         };
         let mut entries = Vec::with_capacity(rows.len());
         for (key, value) in rows {
@@ -131,16 +135,16 @@ impl Evaluation<'_> {
         node.row.owners.retain(|owner| owner != jid.as_str());
         match to {
             Affiliation::None => {
-                self.delete(key);
+                self.rows.delete(key);
                 node.state.affiliations = node.state.affiliations.saturating_sub(1);
             }
             to => {
-                self.put(key, &AffiliationRow { affiliation: to as i32 });
+                self.rows.put(key, &AffiliationRow { affiliation: to as i32 });
                 if from == Affiliation::None {
                     node.state.affiliations += 1;
                 }
                 let entity = entity_key(self.shard(), self.address, node.incarnation(), jid);
-                self.put_bytes(entity, bytes::Bytes::new());
+                self.rows.put_bytes(entity, bytes::Bytes::new());
             }
         }
         if to == Affiliation::Owner {

@@ -156,14 +156,17 @@ impl Evaluation<'_> {
         let place = |uid: &str| -> Result<u64, StanzaError> {
             let place = u64::from_str_radix(uid, 16).map_err(|_| StanzaError::item_not_found())?;
             // XEP-0313 §4.2: what is gone has no place any more.
-            let known = self.read_bytes(&key(place))?;
+            let known = self.rows.read_bytes(&key(place))?;
             known.map(|_| place).ok_or_else(StanzaError::item_not_found)
         };
         let (rows, is_backwards) = match &query.page.position {
-            Position::First => (self.scan(&prefix, &key(from), max + 1)?, false),
-            Position::After(uid) => (self.scan(&prefix, &key(from.max(place(uid)? + 1)), max + 1)?, false),
-            Position::Before(uid) => (self.scan_back(&prefix, &key(end.min(place(uid)?)), max + 1)?, true),
-            Position::Last => (self.scan_back(&prefix, &key(end), max + 1)?, true),
+            Position::First => (self.rows.scan(&prefix, &key(from), max + 1)?, false),
+            Position::After(uid) => (
+                self.rows.scan(&prefix, &key(from.max(place(uid)? + 1)), max + 1)?,
+                false,
+            ),
+            Position::Before(uid) => (self.rows.scan_back(&prefix, &key(end.min(place(uid)?)), max + 1)?, true),
+            Position::Last => (self.rows.scan_back(&prefix, &key(end), max + 1)?, true),
         };
         // Each is a message to one device, which has so much credit.
         let bytes_max = self.config.limits.session_credit_bytes / 2;
@@ -195,7 +198,7 @@ impl Evaluation<'_> {
         while low < high {
             let middle = low + (high - low) / 2;
             let from = order_key(self.address, node.incarnation(), node.state.generation, middle);
-            let next = self.scan(&prefix, &from, 1)?.pop();
+            let next = self.rows.scan(&prefix, &from, 1)?.pop();
             let id = next.and_then(|(_, row)| read_order(&row)).map(|(id, _)| id);
             let item = id.map(|id| self.item(node, &id)).transpose()?.flatten();
             match item {

@@ -24,6 +24,7 @@ impl Evaluation<'_> {
             return Err(StanzaError::not_allowed().into());
         }
         if self
+            .rows
             .read::<NodeRow>(&node_key(self.address))?
             .is_some_and(|row| row.moved.is_none())
         {
@@ -114,7 +115,7 @@ impl Evaluation<'_> {
     pub(crate) fn new_node_of(&mut self, creator: &BareJid, config: Config) -> Result<Node, StanzaError> {
         let (shard, service) = (self.shard(), &self.address.service);
         let count_key = node_count_key(shard, service);
-        let nodes = self.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
+        let nodes = self.rows.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
         let (max, key) = if self.address.is_of_account() {
             (self.limits().nodes_per_account_max, "nodes_per_account_max")
         } else {
@@ -124,13 +125,14 @@ impl Evaluation<'_> {
             let text = format!("this service has too many nodes (limits.pubsub.{key})");
             return Err(StanzaError::resource_constraint().with_text(text));
         }
-        self.put(count_key, &NodeCountRow { nodes: nodes + 1 });
+        self.rows.put(count_key, &NodeCountRow { nodes: nodes + 1 });
         let incarnation = self.now.0;
         let owner = AffiliationRow {
             affiliation: Affiliation::Owner as i32,
         };
-        self.put(affiliation_key(self.address, incarnation, creator), &owner);
-        self.put_bytes(
+        self.rows
+            .put(affiliation_key(self.address, incarnation, creator), &owner);
+        self.rows.put_bytes(
             entity_key(shard, self.address, incarnation, creator),
             bytes::Bytes::new(),
         );
@@ -158,26 +160,26 @@ impl Evaluation<'_> {
     pub(crate) fn list(&mut self, node: &Node) -> Result<(), StanzaError> {
         let row = NodeOfShardRow::of(&node.row, &node.config);
         self.keep_terms(&row.terms)?;
-        self.put(node_of_shard_key(self.shard(), self.address), &row);
+        self.rows.put(node_of_shard_key(self.shard(), self.address), &row);
         Ok(())
     }
 
     /// Has it neither listed nor found any more.
     pub(crate) fn unlist(&mut self) -> Result<(), StanzaError> {
         self.keep_terms(&[])?;
-        self.delete(node_of_shard_key(self.shard(), self.address));
+        self.rows.delete(node_of_shard_key(self.shard(), self.address));
         Ok(())
     }
 
     /// The node is found by these terms and no others.
     fn keep_terms(&mut self, terms: &[String]) -> Result<(), StanzaError> {
         let (shard, address) = (self.shard(), self.address);
-        let former: NodeOfShardRow = self.read(&node_of_shard_key(shard, address))?.unwrap_or_default();
+        let former: NodeOfShardRow = self.rows.read(&node_of_shard_key(shard, address))?.unwrap_or_default();
         for lost in former.terms.iter().filter(|term| !terms.contains(term)) {
-            self.delete(term_key(shard, address, lost));
+            self.rows.delete(term_key(shard, address, lost));
         }
         for new in terms.iter().filter(|term| !former.terms.contains(term)) {
-            self.put_bytes(term_key(shard, address, new), bytes::Bytes::new());
+            self.rows.put_bytes(term_key(shard, address, new), bytes::Bytes::new());
         }
         Ok(())
     }

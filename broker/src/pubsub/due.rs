@@ -18,7 +18,7 @@ const ENDING_MAX: usize = 64;
 impl Evaluation<'_> {
     /// Time has come for something of the node to end; `due` is the deadline that says so.
     pub(crate) fn due(&mut self, due: u64) -> Result<(), StanzaError> {
-        self.delete(deadline_key(self.shard(), due, self.address));
+        self.rows.delete(deadline_key(self.shard(), due, self.address));
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.state.next_deadline != due {
             // An earlier one has taken its place.
@@ -43,8 +43,9 @@ impl Evaluation<'_> {
             && end_of_item(&node.config, item.at).is_some_and(|end| end <= self.now.0)
         {
             let (incarnation, generation) = (node.incarnation(), node.state.generation);
-            self.delete(item_key(self.address, incarnation, generation, &id));
-            self.delete(order_key(self.address, incarnation, generation, item.place));
+            self.rows.delete(item_key(self.address, incarnation, generation, &id));
+            self.rows
+                .delete(order_key(self.address, incarnation, generation, item.place));
             node.state.items = node.state.items.saturating_sub(1);
             ended.push(id);
         }
@@ -56,14 +57,14 @@ impl Evaluation<'_> {
 
     fn end_leases(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         let prefix = leases_prefix(self.address, node.incarnation());
-        for (key, _) in self.scan(&prefix, &prefix, ENDING_MAX)? {
+        for (key, _) in self.rows.scan(&prefix, &prefix, ENDING_MAX)? {
             let (end, jid, subid) = lease_of(&key, &prefix).ok_or_else(StanzaError::internal_server_error)?;
             if end > self.now.0 {
                 break;
             }
             match self.subscription_at(node, &jid, &subid)? {
                 Some(found) => self.deny(node, &found)?,
-                None => self.delete(key),
+                None => self.rows.delete(key),
             }
         }
         Ok(())
@@ -78,7 +79,7 @@ impl Evaluation<'_> {
                 .and_then(|(_, item)| end_of_item(&node.config, item.at));
         }
         let prefix = leases_prefix(self.address, node.incarnation());
-        let lease = self.scan(&prefix, &prefix, 1)?;
+        let lease = self.rows.scan(&prefix, &prefix, 1)?;
         let lease = lease.first().and_then(|(key, _)| lease_of(key, &prefix));
         next = next
             .into_iter()
@@ -93,10 +94,12 @@ impl Evaluation<'_> {
             return Ok(());
         }
         if node.state.next_deadline > 0 {
-            self.delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
+            self.rows
+                .delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
         }
         if next > 0 {
-            self.put_bytes(deadline_key(self.shard(), next, self.address), bytes::Bytes::new());
+            self.rows
+                .put_bytes(deadline_key(self.shard(), next, self.address), bytes::Bytes::new());
         }
         node.state.next_deadline = next;
         Ok(())

@@ -3,9 +3,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use prost::Message;
-
 use super::address::{NodeAddress, NodeId};
 use super::config::Config as NodeConfig;
 use super::effect::{Notify, PubsubEffect};
@@ -20,9 +17,9 @@ use crate::mqtt::topic::AsTopic;
 use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::collection_nodes::relation::{Relatives, Role};
 use crate::pubsub::order_by::{InOrder, OrderReading};
-use crate::rows::{Overlay, View};
+use crate::rows::EvaluationRows;
 use crate::shard::Config;
-use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
+use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
@@ -38,9 +35,7 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) config: &'a Config,
     /// What owners' accounts have said about who asks.
     pub(crate) relations: &'a HashMap<BareJid, RosterRelation>,
-    rows: View<'a>,
-    written: Overlay,
-    pub(crate) writes: Vec<Write>,
+    pub(crate) rows: EvaluationRows<'a>,
     pub(crate) effects: Vec<NodeEffect>,
     /// What who asks gets before the answer.
     pub(crate) replies: Vec<Stanza>,
@@ -180,7 +175,7 @@ impl<'a> Evaluation<'a> {
         now: Timestamp,
         config: &'a Config,
         relations: &'a HashMap<BareJid, RosterRelation>,
-        rows: View<'a>,
+        rows: &'a dyn Rows,
     ) -> Self {
         Self {
             origin,
@@ -188,9 +183,7 @@ impl<'a> Evaluation<'a> {
             now,
             config,
             relations,
-            rows,
-            written: Overlay::default(),
-            writes: Vec::new(),
+            rows: EvaluationRows::new(rows),
             effects: Vec::new(),
             replies: Vec::new(),
             provenance: None,
@@ -261,11 +254,6 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// The rows of the shard, without what this evaluation has written.
-    pub(crate) fn rows(&self) -> View<'a> {
-        self.rows
-    }
-
     pub(crate) fn limits(&self) -> &'a Limits {
         &self.config.limits.pubsub
     }
@@ -291,7 +279,7 @@ impl<'a> Evaluation<'a> {
     /// # Errors
     /// `gone` when it has moved (§6.1.3.11).
     pub(crate) fn node_if_any(&self) -> Result<Option<Node>, StanzaError> {
-        let Some(row) = self.read::<NodeRow>(&node_key(self.address))? else {
+        let Some(row) = self.rows.read::<NodeRow>(&node_key(self.address))? else {
             return Ok(None);
         };
         if let Some(moved) = &row.moved {
@@ -299,7 +287,7 @@ impl<'a> Evaluation<'a> {
         }
         Ok(Some(Node {
             config: row.config_within(self.limits()),
-            state: self.read(&state_key(self.address))?.unwrap_or_default(),
+            state: self.rows.read(&state_key(self.address))?.unwrap_or_default(),
             row,
         }))
     }
@@ -317,84 +305,21 @@ impl<'a> Evaluation<'a> {
     }
 
     pub(crate) fn affiliation(&self, node: &Node, entity: &BareJid) -> Result<Affiliation, StanzaError> {
-        let row: Option<AffiliationRow> = self.read(&affiliation_key(self.address, node.incarnation(), entity))?;
+        let row: Option<AffiliationRow> = self
+            .rows
+            .read(&affiliation_key(self.address, node.incarnation(), entity))?;
         Ok(row.map_or(Affiliation::None, |row| row.affiliation()))
     }
 
     /// Keeps what has changed of the node's state.
     pub(crate) fn keep_state(&mut self, node: &Node) {
-        self.put(state_key(self.address), &node.state);
+        self.rows.put(state_key(self.address), &node.state);
     }
 
     /// Keeps what has changed of the node itself.
     pub(crate) fn keep_node(&mut self, node: &Node) {
         let row = node.row.with_config(&node.config, self.limits(), self.feature_level);
-        self.put(node_key(self.address), &row);
-    }
-
-    /// A row, decoded.
-    ///
-    /// # Errors
-    /// `internal-server-error` when it cannot be read.
-    pub(crate) fn read<M: Message + Default>(&self, key: &[u8]) -> Result<Option<M>, StanzaError> {
-        self.read_bytes(key)?.map(decode).transpose()
-    }
-
-    /// A row as it is.
-    ///
-    /// # Errors
-    /// `internal-server-error` when the store cannot be read.
-    pub(crate) fn read_bytes(&self, key: &[u8]) -> Result<Option<Value>, StanzaError> {
-        self.written.over(&self.rows).row(key).map_err(unreadable)
-    }
-
-    /// Up to `limit` rows under `prefix`, from `from` on.
-    ///
-    /// # Errors
-    /// `internal-server-error` when the store cannot be read.
-    pub(crate) fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, StanzaError> {
-        self.written
-            .over(&self.rows)
-            .scan(prefix, from, limit)
-            .map_err(unreadable)
-    }
-
-    /// Up to `limit` rows under `prefix` before `before`, the last first.
-    ///
-    /// # Errors
-    /// `internal-server-error` when the store cannot be read.
-    pub(crate) fn scan_back(
-        &self,
-        prefix: &[u8],
-        before: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Key, Value)>, StanzaError> {
-        self.written
-            .over(&self.rows)
-            .scan_back(prefix, before, limit)
-            .map_err(unreadable)
-    }
-
-    pub(crate) fn put(&mut self, key: Key, row: &impl Message) {
-        self.put_bytes(key, Bytes::from(row.encode_to_vec()));
-    }
-
-    pub(crate) fn put_bytes(&mut self, key: Key, value: Bytes) {
-        self.write(Write::Put(key, value));
-    }
-
-    pub(crate) fn delete(&mut self, key: Key) {
-        self.write(Write::Delete(key));
-    }
-
-    /// See [`Write::DeleteRange`].
-    pub(crate) fn delete_range(&mut self, first: Key, end: Key) {
-        self.write(Write::DeleteRange(first, end));
-    }
-
-    fn write(&mut self, write: Write) {
-        self.written.write(0, &write);
-        self.writes.push(write);
+        self.rows.put(node_key(self.address), &row);
     }
 
     /// A number that no other message of this evaluation has, nor of another.
@@ -470,13 +395,4 @@ impl<'a> Evaluation<'a> {
         let shards = node.state.followers.iter().map(|at| ShardId(at.shard as u16));
         self.effects.push(NodeEffect::Notify(notify, shards.collect()));
     }
-}
-
-pub(crate) fn decode<M: Message + Default>(row: Bytes) -> Result<M, StanzaError> {
-    M::decode(row).map_err(|_| unreadable(RowsError("a row of a pubsub node is not one of ours".to_owned())))
-}
-
-pub(crate) fn unreadable(error: RowsError) -> StanzaError {
-    tracing::error!(%error, "a pubsub node could not read its rows");
-    StanzaError::internal_server_error()
 }

@@ -1,13 +1,14 @@
 //! XEP-0060 §5.1, §5.3 and §5.4: what a service and a node are.
 
 use super::config::NodeType;
-use super::evaluation::{Answer, Evaluation, Node, decode};
+use super::evaluation::{Answer, Evaluation, Node};
 use super::features;
 use super::rows::{Affiliation, AffiliationRow, affiliations_prefix};
 use crate::pubsub::{
     archive, attachments, collection_nodes, compare_and_publish, form_discovery, node_search, order_by, since,
     social_feed, types,
 };
+use crate::rows::decode;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind};
 use heronry_xmpp::xep::date_time::date_time;
@@ -112,7 +113,7 @@ impl Evaluation<'_> {
         // Most nodes know nobody but their owners.
         if node.state.affiliations > node.row.owners.len() as u64 {
             let prefix = affiliations_prefix(self.address, node.incarnation());
-            for (key, row) in self.scan(&prefix, &prefix, self.limits().page_entries_max)? {
+            for (key, row) in self.rows.scan(&prefix, &prefix, self.limits().page_entries_max)? {
                 let row: AffiliationRow = decode(row)?;
                 let jid = key.get(prefix.len()..).and_then(|jid| std::str::from_utf8(jid).ok());
                 publishers.extend(

@@ -143,9 +143,9 @@ impl Evaluation<'_> {
         while fitting.items.len() < max && !fitting.is_full {
             let slice = (max - fitting.items.len()).min(self.limits().page_entries_max);
             let rows = if newest {
-                self.scan_back(&prefix, &from, slice)?
+                self.rows.scan_back(&prefix, &from, slice)?
             } else {
-                self.scan(&prefix, &from, slice)?
+                self.rows.scan(&prefix, &from, slice)?
             };
             match rows.last() {
                 Some((last, _)) if newest => from = last.clone(),
@@ -183,7 +183,7 @@ impl Evaluation<'_> {
             node.state.generation,
             since.after.saturating_add(1),
         );
-        let rows = self.scan(&order_prefix_of(self, node), &after, most)?;
+        let rows = self.rows.scan(&order_prefix_of(self, node), &after, most)?;
         let (mut items, cut) = self.read_items(node, rows)?;
         let more = cut || items.len() == most;
         let rest = items.last().filter(|_| more).map(|(_, last)| since.rest(last.place));
@@ -219,10 +219,13 @@ impl Evaluation<'_> {
         };
         let order = |place: u64| order_key(self.address, node.incarnation(), node.state.generation, place);
         let (rows, backwards) = match &asked.position {
-            Position::First => (self.scan(&prefix, &prefix, max)?, false),
-            Position::After(id) => (self.scan(&prefix, &order(place_of(id)?.saturating_add(1)), max)?, false),
-            Position::Before(id) => (self.scan_back(&prefix, &order(place_of(id)?), max)?, true),
-            Position::Last => (self.scan_back(&prefix, &end_of(&prefix), max)?, true),
+            Position::First => (self.rows.scan(&prefix, &prefix, max)?, false),
+            Position::After(id) => (
+                self.rows.scan(&prefix, &order(place_of(id)?.saturating_add(1)), max)?,
+                false,
+            ),
+            Position::Before(id) => (self.rows.scan_back(&prefix, &order(place_of(id)?), max)?, true),
+            Position::Last => (self.rows.scan_back(&prefix, &end_of(&prefix), max)?, true),
         };
         let (mut items, cut) = self.read_items(node, rows)?;
         if backwards {
@@ -262,7 +265,8 @@ impl Evaluation<'_> {
     }
 
     pub(crate) fn item(&self, node: &Node, id: &str) -> Result<Option<ItemRow>, StanzaError> {
-        self.read(&item_key(self.address, node.incarnation(), node.state.generation, id))
+        self.rows
+            .read(&item_key(self.address, node.incarnation(), node.state.generation, id))
     }
 
     /// The item that was published last.
@@ -273,7 +277,7 @@ impl Evaluation<'_> {
     /// Up to so many that were published last, as far as they fit into a page, the oldest of them first.
     pub(crate) fn newest_items(&self, node: &Node, max: usize) -> Result<Vec<(String, ItemRow)>, StanzaError> {
         let prefix = order_prefix_of(self, node);
-        let rows = self.scan_back(&prefix, &end_of(&prefix), max)?;
+        let rows = self.rows.scan_back(&prefix, &end_of(&prefix), max)?;
         let (mut items, _) = self.read_items(node, rows)?;
         items.reverse();
         Ok(items)
@@ -282,7 +286,7 @@ impl Evaluation<'_> {
     /// The item that was published first.
     pub(crate) fn oldest_item(&self, node: &Node) -> Result<Option<(String, ItemRow)>, StanzaError> {
         let prefix = order_prefix_of(self, node);
-        let rows = self.scan(&prefix, &prefix, 1)?;
+        let rows = self.rows.scan(&prefix, &prefix, 1)?;
         Ok(self.read_items(node, rows)?.0.pop())
     }
 

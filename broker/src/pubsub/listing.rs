@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::access::Found;
 use super::address::{NodeAddress, NodeId};
-use super::evaluation::{Evaluation, Node, decode, unreadable};
+use super::evaluation::{Evaluation, Node};
 use super::gather::{Entries, Question};
 use super::index::{
     NodeCountRow, NodeOfShardRow, entity_prefix, node_count_key, node_of_entity, node_of_shard_key, nodes_prefix,
@@ -18,7 +18,7 @@ use crate::link::ShardId;
 use crate::pubsub::node_search::area::{Area, GeoPoint};
 use crate::pubsub::node_search::{self, Search};
 use crate::pubsub::types::Types;
-use crate::rows::{Overlay, View};
+use crate::rows::{decode, read_row, unreadable};
 use crate::shard::Config;
 use heronry_rows::{Key, Rows, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -109,10 +109,9 @@ impl Listing {
     /// # Errors
     /// `internal-server-error` when rows cannot be read.
     pub(crate) fn read(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
-        let overlay = Overlay::default();
         let reading = Reading {
             asked: &self.asked,
-            rows: overlay.over(rows),
+            rows,
         };
         let question = &self.asked.question;
         // One more says that there is more.
@@ -163,7 +162,7 @@ impl Listing {
 /// A shard's rows, as the one who asks may see them.
 struct Reading<'a> {
     asked: &'a Asked,
-    rows: View<'a>,
+    rows: &'a dyn Rows,
 }
 
 impl Reading<'_> {
@@ -173,8 +172,7 @@ impl Reading<'_> {
             return Ok(found.len());
         }
         let key = node_count_key(self.asked.shard, &self.asked.service);
-        let row = self.rows.row(&key).map_err(unreadable)?;
-        let row: NodeCountRow = row.map(decode).transpose()?.unwrap_or_default();
+        let row: NodeCountRow = read_row(self.rows, &key)?.unwrap_or_default();
         Ok(usize::try_from(row.nodes).unwrap_or(usize::MAX))
     }
 
@@ -287,8 +285,7 @@ impl Reading<'_> {
     fn found(&self, search: &Search, node: &str) -> Result<Option<Element>, StanzaError> {
         let Some(id) = NodeId::new(node) else { return Ok(None) };
         let key = node_of_shard_key(self.asked.shard, &NodeAddress::new(self.asked.service.clone(), id));
-        let row = self.rows.row(&key).map_err(unreadable)?;
-        let row: NodeOfShardRow = row.map(decode).transpose()?.unwrap_or_default();
+        let row: NodeOfShardRow = read_row(self.rows, &key)?.unwrap_or_default();
         let is_there = |area: &Area| GeoPoint::parse(&row.location).is_some_and(|place| area.contains(place));
         let is_it =
             search.terms.iter().all(|term| row.terms.contains(term)) && search.area.as_ref().is_none_or(is_there);
@@ -343,8 +340,7 @@ impl Reading<'_> {
     /// What the one who asks is to a node. Most are subscribed to many and affiliated with few: the node is looked at after this.
     fn affiliation(&self, address: &NodeAddress, incarnation: u64) -> Result<Affiliation, StanzaError> {
         let key = affiliation_key(address, incarnation, &self.asked.origin.to_bare());
-        let row = self.rows.row(&key).map_err(unreadable)?;
-        let row: Option<AffiliationRow> = row.map(decode).transpose()?;
+        let row: Option<AffiliationRow> = read_row(self.rows, &key)?;
         Ok(row.map_or(Affiliation::None, |row| row.affiliation()))
     }
 

@@ -74,7 +74,7 @@ pub(crate) use body::of_notification as body_of;
 pub(crate) use config::{AccessModel, Config, NodeType, SendLast};
 pub(crate) use create::default_config;
 pub(crate) use errors::nodeid_required;
-pub(crate) use evaluation::{Answer, Evaluation, Node, NodeEffect, Refusal, Waiver, unreadable};
+pub(crate) use evaluation::{Answer, Evaluation, Node, NodeEffect, Refusal, Waiver};
 pub(crate) use event::{item_element, items_event};
 pub(crate) use gather::{NS_COMMANDS, Question, described_command, is_get_pending, pending_asked, pending_node};
 pub(crate) use index::{

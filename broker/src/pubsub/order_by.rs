@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::pubsub::rows::{order_prefix, place_in, read_order};
-use crate::pubsub::{Evaluation, ItemRow, Node, Refusal, unreadable};
+use crate::pubsub::{Evaluation, ItemRow, Node, Refusal};
+use crate::rows::unreadable;
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::StanzaError;
@@ -140,7 +141,7 @@ impl Evaluation<'_> {
             None => {
                 let prefix = order_prefix(self.address, node.incarnation(), node.state.generation);
                 let mut reading = OrderReading::of(prefix);
-                if node.state.items >= SLICE as u64 || !reading.read(&self.rows())? {
+                if node.state.items >= SLICE as u64 || !reading.read(&self.rows.view())? {
                     return Err(Refusal::ReadOrder(reading));
                 }
                 reading.order()

@@ -255,17 +255,17 @@ impl Evaluation<'_> {
                 }
                 let order = order_key(self.address, incarnation, generation, former.place);
                 if self.feature_level >= order_by::FEATURE_LEVEL {
-                    let row = self.read_bytes(&order)?;
+                    let row = self.rows.read_bytes(&order)?;
                     let known = row.and_then(|row| read_order(&row)).and_then(|(_, created)| created);
                     created = Some(known.unwrap_or(former.place));
                 }
-                self.delete(order);
+                self.rows.delete(order);
             }
             None => node.state.items += 1,
         }
-        self.put(item_key(self.address, incarnation, generation, id), row);
+        self.rows.put(item_key(self.address, incarnation, generation, id), row);
         let order = order_key(self.address, incarnation, generation, row.place);
-        self.put_bytes(order, order_value(id, created));
+        self.rows.put_bytes(order, order_value(id, created));
         Ok(())
     }
 
@@ -320,14 +320,15 @@ impl Evaluation<'_> {
         );
         let oldest = match self.oldest_by_number(node, surplus)? {
             Some(oldest) => vec![oldest],
-            None => self.scan(&prefix, &first, surplus)?,
+            None => self.rows.scan(&prefix, &first, surplus)?,
         };
         let mut evicted = Vec::with_capacity(oldest.len());
         for (key, id) in oldest {
             let (id, _) = read_order(&id).ok_or_else(StanzaError::internal_server_error)?;
             node.state.oldest = place_in(&key).map_or(node.state.oldest, |place| place + 1);
-            self.delete(item_key(self.address, node.incarnation(), node.state.generation, &id));
-            self.delete(key);
+            self.rows
+                .delete(item_key(self.address, node.incarnation(), node.state.generation, &id));
+            self.rows.delete(key);
             node.state.items = node.state.items.saturating_sub(1);
             evicted.push(id);
         }
@@ -341,7 +342,7 @@ impl Evaluation<'_> {
         }
         let next = node.state.oldest.next_multiple_of(place(1, 0));
         let key = order_key(self.address, node.incarnation(), node.state.generation, next);
-        Ok(self.read_bytes(&key)?.map(|value| (key, value)))
+        Ok(self.rows.read_bytes(&key)?.map(|value| (key, value)))
     }
 
     /// §7.1.2.1, §7.1.2.2: everybody is notified of the items, a batch at once.

@@ -134,12 +134,12 @@ impl Evaluation<'_> {
     /// The first `max` subscriptions.
     pub(crate) fn first_subscriptions(&self, node: &Node, max: usize) -> Result<Vec<Found>, StanzaError> {
         let prefix = subscriptions_prefix(self.address, node.incarnation());
-        self.found(&prefix, self.scan(&prefix, &prefix, max)?)
+        self.found(&prefix, self.rows.scan(&prefix, &prefix, max)?)
     }
 
     fn slice_of_subscriptions(&self, node: &Node, from: &Key) -> Result<(Vec<Found>, Option<Key>), StanzaError> {
         let prefix = subscriptions_prefix(self.address, node.incarnation());
-        let rows = self.scan(&prefix, from, SLICE)?;
+        let rows = self.rows.scan(&prefix, from, SLICE)?;
         let next = match rows.last() {
             Some((key, _)) if rows.len() == SLICE => Some([&key[..], &[0]].concat().into()),
             _ => None,

@@ -54,8 +54,9 @@ impl Evaluation<'_> {
     /// An item is there no more.
     pub(crate) fn drop_item(&mut self, node: &mut Node, id: &str, item: &ItemRow) {
         let (incarnation, generation) = (node.incarnation(), node.state.generation);
-        self.delete(item_key(self.address, incarnation, generation, id));
-        self.delete(order_key(self.address, incarnation, generation, item.place));
+        self.rows.delete(item_key(self.address, incarnation, generation, id));
+        self.rows
+            .delete(order_key(self.address, incarnation, generation, item.place));
         node.state.items = node.state.items.saturating_sub(1);
     }
 
@@ -112,13 +113,13 @@ impl Evaluation<'_> {
     /// Something remains to be done about the node, in slices: there is one row for all of one evaluation.
     pub(crate) fn leave_over(&mut self, node: &Node, add: impl FnOnce(&mut LeftoverRow)) -> Result<(), StanzaError> {
         let key = leftover_key(self.shard(), self.now.0);
-        let mut leftover = self.read::<LeftoverRow>(&key)?.unwrap_or_else(|| LeftoverRow {
+        let mut leftover = self.rows.read::<LeftoverRow>(&key)?.unwrap_or_else(|| LeftoverRow {
             entity: self.address.entity().to_owned(),
             incarnation: node.incarnation(),
             ..LeftoverRow::default()
         });
         add(&mut leftover);
-        self.put(key, &leftover);
+        self.rows.put(key, &leftover);
         Ok(())
     }
 
@@ -165,14 +166,15 @@ impl Evaluation<'_> {
             ],
         )?;
         if node.state.next_deadline > 0 {
-            self.delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
+            self.rows
+                .delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
         }
-        self.delete(state_key(self.address));
+        self.rows.delete(state_key(self.address));
         self.unlist()?;
         let count_key = node_count_key(self.shard(), &self.address.service);
-        let nodes = self.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
+        let nodes = self.rows.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
         let nodes = nodes.saturating_sub(1);
-        self.put(count_key, &NodeCountRow { nodes });
+        self.rows.put(count_key, &NodeCountRow { nodes });
         match redirect {
             Some(uri) => {
                 let moved = NodeRow {
@@ -180,9 +182,9 @@ impl Evaluation<'_> {
                     incarnation,
                     ..NodeRow::default()
                 };
-                self.put(node_key(self.address), &moved);
+                self.rows.put(node_key(self.address), &moved);
             }
-            None => self.delete(node_key(self.address)),
+            None => self.rows.delete(node_key(self.address)),
         }
         Ok(())
     }

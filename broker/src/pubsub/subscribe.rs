@@ -84,7 +84,7 @@ impl Evaluation<'_> {
         if !jid.is_bare() {
             self.make_room_for_resource(&mut node, &jid.to_bare())?;
         }
-        self.put_bytes(
+        self.rows.put_bytes(
             entity_key(self.shard(), self.address, node.incarnation(), &jid.to_bare()),
             bytes::Bytes::new(),
         );
@@ -198,17 +198,17 @@ impl Evaluation<'_> {
     /// Keeps a subscription's row, and when it ends.
     pub(super) fn keep_subscription(&mut self, node: &Node, found: &Found) {
         let key = subscription_key(self.address, node.incarnation(), found.jid.as_str(), &found.subid);
-        self.put(key, &found.row);
+        self.rows.put(key, &found.row);
         let end = found.row.options.unwrap_or_default().expire;
         if end > 0 {
             let lease = lease_key(self.address, node.incarnation(), end, &found.jid, &found.subid);
-            self.put_bytes(lease, bytes::Bytes::new());
+            self.rows.put_bytes(lease, bytes::Bytes::new());
         }
     }
 
     /// Ends a subscription, or a request for one.
     pub(crate) fn end_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
-        self.delete(subscription_key(
+        self.rows.delete(subscription_key(
             self.address,
             node.incarnation(),
             found.jid.as_str(),
@@ -238,7 +238,7 @@ impl Evaluation<'_> {
     fn end_lease(&mut self, node: &Node, found: &Found) {
         let end = found.row.options.unwrap_or_default().expire;
         if end > 0 {
-            self.delete(lease_key(
+            self.rows.delete(lease_key(
                 self.address,
                 node.incarnation(),
                 end,
@@ -253,7 +253,8 @@ impl Evaluation<'_> {
         let entity = jid.to_bare();
         let connected = self.affiliation(node, &entity)? != Affiliation::None || self.has_subscriptions(node, jid)?;
         if !connected {
-            self.delete(entity_key(self.shard(), self.address, node.incarnation(), &entity));
+            self.rows
+                .delete(entity_key(self.shard(), self.address, node.incarnation(), &entity));
         }
         Ok(())
     }

@@ -1,12 +1,13 @@
 //! XEP-0060 §8.8: an owner sees and changes who is subscribed.
 
 use super::access::Found;
-use super::evaluation::{Answer, Evaluation, Node, Refusal, decode};
+use super::evaluation::{Answer, Evaluation, Node, Refusal};
 use super::options::Options;
 use super::payload::{SubscriptionChange, SubscriptionState};
 use super::rows::{
     Affiliation, SubscriptionRow, pending_key, pending_prefix, subscriber_of, subscription_key, subscriptions_prefix,
 };
+use crate::rows::decode;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
@@ -33,10 +34,16 @@ impl Evaluation<'_> {
             [&prefix[..], jid.as_bytes(), &[0], subid.as_bytes()].concat().into()
         };
         let (rows, backwards) = match &page.position {
-            Position::First => (self.scan(&prefix, &prefix, limit)?, false),
-            Position::After(name) => (self.scan(&prefix, &[&from(name)[..], &[0]].concat(), limit)?, false),
-            Position::Before(name) => (self.scan_back(&prefix, &from(name), limit)?, true),
-            Position::Last => (self.scan_back(&prefix, &[&prefix[..], &[0xff]].concat(), limit)?, true),
+            Position::First => (self.rows.scan(&prefix, &prefix, limit)?, false),
+            Position::After(name) => (
+                self.rows.scan(&prefix, &[&from(name)[..], &[0]].concat(), limit)?,
+                false,
+            ),
+            Position::Before(name) => (self.rows.scan_back(&prefix, &from(name), limit)?, true),
+            Position::Last => (
+                self.rows.scan_back(&prefix, &[&prefix[..], &[0xff]].concat(), limit)?,
+                true,
+            ),
         };
         let mut found = self.found(&prefix, rows)?;
         found.retain(|found| !found.row.pending);
@@ -82,14 +89,14 @@ impl Evaluation<'_> {
         }
         if !node.state.pending_indexed {
             let prefix = subscriptions_prefix(self.address, node.incarnation());
-            let mut found = self.found(&prefix, self.scan(&prefix, &prefix, UNINDEXED_ROWS)?)?;
+            let mut found = self.found(&prefix, self.rows.scan(&prefix, &prefix, UNINDEXED_ROWS)?)?;
             found.retain(|found| found.row.pending);
             found.truncate(max);
             return Ok(found);
         }
         let prefix = pending_prefix(self.address, node.incarnation());
         let mut found = Vec::new();
-        for (key, _) in self.scan(&prefix, &prefix, max)? {
+        for (key, _) in self.rows.scan(&prefix, &prefix, max)? {
             let subscriber = key.get(prefix.len()..).and_then(subscriber_of);
             let (jid, subid) = subscriber.ok_or_else(StanzaError::internal_server_error)?;
             let waiting = self.subscription_at(node, &jid, &subid)?;
@@ -103,13 +110,14 @@ impl Evaluation<'_> {
         node.state.pending_indexed |= node.state.pending == 0;
         node.state.pending += 1;
         let key = pending_key(self.address, node.incarnation(), &found.jid, &found.subid);
-        self.put_bytes(key, bytes::Bytes::new());
+        self.rows.put_bytes(key, bytes::Bytes::new());
     }
 
     /// It waits no more.
     pub(crate) fn end_waiting(&mut self, node: &mut Node, found: &Found) {
         node.state.pending = node.state.pending.saturating_sub(1);
-        self.delete(pending_key(self.address, node.incarnation(), &found.jid, &found.subid));
+        self.rows
+            .delete(pending_key(self.address, node.incarnation(), &found.jid, &found.subid));
     }
 
     /// §8.8.2: what can be done is done, what cannot is said (§8.8.2.4).
@@ -193,7 +201,7 @@ impl Evaluation<'_> {
                 ..SubscriptionRow::default()
             },
         };
-        self.put_bytes(
+        self.rows.put_bytes(
             super::index::entity_key(self.shard(), self.address, node.incarnation(), &jid.to_bare()),
             bytes::Bytes::new(),
         );
@@ -221,7 +229,7 @@ impl Evaluation<'_> {
     /// The subscription of a node with exactly this key.
     pub(crate) fn subscription_at(&self, node: &Node, jid: &Jid, subid: &str) -> Result<Option<Found>, StanzaError> {
         let key = subscription_key(self.address, node.incarnation(), jid.as_str(), subid);
-        let row: Option<SubscriptionRow> = self.read(&key)?;
+        let row: Option<SubscriptionRow> = self.rows.read(&key)?;
         Ok(row.map(|row| Found {
             jid: jid.clone(),
             subid: subid.to_owned(),

@@ -27,7 +27,7 @@ impl Evaluation<'_> {
         if let Some(item) = self.item(node, id)?.filter(|item| item.place == place) {
             let payload = format!("<payload xmlns='{}' retain='true'/>", payload::NS);
             let key = item_key(self.address, node.incarnation(), node.state.generation, id);
-            self.put(key, &ItemRow { payload, ..item });
+            self.rows.put(key, &ItemRow { payload, ..item });
         }
         Ok(())
     }

@@ -2,11 +2,13 @@
 
 mod counted;
 mod deleted;
+mod evaluation;
 mod overlay;
 mod ranges;
 mod recent;
 mod working;
 
 pub(crate) use counted::Counted;
+pub(crate) use evaluation::{EvaluationRows, decode, read_row, unreadable};
 pub use overlay::{Overlay, View};
 pub use working::WorkingRows;

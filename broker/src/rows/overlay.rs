@@ -62,6 +62,14 @@ impl Overlay {
         }
     }
 
+    /// The last write of each row, in the order of keys. Range deletions are left out.
+    pub(super) fn into_rows(self) -> impl Iterator<Item = Write> {
+        self.rows.into_iter().map(|(key, pending)| match pending.value {
+            Some(value) => Write::Put(key, value),
+            None => Write::Delete(key),
+        })
+    }
+
     /// Reads through the overlay into `applied`.
     pub fn over<'a>(&'a self, applied: &'a dyn Rows) -> View<'a> {
         self.over_recent(None, applied)

@@ -9,8 +9,9 @@ use super::evaluation::{Evaluation, Reply};
 use super::index::Term;
 use super::provisioning::tokens::{self, Proofs};
 use super::route::Request;
-use super::row::{Quota, Row, damaged};
+use super::row::{Quota, Row};
 use super::{Limits, Result, notices, registry};
+use crate::rows::unreadable;
 use crate::session::Session;
 use crate::tables::Table;
 use heronry_rows::Key;
@@ -131,7 +132,8 @@ impl CallRow {
     }
 
     pub(super) fn request(&self) -> Result<Request> {
-        Request::read(Arc::new(Stanza::decode(self.request.clone()).map_err(damaged)?), None)
+        let stanza = Stanza::decode(self.request.clone()).map_err(unreadable)?;
+        Request::read(Arc::new(stanza), None)
     }
 
     /// Stores the call, and sends the thing its iq.

@@ -1,18 +1,18 @@
 //! Evaluation at one home: the rows that it sees, and the writes and stanzas that it causes. One that ends in an error causes nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::index::Term;
 use super::provisioning::tokens::Proofs;
 use super::route::{Request, service_of};
-use super::row::{Row, damaged, decoded};
+use super::row::Row;
 use super::{Limits, Result};
-use crate::rows::Overlay;
+use crate::rows::{EvaluationRows, decode};
 use crate::session::Session;
 use crate::shard::Shard;
 use crate::tables::{Table, account_key};
-use heronry_rows::{Key, Rows, Value, Write};
+use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random::Random;
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
@@ -76,11 +76,9 @@ impl Row for CountRow {
     const TABLE: Table = Table::ThingCount;
 }
 
-/// What an evaluation has caused.
+/// What an evaluation has caused besides its writes.
 #[derive(Default)]
 pub(super) struct Caused {
-    /// The last write of each row.
-    pub(super) writes: BTreeMap<Key, Write>,
     /// Sent as durable effects, in this order.
     pub(super) stanzas: Vec<Stanza>,
     pub(super) counted: Vec<Activity>,
@@ -97,8 +95,8 @@ pub(super) struct Evaluation<'a> {
     /// What challenges have shown about the tokens of the request.
     pub(super) proofs: Proofs,
     pub(super) caused: Caused,
-    rows: &'a dyn Rows,
-    written: Overlay,
+    /// Rows are written by [`Self::put`] and [`Self::delete`] only, which keep the index and the counts.
+    pub(super) rows: EvaluationRows<'a>,
 }
 
 impl<'a> Evaluation<'a> {
@@ -117,8 +115,7 @@ impl<'a> Evaluation<'a> {
             random,
             proofs: Proofs::default(),
             caused: Caused::default(),
-            rows,
-            written: Overlay::default(),
+            rows: EvaluationRows::new(rows),
         }
     }
 
@@ -128,18 +125,13 @@ impl<'a> Evaluation<'a> {
     }
 
     pub(super) fn get<R: Row>(&self, key: &Key) -> Result<Option<R>> {
-        self.written
-            .over(self.rows)
-            .row(key)
-            .map_err(damaged)?
-            .map(decoded)
-            .transpose()
+        self.rows.read(key)
     }
 
     /// Up to `limit` rows of this home whose keys go on with `rest`.
     pub(super) fn all<R: Row>(&self, rest: impl AsRef<[u8]>, limit: usize) -> Result<Vec<(Key, R)>> {
         let rows = self.scan(&self.key::<R>(rest), &[], limit)?.into_iter();
-        rows.map(|(key, value)| Ok((key, decoded(value)?))).collect()
+        rows.map(|(key, value)| Ok((key, decode(value)?))).collect()
     }
 
     /// Up to `limit` index entries that begin with a term, from the entry `from` on: each with the key of its row.
@@ -148,10 +140,7 @@ impl<'a> Evaluation<'a> {
     }
 
     pub(super) fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>> {
-        self.written
-            .over(self.rows)
-            .scan(prefix, from.max(prefix), limit)
-            .map_err(damaged)
+        self.rows.scan(prefix, from.max(prefix), limit)
     }
 
     /// Writes a row, unless it is as it was. `resource-constraint`, and no change, when it is too large or one too many.
@@ -169,7 +158,7 @@ impl<'a> Evaluation<'a> {
             None => self.recount(row, 1)?,
         }
         self.reindex(key, old.as_ref(), Some(row));
-        self.write(Write::Put(key.clone(), row.encode_to_vec().into()));
+        self.rows.put(key.clone(), row);
         Ok(())
     }
 
@@ -178,7 +167,7 @@ impl<'a> Evaluation<'a> {
         if let Some(old) = self.get::<R>(key)? {
             self.recount(&old, -1)?;
             self.reindex(key, Some(&old), None);
-            self.write(Write::Delete(key.clone()));
+            self.rows.delete(key.clone());
         }
         Ok(())
     }
@@ -239,10 +228,10 @@ impl<'a> Evaluation<'a> {
             return Err(StanzaError::resource_constraint()
                 .with_text(format!("no more than {} {} are kept", quota.max, quota.what)));
         }
-        self.write(match rows {
-            0 => Write::Delete(key),
-            _ => Write::Put(key, prost::Message::encode_to_vec(&CountRow { rows }).into()),
-        });
+        match rows {
+            0 => self.rows.delete(key),
+            _ => self.rows.put(key, &CountRow { rows }),
+        }
         Ok(())
     }
 
@@ -253,16 +242,11 @@ impl<'a> Evaluation<'a> {
                 .collect::<BTreeSet<Term>>()
         });
         for term in old.difference(&new) {
-            self.write(Write::Delete(term.clone().entry(self.shard.id, key)));
+            self.rows.delete(term.clone().entry(self.shard.id, key));
         }
         for term in new.difference(&old) {
-            self.write(Write::Put(term.clone().entry(self.shard.id, key), key.clone()));
+            self.rows.put_bytes(term.clone().entry(self.shard.id, key), key.clone());
         }
-    }
-
-    fn write(&mut self, write: Write) {
-        self.written.write(0, &write);
-        self.caused.writes.insert(write.key().clone(), write);
     }
 }
 

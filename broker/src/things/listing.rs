@@ -16,8 +16,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use super::Result;
 use super::index::{Term, after};
 use super::route::Request;
-use super::row::damaged;
 use crate::link::ShardId;
+use crate::rows::unreadable;
 use crate::shard::Config;
 use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::stanza::StanzaError;
@@ -74,7 +74,7 @@ impl Candidates {
             let common = start.iter().zip(&end).take_while(|(start, end)| start == end).count();
             // A scan cannot be told the end of the range: small steps read little beyond it.
             let limit = (count - self.rows.len()).min(SLICE);
-            let mut entries = rows.scan(&start[..common], &start, limit).map_err(damaged)?;
+            let mut entries = rows.scan(&start[..common], &start, limit).map_err(unreadable)?;
             entries.retain(|(entry, _)| *entry < end);
             if let Some((last, _)) = entries.get(limit - 1) {
                 self.unread.push_front(after(last)..end);
@@ -195,7 +195,7 @@ impl Listing {
                 return Err(StanzaError::resource_constraint()
                     .with_text("the search examines too many things; add a condition with a value"));
             }
-            let Some(row) = rows.row(&key).map_err(damaged)? else {
+            let Some(row) = rows.row(&key).map_err(unreadable)? else {
                 continue;
             };
             let Some(item) = (query.filter)(&key, row)? else {

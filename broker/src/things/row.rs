@@ -5,6 +5,7 @@ use prost::Message;
 use super::evaluation::{CountRow, Evaluation};
 use super::index::Term;
 use super::{Limits, Result, bridge, calls, device, geo, notices, provisioning, registry, updates};
+use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
@@ -89,7 +90,7 @@ impl Kind {
     const fn new<R: Row>() -> Self {
         Self {
             table: R::TABLE,
-            terms: |value, home| Ok(decoded::<R>(value)?.terms(home)),
+            terms: |value, home| Ok(decode::<R>(value)?.terms(home)),
             expire: |cx, key| {
                 cx.get::<R>(key)?
                     .ok_or_else(StanzaError::item_not_found)?
@@ -118,7 +119,7 @@ pub(crate) fn is_row(key: &[u8]) -> bool {
 /// The home of the row with this key.
 pub(super) fn home_of(key: &[u8]) -> Result<BareJid> {
     let name = key.get(3..).and_then(|rest| rest.split(|byte| *byte == 0).next());
-    BareJid::parse(std::str::from_utf8(name.unwrap_or_default()).map_err(damaged)?).map_err(damaged)
+    BareJid::parse(std::str::from_utf8(name.unwrap_or_default()).map_err(unreadable)?).map_err(unreadable)
 }
 
 /// A node as a part of a key; none begins with that of another.
@@ -126,22 +127,12 @@ pub(super) fn node_key(node: &NodeRef) -> Vec<u8> {
     format!("{}\0{}\0{}\0", node.id, node.source, node.partition).into_bytes()
 }
 
-pub(super) fn decoded<R: Row>(value: Value) -> Result<R> {
-    R::decode(value).map_err(damaged)
-}
-
 /// Reads an element that a row keeps.
 pub(super) fn stored_element(xml: &[u8]) -> Result<Element> {
-    Element::parse(xml, &xml::Limits::trusted()).map_err(damaged)
+    Element::parse(xml, &xml::Limits::trusted()).map_err(unreadable)
 }
 
 /// Reads a generation that a row keeps.
 pub(super) fn stored_generation(number: u32) -> Generation {
     Generation::ALL.get(number as usize).copied().unwrap_or_default()
-}
-
-/// Logs that a row cannot be read; the error is for the client.
-pub(super) fn damaged(error: impl std::fmt::Display) -> StanzaError {
-    tracing::error!(%error, "a row of the things service cannot be read");
-    StanzaError::internal_server_error()
 }

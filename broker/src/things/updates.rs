@@ -5,8 +5,9 @@ use bytes::Bytes;
 use super::evaluation::{Evaluation, Reply, at_most};
 use super::index::{Term, after};
 use super::route::Request;
-use super::row::{Quota, Row, damaged, decoded, stored_generation};
+use super::row::{Quota, Row, stored_generation};
 use super::{Limits, Result};
+use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -89,14 +90,14 @@ impl Row for PackageRow {
         let subscribers = cx.scan(&cx.key::<SubscriberRow>(""), &self.cursor, rate.min(SLICE))?;
         let (has_more, mut notified) = (subscribers.len() == rate.min(SLICE), 0);
         for (place, row) in subscribers {
-            let subscriber: SubscriberRow = decoded(row)?;
+            let subscriber: SubscriberRow = decode(row)?;
             if subscriber
                 .packages
                 .iter()
                 .any(|name| name == "*" || *name == self.file_name)
             {
                 cx.tell(
-                    BareJid::parse(&subscriber.account).map_err(damaged)?,
+                    BareJid::parse(&subscriber.account).map_err(unreadable)?,
                     &self.to_element(stored_generation(subscriber.generation)),
                 );
                 notified += 1;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::account::blocking_reports;
 use crate::account::roster::row::contacts;
 use crate::feature::{Audience, Context, Feature, Payload, Said, Target};
-use heronry_rows::RowsError;
+use crate::rows::unreadable;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -91,7 +91,7 @@ fn blocked_by(context: &Context<'_>) -> Result<BTreeSet<Jid>, StanzaError> {
 fn change(context: &mut Context<'_>, before: &BTreeSet<Jid>, after: &BTreeSet<Jid>) -> Result<(), StanzaError> {
     let limits = &context.config.limits;
     let max = limits.roster_items_max + limits.subscription_requests_max;
-    let contacts = contacts(&context.rows, context.account, max).map_err(unreadable)?;
+    let contacts = contacts(&context.rows.view(), context.account, max).map_err(unreadable)?;
     for jid in after.difference(before) {
         context.put(blocked_key(context.account, jid.as_str()), Bytes::new());
     }
@@ -143,9 +143,4 @@ pub(crate) fn answer(stanza: &Stanza) -> Vec<Arc<Stanza>> {
         .then(|| stanza.error(&StanzaError::service_unavailable()))
         .flatten();
     error.map(Arc::new).into_iter().collect()
-}
-
-fn unreadable(error: RowsError) -> StanzaError {
-    tracing::error!(%error, "a roster cannot be read");
-    StanzaError::internal_server_error()
 }

@@ -1,8 +1,9 @@
 //! AccountListing: the accounts of a shard counted or listed for an administrator (XEP-0133 §4.13, §4.14, §4.18, §4.19), a slice of rows at a time.
 
 use crate::account::commands::administration::{Outcome, Users};
+use crate::rows::unreadable;
 use crate::tables::Table;
-use heronry_rows::{Key, Rows, RowsError};
+use heronry_rows::{Key, Rows};
 use heronry_xmpp::stanza::StanzaError;
 
 /// Rows and empty slots that are looked at in one slice.
@@ -122,9 +123,4 @@ impl AccountListing {
 fn address(key: &Key) -> Option<String> {
     let address = key.get(3..key.len().checked_sub(1)?)?;
     String::from_utf8(address.to_vec()).ok()
-}
-
-fn unreadable(error: RowsError) -> StanzaError {
-    tracing::error!(%error, "accounts cannot be read");
-    StanzaError::internal_server_error()
 }

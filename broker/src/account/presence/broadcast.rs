@@ -487,8 +487,3 @@ fn echo(probe: &Stanza, kind: PresenceType, from: &Jid) -> Stanza {
     answer.id.clone_from(&probe.id);
     answer
 }
-
-pub(super) fn unreadable(error: RowsError) -> StanzaError {
-    tracing::error!(%error, "a roster cannot be read");
-    StanzaError::internal_server_error()
-}

@@ -5,7 +5,7 @@
 use prost::Message;
 
 use crate::account::blocking;
-use crate::account::presence::broadcast::unreadable;
+use crate::rows::unreadable;
 use crate::session::{SessionFlagsRow, SessionRow, session_key};
 use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};

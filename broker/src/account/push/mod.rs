@@ -119,7 +119,7 @@ impl Feature for Push {
             row.all.drain(..surplus);
         }
         context.consequences.push(Consequence::UsesPush(!row.all.is_empty()));
-        context.writes.push(row.write(key));
+        context.rows.write(row.write(key));
         Ok(None)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::account::management::{AccountRow, key};
 use crate::account::registration;
 use crate::link::{Conn, EdgeId, ToEdge};
+use crate::rows::unreadable;
 use crate::shard::{Administered, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
@@ -64,7 +65,7 @@ impl Shard {
             // Salts are random: it is this very request, which was carried out in an earlier term.
             Ok(Some(row)) if row.has(keys) => Ok(()),
             Ok(Some(_)) => Err(StanzaError::conflict()),
-            Err(error) => Err(unreadable(&error)),
+            Err(error) => Err(unreadable(error)),
         }
     }
 
@@ -91,7 +92,7 @@ impl Shard {
             Ok(Some(row)) if self.config.registration && !keys.is_empty() => row,
             Ok(Some(_)) => return self.bounce(place, frame, stanza, StanzaError::service_unavailable(), io),
             Ok(None) => return self.bounce(place, frame, stanza, StanzaError::registration_required(), io),
-            Err(error) => return self.bounce(place, frame, stanza, unreadable(&error), io),
+            Err(error) => return self.bounce(place, frame, stanza, unreadable(error), io),
         };
         let at = self.stamp(io);
         let mut transaction = Transaction::of(&account);
@@ -134,9 +135,4 @@ impl Shard {
         }
         self.finish(transaction, io);
     }
-}
-
-pub(super) fn unreadable(error: &heronry_rows::RowsError) -> StanzaError {
-    tracing::error!(%error, "an account cannot be read");
-    StanzaError::internal_server_error()
 }

@@ -2,9 +2,9 @@
 
 use prost::Message as _;
 
-use super::by_owner::unreadable;
 use super::keys::{self, Inviters, KeyAddress, RegistrationEffect, RegistrationKey};
 use crate::feature::{Consequence, Context};
+use crate::rows::unreadable;
 use crate::shard::{Act, Config};
 use crate::tables::{Table, account_key};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -85,7 +85,7 @@ pub(crate) fn redeem_for_subscription(context: &mut Context<'_>, request: &Stanz
         issuer: context.account.clone(),
         id: keys::invitation_id(token),
     };
-    let key = address.read(&context.rows).map_err(|error| unreadable(&error))?;
+    let key = address.read(&context.rows.view()).map_err(unreadable)?;
     let Some(mut key) = key.filter(|key| key.subscribes && key.is_valid(context.now) && !key.is_used_up()) else {
         return Ok(false);
     };

@@ -1,7 +1,7 @@
 //! Roster changes. One change of one contact: its row, the roster's row, and the push that goes with it (RFC 6121
 //! §2.1.6, §2.6).
 
-use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, decode, roster_key};
+use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, roster_key};
 use super::{item, payload};
 use crate::account::foreign_interests;
 use crate::account::subscription::states::State;
@@ -19,14 +19,12 @@ const REMOVED: usize = 32;
 /// # Errors
 /// `internal-server-error` when the row cannot be read.
 pub(crate) fn contact(context: &Context<'_>, contact: &Jid) -> Result<Option<ContactRow>, StanzaError> {
-    let row = context.row(&contact_key(context.account, contact.as_str()))?;
-    row.map(|row| decode(&row).map_err(unreadable)).transpose()
+    context.rows.read(&contact_key(context.account, contact.as_str()))
 }
 
 /// The roster as a whole.
 pub(super) fn roster(context: &Context<'_>) -> Result<RosterRow, StanzaError> {
-    let row = context.row(&roster_key(context.account))?;
-    row.map_or_else(|| Ok(RosterRow::default()), |row| decode(&row).map_err(unreadable))
+    Ok(context.rows.read(&roster_key(context.account))?.unwrap_or_default())
 }
 
 /// Stores the contact as it is from now on, and pushes it when the roster shows a difference. At most once in an evaluation.
@@ -72,11 +70,11 @@ pub(crate) fn change(
     }
     let key = contact_key(context.account, jid.as_str());
     if after.listed || after.request.is_some() || after.state() != State::default() {
-        context.put(key, prost::Message::encode_to_vec(&after));
+        context.rows.put(key, &after);
     } else {
         context.delete(key);
     }
-    context.put(roster_key(context.account), prost::Message::encode_to_vec(&roster));
+    context.rows.put(roster_key(context.account), &roster);
     Ok(())
 }
 
@@ -104,10 +102,4 @@ fn count(
         return too("too many requests wait for this account's answer (limits.shard.subscription_requests_max)");
     }
     Ok(())
-}
-
-/// A row that cannot be read is the broker's trouble, not the client's.
-pub(super) fn unreadable(error: heronry_rows::RowsError) -> StanzaError {
-    tracing::error!(%error, "a roster cannot be read");
-    StanzaError::internal_server_error()
 }

@@ -8,6 +8,7 @@ pub(crate) mod row;
 
 use crate::account::subscription::states::State;
 use crate::feature::{Audience, Context, Feature, Payload, Said, Target};
+use crate::rows::unreadable;
 use change::{change, contact};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
@@ -86,7 +87,7 @@ fn get(context: &mut Context<'_>, version: Option<&str>) -> Result<Option<Elemen
         context.read_roster(reading);
         return Ok(None);
     }
-    let contacts = contacts(&context.rows, context.account, max).map_err(change::unreadable)?;
+    let contacts = contacts(&context.rows.view(), context.account, max).map_err(unreadable)?;
     let answer = RosterAnswer::of(&roster, &contacts, version);
     for change in answer.changes {
         context.push(Audience::Origin, change);

@@ -1,8 +1,9 @@
 //! RosterReading: a long roster, read for a client beside the shard's thread.
 
 use super::payload::{self, Item};
-use super::row::{ContactRow, RosterRow, contacts, decode, roster_key};
-use super::{change, changes_since, item};
+use super::row::{ContactRow, RosterRow, contacts, roster_key};
+use super::{changes_since, item};
+use crate::rows::{read_row, unreadable};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -50,7 +51,7 @@ impl RosterReading {
     /// `internal-server-error` when rows cannot be read.
     pub(crate) fn read(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
         let roster = self.roster(rows)?;
-        let contacts = contacts(rows, &self.account, self.max).map_err(change::unreadable)?;
+        let contacts = contacts(rows, &self.account, self.max).map_err(unreadable)?;
         let is_same = self.roster(rows)?.version == roster.version;
         if is_same {
             self.answer = RosterAnswer::of(&roster, &contacts, self.known.as_deref());
@@ -68,11 +69,7 @@ impl RosterReading {
     }
 
     fn roster(&self, rows: &dyn Rows) -> Result<RosterRow, StanzaError> {
-        let row = rows.row(&roster_key(&self.account)).map_err(change::unreadable)?;
-        row.map_or_else(
-            || Ok(RosterRow::default()),
-            |row| decode(&row).map_err(change::unreadable),
-        )
+        Ok(read_row(rows, &roster_key(&self.account))?.unwrap_or_default())
     }
 }
 

@@ -147,6 +147,6 @@ pub(crate) fn contacts(rows: &dyn Rows, account: &BareJid, max: usize) -> Result
     rows.scan(&prefix, &prefix, max)?.into_iter().map(contact).collect()
 }
 
-pub(super) fn decode<M: prost::Message + Default>(row: &Bytes) -> Result<M, RowsError> {
+fn decode<M: prost::Message + Default>(row: &Bytes) -> Result<M, RowsError> {
     M::decode(row.clone()).map_err(|_| RowsError("a row of a roster is not one of ours".to_owned()))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::account::subscription;
 use crate::account::subscription::states::Verb;
 use crate::feature::{Consequence, Context};
+use crate::rows::EvaluationRows;
 use crate::session::Receipt;
 use crate::shard::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
 use heronry_rows::Write;
@@ -113,18 +114,18 @@ impl Shard {
     ) -> Result<(Vec<Write>, Vec<Consequence>), StanzaError> {
         let now = self.stamp(io);
         let config = Arc::clone(&self.config);
+        let rows = self.overlay.over(io.rows);
         let mut context = Context {
             origin,
             account,
             now,
             config: &config,
             feature_level: self.feature_level,
-            rows: self.overlay.over(io.rows),
+            rows: EvaluationRows::new(&rows),
             random: &mut *io.random,
-            writes: Vec::new(),
             consequences: Vec::new(),
         };
         evaluate(&mut context)?;
-        Ok((context.writes, context.consequences))
+        Ok((context.rows.into_writes(), context.consequences))
     }
 }

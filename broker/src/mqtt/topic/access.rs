@@ -129,7 +129,7 @@ impl Evaluation<'_> {
                 .collect());
         }
         let prefix = affiliations_prefix(self.address, node.incarnation());
-        let affiliated = self.scan(&prefix, &prefix, count)?.into_iter().map(|(key, row)| {
+        let affiliated = self.rows.scan(&prefix, &prefix, count)?.into_iter().map(|(key, row)| {
             let account = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
             Some((account.to_owned(), AffiliationRow::decode(row).ok()?.affiliation()))
         });

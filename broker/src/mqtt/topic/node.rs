@@ -137,18 +137,18 @@ impl Evaluation<'_> {
         if is_native {
             row.item.payload.clear();
         }
-        self.put(retained_key(self.shard(), self.address.entity()), &row);
+        self.rows.put(retained_key(self.shard(), self.address.entity()), &row);
     }
 
     pub(crate) fn drop_retained(&mut self) {
         if self.can_be_topic() {
-            self.delete(retained_key(self.shard(), self.address.entity()));
+            self.rows.delete(retained_key(self.shard(), self.address.entity()));
         }
     }
 
     fn retained_row(&self) -> Result<Option<RetainedRow>, StanzaError> {
         match self.can_be_topic() {
-            true => self.read(&retained_key(self.shard(), self.address.entity())),
+            true => self.rows.read(&retained_key(self.shard(), self.address.entity())),
             false => Ok(None),
         }
     }
@@ -210,7 +210,7 @@ impl Evaluation<'_> {
 
     /// The evaluation has succeeded.
     pub(crate) fn topic_outcome(&mut self) -> Result<Outcome, StanzaError> {
-        let changes_access = self.writes.iter().any(|write| {
+        let changes_access = self.rows.writes().iter().any(|write| {
             matches!(
                 Table::of_key(write.key()),
                 Some(Table::PubsubNode | Table::PubsubAffiliation | Table::PubsubSubscription)

@@ -127,14 +127,8 @@ impl Shard {
             Jid::parse(account).ok()?,
             HashMap::new(),
         );
-        let mut evaluation = Evaluation::new(
-            &origin,
-            &address,
-            io.now,
-            &self.config,
-            &relations,
-            self.overlay.over(io.rows),
-        );
+        let rows = self.overlay.over(io.rows);
+        let mut evaluation = Evaluation::new(&origin, &address, io.now, &self.config, &relations, &rows);
         evaluation.feature_level = self.feature_level;
         look(&evaluation)
     }

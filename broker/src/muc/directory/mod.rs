@@ -13,8 +13,8 @@ use super::Result;
 use super::admin::PAGE_BYTES;
 use super::config::RoomConfig;
 use super::rows::{RoomRow, StateRow, directory_prefix, jid_in};
-use super::store::{Store, unreadable};
 use crate::link::ShardId;
+use crate::rows::{EvaluationRows, unreadable};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
@@ -117,15 +117,15 @@ impl Listing {
 
     /// Reads the next slice. Returns whether it was the last.
     pub(crate) fn read(&mut self, rows: &dyn Rows) -> Result<bool> {
-        let store = Store::new(rows);
-        let slice = store.scan::<()>(&self.prefix, &self.after, SLICE_ROOMS)?;
+        let rows = EvaluationRows::new(rows);
+        let slice = rows.page::<()>(&self.prefix, &self.after, SLICE_ROOMS)?;
         let is_last = slice.len() < SLICE_ROOMS;
         for (rest, ()) in slice {
             let address = jid_in(&rest).ok_or_else(|| unreadable("a key of the directory is no address"))?;
             self.after = rest;
             let key = |table| account_key(table, address.as_str(), &[]);
-            let room: RoomRow = store.get(&key(Table::Room))?.unwrap_or_default();
-            let state: StateRow = store.get(&key(Table::RoomState))?.unwrap_or_default();
+            let room: RoomRow = rows.read(&key(Table::Room))?.unwrap_or_default();
+            let state: StateRow = rows.read(&key(Table::RoomState))?.unwrap_or_default();
             if room.is_listed() && self.results.query.matches(&address, &room.config, state.occupants) {
                 self.results.add(search_item(&address, &room.config, state.occupants));
             }

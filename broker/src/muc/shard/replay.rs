@@ -14,7 +14,7 @@ use crate::link::{Origin, SessionId};
 use crate::muc::Result;
 use crate::muc::dispatch::{Client, Dispatch};
 use crate::muc::rows::jid_in;
-use crate::muc::store::Store;
+use crate::rows::EvaluationRows;
 use crate::session::{WAITING, queue_key};
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{Table, shard_key};
@@ -81,7 +81,7 @@ impl Inherited {
 impl Shard {
     /// A term begins.
     pub(crate) fn resume_rooms(&mut self, io: &mut Io<'_>) {
-        // The store has logged the reason.
+        // The reason is logged.
         let Ok(inherited) = self.read_rooms(io.rows) else {
             return;
         };
@@ -105,26 +105,26 @@ impl Shard {
     }
 
     fn read_rooms(&mut self, rows: &dyn Rows) -> Result<Inherited> {
-        let (store, mut inherited) = (Store::new(rows), Inherited::default());
+        let (rows, mut inherited) = (EvaluationRows::new(rows), Inherited::default());
         let table = |table| shard_key(table, self.id.0, &[]);
-        for_each(&store, &table(Table::RoomListener), |_, row: ListenerRow| {
+        for_each(&rows, &table(Table::RoomListener), |_, row: ListenerRow| {
             inherited.sessions.extend(row.client.session());
             inherited.listeners.push(row);
         })?;
-        for_each(&store, &table(Table::RoomIncoming), |key, dispatch: Dispatch| {
+        for_each(&rows, &table(Table::RoomIncoming), |key, dispatch: Dispatch| {
             let stamp = key.last_chunk().map_or(0, |stamp| u64::from_be_bytes(*stamp));
             inherited.stamps.insert(stamp, stamp + dispatch.steps.len() as u64);
             let clients = dispatch.steps.iter().flat_map(|step| &step.clients);
             inherited.sessions.extend(clients.filter_map(Client::session));
         })?;
-        for_each(&store, &table(Table::RoomOutgoing), |_, row: OutgoingRow| {
+        for_each(&rows, &table(Table::RoomOutgoing), |_, row: OutgoingRow| {
             self.rooms.outgoing.push_back(row.kept);
         })?;
-        for_each(&store, &sweep_key(self.id, ""), |room, ()| {
+        for_each(&rows, &sweep_key(self.id, ""), |room, ()| {
             self.rooms.sweeping.extend(jid_in(room));
         })?;
-        let routed = store
-            .get::<RoutedRow>(&self.routed_key())?
+        let routed = rows
+            .read::<RoutedRow>(&self.routed_key())?
             .filter(|_| !inherited.stamps.is_empty());
         self.rooms.replay.routed = routed.and_then(|row| Some((row.stamp, Jid::parse(&row.jid).ok()?)));
         Ok(inherited)
@@ -184,10 +184,10 @@ impl Shard {
 }
 
 /// Visits all rows under a prefix, each with the rest of its key.
-fn for_each<T: Message + Default>(store: &Store<'_>, prefix: &Key, mut visit: impl FnMut(&[u8], T)) -> Result {
+fn for_each<T: Message + Default>(rows: &EvaluationRows<'_>, prefix: &Key, mut visit: impl FnMut(&[u8], T)) -> Result {
     let mut after = Key::new();
     loop {
-        let page = store.scan(prefix, &after, ROWS)?;
+        let page = rows.page(prefix, &after, ROWS)?;
         let is_last = page.len() < ROWS;
         for (rest, row) in page {
             visit(&rest, row);

@@ -9,8 +9,8 @@ use super::reduction::{Function, Reduction};
 use super::samples::samples;
 use crate::pubsub::collection_nodes::DEPTH_MAX;
 use crate::pubsub::collection_nodes::notice::Event;
-use crate::pubsub::evaluation::decode;
 use crate::pubsub::{Evaluation, Node, of_node};
+use crate::rows::decode;
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::stanza::StanzaError;
@@ -62,17 +62,19 @@ impl Evaluation<'_> {
         let mut group = group_of(&node.config.aggregate_by, event, provenance);
         if node.state.open_windows >= self.limits().aggregates_per_node_max
             && self
+                .rows
                 .read_bytes(&self.window_key(node, Phase::Open, end, group))?
                 .is_none()
         {
             group = OVERFLOW;
         }
         let key = self.window_key(node, Phase::Open, end, group);
-        let open: Option<Reduction> = self.read(&key)?;
+        let open: Option<Reduction> = self.rows.read(&key)?;
         let opens = open.is_none();
         let mut reduction = match open {
             Some(open) => open,
             None => self
+                .rows
                 .read(&self.window_key(node, Phase::Published, end, group))?
                 .unwrap_or_default(),
         };
@@ -89,7 +91,7 @@ impl Evaluation<'_> {
                 .into_iter()
                 .for_each(|sample| reduction.add(sample, provenance.at, for_percentiles));
         }
-        self.put(key, &reduction);
+        self.rows.put(key, &reduction);
         node.state.open_windows += u64::from(opens);
         if end == 0 {
             self.totals = provenance.totals + 1;
@@ -105,7 +107,7 @@ impl Evaluation<'_> {
     pub(crate) fn close_windows(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         for (phase, wait) in waits(node) {
             let prefix = self.windows_prefix(node, phase as u8);
-            for (key, row) in self.scan(&prefix, &prefix, ROWS_PER_TURN)? {
+            for (key, row) in self.rows.scan(&prefix, &prefix, ROWS_PER_TURN)? {
                 let (end, group) = window_of(&key, &prefix)?;
                 if end.saturating_add(wait) > self.now.0 {
                     break;
@@ -113,9 +115,10 @@ impl Evaluation<'_> {
                 if matches!(phase, Phase::Open) {
                     node.state.open_windows = node.state.open_windows.saturating_sub(1);
                     self.publish_window(node, end, group, &decode(row.clone())?)?;
-                    self.put_bytes(self.window_key(node, Phase::Published, end, group), row);
+                    self.rows
+                        .put_bytes(self.window_key(node, Phase::Published, end, group), row);
                 }
-                self.delete(key);
+                self.rows.delete(key);
             }
         }
         Ok(())
@@ -126,7 +129,7 @@ impl Evaluation<'_> {
         let mut deadlines = Vec::new();
         for (phase, wait) in waits(node) {
             let prefix = self.windows_prefix(node, phase as u8);
-            if let Some((key, _)) = self.scan(&prefix, &prefix, 1)?.pop() {
+            if let Some((key, _)) = self.rows.scan(&prefix, &prefix, 1)?.pop() {
                 deadlines.push(window_of(&key, &prefix)?.0.saturating_add(wait));
             }
         }
@@ -135,7 +138,8 @@ impl Evaluation<'_> {
 
     /// Deletes all windows of an aggregator.
     pub(crate) fn drop_windows(&mut self, node: &mut Node) {
-        self.delete_range(self.windows_prefix(node, u8::MIN), self.windows_prefix(node, u8::MAX));
+        let [first, end] = [u8::MIN, u8::MAX].map(|phase| self.windows_prefix(node, phase));
+        self.rows.write(heronry_rows::Write::DeleteRange(first, end));
         node.state.open_windows = 0;
     }
 

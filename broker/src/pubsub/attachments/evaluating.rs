@@ -239,7 +239,7 @@ impl Evaluation<'_> {
             "" => prefix.to_vec(),
             told => [&prefix[..], told.as_bytes(), &[0]].concat(),
         };
-        let rows = self.scan(&prefix, &from, TOLD_AT_ONCE)?;
+        let rows = self.rows.scan(&prefix, &from, TOLD_AT_ONCE)?;
         let items = rows
             .iter()
             .filter_map(|(key, _)| std::str::from_utf8(key.get(prefix.len()..)?).ok());

@@ -210,7 +210,7 @@ impl Evaluation<'_> {
 
     fn disown(&mut self, node: &mut Node, child: &NodeId) -> Result<(), Refusal> {
         let key = child_key(self.address, node.incarnation(), child);
-        let Some(row) = self.read::<ChildRow>(&key)? else {
+        let Some(row) = self.rows.read::<ChildRow>(&key)? else {
             return Ok(());
         };
         self.tell_relative(node, child, row.incarnation, News::Disowned);
@@ -275,7 +275,7 @@ impl Evaluation<'_> {
 
     /// Whether a node is a child of this one.
     pub(super) fn is_child(&self, node: &Node, child: &NodeId) -> Result<bool, StanzaError> {
-        let row: Option<ChildRow> = self.read(&child_key(self.address, node.incarnation(), child))?;
+        let row: Option<ChildRow> = self.rows.read(&child_key(self.address, node.incarnation(), child))?;
         Ok(row.is_some())
     }
 
@@ -286,14 +286,15 @@ impl Evaluation<'_> {
         let row = ChildRow {
             incarnation: child.incarnation,
         };
-        self.put(child_key(self.address, node.incarnation(), &child.node), &row);
+        self.rows
+            .put(child_key(self.address, node.incarnation(), &child.node), &row);
         Ok(())
     }
 
     pub(super) fn forget_child(&mut self, node: &mut Node, child: &NodeId) -> Result<(), StanzaError> {
         if self.is_child(node, child)? {
             node.state.children = node.state.children.saturating_sub(1);
-            self.delete(child_key(self.address, node.incarnation(), child));
+            self.rows.delete(child_key(self.address, node.incarnation(), child));
         }
         Ok(())
     }
@@ -304,7 +305,7 @@ impl Evaluation<'_> {
             return Ok(Vec::new());
         }
         let prefix = children_prefix(self.address, node.incarnation());
-        let rows = self.scan(
+        let rows = self.rows.scan(
             &prefix,
             &prefix,
             max.min(usize::try_from(node.state.children).unwrap_or(usize::MAX)),
@@ -337,10 +338,10 @@ impl Evaluation<'_> {
         let max = asked.max.unwrap_or(most).min(most);
         let from = |id: &str, behind: &[u8]| [&prefix[..], id.as_bytes(), behind].concat();
         let (rows, backwards) = match &asked.position {
-            Position::First => (self.scan(&prefix, &prefix, max)?, false),
-            Position::After(id) => (self.scan(&prefix, &from(id, &[0]), max)?, false),
-            Position::Before(id) => (self.scan_back(&prefix, &from(id, &[]), max)?, true),
-            Position::Last => (self.scan_back(&prefix, &from("", &[0xff]), max)?, true),
+            Position::First => (self.rows.scan(&prefix, &prefix, max)?, false),
+            Position::After(id) => (self.rows.scan(&prefix, &from(id, &[0]), max)?, false),
+            Position::Before(id) => (self.rows.scan_back(&prefix, &from(id, &[]), max)?, true),
+            Position::Last => (self.rows.scan_back(&prefix, &from("", &[0xff]), max)?, true),
         };
         let read = |(key, _): (heronry_rows::Key, _)| key.get(prefix.len()..).and_then(child_of);
         let mut children: Vec<NodeId> = rows.into_iter().filter_map(read).collect();

@@ -137,7 +137,7 @@ impl Evaluation<'_> {
         }
         if from != origin {
             let key = heard_key(self.address, node.incarnation(), origin.node.as_str());
-            let heard: HeardRow = self.read(&key)?.unwrap_or_default();
+            let heard: HeardRow = self.rows.read(&key)?.unwrap_or_default();
             let is_known = heard.incarnation == origin.incarnation && heard.number >= event.number;
             if is_known || self.is_child(node, &origin.node)? {
                 return Ok(());
@@ -146,7 +146,7 @@ impl Evaluation<'_> {
                 incarnation: origin.incarnation,
                 number: event.number,
             };
-            self.put(key, &row);
+            self.rows.put(key, &row);
         }
         if node.config.is_aggregator() {
             return self.aggregate(node, event);

@@ -2,7 +2,8 @@
 
 use crate::account::blocking;
 use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::{Evaluation, Found, Node, NodeEffect, unreadable};
+use crate::pubsub::{Evaluation, Found, Node, NodeEffect};
+use crate::rows::unreadable;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 
@@ -44,6 +45,6 @@ impl Evaluation<'_> {
     /// Whether the account whose node it is blocks somebody.
     pub(crate) fn is_blocked(&self, jid: &Jid) -> Result<bool, StanzaError> {
         Ok(self.address.is_of_account()
-            && blocking::matches(&self.rows(), &self.address.service, jid).map_err(unreadable)?)
+            && blocking::matches(&self.rows.view(), &self.address.service, jid).map_err(unreadable)?)
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::account::roster::row::{ContactRow, contact_key, contacts};
 use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node, Refusal, RosterRelation, SendLast};
+use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::Form;
@@ -15,7 +16,7 @@ impl Evaluation<'_> {
     pub(crate) fn contacts_to_notify(&self, node: &Node) -> Result<Vec<Jid>, StanzaError> {
         let account = &self.address.service;
         let max = self.config.limits.roster_items_max + self.config.limits.subscription_requests_max;
-        let contacts = contacts(&self.rows(), account, max).map_err(crate::pubsub::unreadable)?;
+        let contacts = contacts(&self.rows.view(), account, max).map_err(unreadable)?;
         let mut to = vec![Jid::from(account)];
         for (contact, row) in contacts {
             let (contact, roster_relation) = (contact.to_bare(), RosterRelation::of(row));
@@ -46,7 +47,7 @@ impl Evaluation<'_> {
         let mut groups: BTreeSet<String> = field.values.iter().cloned().collect();
         if self.address.is_of_account() {
             let max = self.config.limits.roster_items_max + self.config.limits.subscription_requests_max;
-            let contacts = contacts(&self.rows(), &self.address.service, max).map_err(crate::pubsub::unreadable)?;
+            let contacts = contacts(&self.rows.view(), &self.address.service, max).map_err(unreadable)?;
             groups.extend(contacts.into_iter().flat_map(|(_, row)| row.groups));
         }
         field.options = groups.into_iter().collect();
@@ -63,7 +64,7 @@ impl Evaluation<'_> {
 
     /// What the roster of the account whose node it is says about somebody.
     pub(crate) fn relation_here(&self, contact: &BareJid) -> Result<RosterRelation, StanzaError> {
-        let row: Option<ContactRow> = self.read(&contact_key(&self.address.service, contact.as_str()))?;
+        let row: Option<ContactRow> = self.rows.read(&contact_key(&self.address.service, contact.as_str()))?;
         Ok(row.map_or_else(RosterRelation::default, RosterRelation::of))
     }
 

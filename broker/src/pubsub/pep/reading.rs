@@ -15,14 +15,8 @@ pub(crate) fn address(account: &BareJid, node: &'static str) -> NodeAddress {
 /// The payload of the item `id`, or of the newest one, if the requester may retrieve it.
 pub(crate) fn payload(context: &Context<'_>, node: &'static str, id: Option<&str>) -> Option<Element> {
     let (address, relations) = (address(context.account, node), HashMap::new());
-    let evaluation = Evaluation::new(
-        context.origin,
-        &address,
-        context.now,
-        context.config,
-        &relations,
-        context.rows,
-    );
+    let rows = context.rows.view();
+    let evaluation = Evaluation::new(context.origin, &address, context.now, context.config, &relations, &rows);
     let node = evaluation.node().ok()?;
     evaluation.may_retrieve_at_all(&node).ok()?;
     evaluation.parsed_payload(&node, id)

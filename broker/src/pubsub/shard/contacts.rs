@@ -266,7 +266,7 @@ impl Shard {
     pub(crate) fn last_item(&mut self, address: &NodeAddress, resource: &Jid, io: &mut Io<'_>) -> Option<Stanza> {
         let (now, config, relations) = (self.stamp(io), Arc::clone(&self.config), HashMap::new());
         let rows = self.overlay.over(io.rows);
-        let mut evaluation = Evaluation::new(resource, address, now, &config, &relations, rows);
+        let mut evaluation = Evaluation::new(resource, address, now, &config, &relations, &rows);
         evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
         if let Err(refusal) = evaluation.last_item_for_contact() {
             tracing::error!(?refusal, "a last item cannot be read");

@@ -194,7 +194,7 @@ impl Shard {
         let config = Arc::clone(&self.config);
         let rows = self.overlay.over(io.rows);
         let pressure = |shard| self.peers.pressure(shard, io.elapsed);
-        let mut evaluation = Evaluation::new(origin, address, now, &config, relations, rows);
+        let mut evaluation = Evaluation::new(origin, address, now, &config, relations, &rows);
         evaluation.pressure = &pressure;
         evaluation.feature_level = self.feature_level;
         evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
@@ -212,12 +212,12 @@ impl Shard {
             self.note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
         }
         let Evaluation {
-            writes,
+            rows,
             effects,
             is_closing,
             ..
         } = evaluation;
-        transaction.writes.extend(writes);
+        transaction.writes.extend(rows.into_writes());
         if is_closing {
             self.begin_closing(transaction, address, leftover_key(self.id, now.0));
         }

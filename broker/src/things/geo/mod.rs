@@ -11,8 +11,9 @@ use super::listing::Query;
 use super::registry::RecordRow;
 use super::registry::search::compiled;
 use super::route::{Request, domain_of};
-use super::row::{Quota, Row, decoded, home_of, stored_element};
+use super::row::{Quota, Row, home_of, stored_element};
 use super::{Limits, Result};
+use crate::rows::decode;
 use crate::shard::Config;
 use crate::tables::Table;
 use area::{Area, Position};
@@ -152,8 +153,8 @@ pub(super) fn search(request: &Request, _: &Config) -> Result<Query> {
     let pattern = request.payload.attr("pattern").map(compiled).transpose()?;
     let filter = move |key: &Key, row| {
         let item = match Table::of_key(key) {
-            Some(Table::GeoItem) => Some(decoded(row)?),
-            _ => ItemRow::of_thing(&home_of(key)?, &decoded(row)?),
+            Some(Table::GeoItem) => Some(decode(row)?),
+            _ => ItemRow::of_thing(&home_of(key)?, &decode(row)?),
         };
         let matches = |item: &ItemRow| {
             area.contains(item.position) && pattern.as_ref().is_none_or(|pattern| pattern.is_match(&item.id))

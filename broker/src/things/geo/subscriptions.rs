@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 use super::area::{Area, LEVELS, Position};
 use super::{ItemRow, id_for, key_of};
+use crate::rows::unreadable;
 use crate::tables::Table;
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::index::{By, Term, after};
 use crate::things::route::{Request, domain_of};
-use crate::things::row::{Quota, Row, damaged, stored_generation};
+use crate::things::row::{Quota, Row, stored_generation};
 use crate::things::{Limits, Result};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -73,7 +74,7 @@ impl SubscriptionRow {
             .with_attr("id", &self.id)
             .with_children(item);
         cx.send(
-            Jid::parse(&self.subscriber).map_err(damaged)?,
+            Jid::parse(&self.subscriber).map_err(unreadable)?,
             Stanza::message(MessageType::Normal, [&payload]).with_id(&*self.id),
         );
         Ok(())

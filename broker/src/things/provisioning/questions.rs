@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
+use crate::rows::{decode, unreadable};
 use crate::shard::Config;
 use crate::tables::Table;
 use crate::things::evaluation::Evaluation;
@@ -14,7 +15,7 @@ use crate::things::index::{By, Term};
 use crate::things::listing::Query as List;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
-use crate::things::row::{Quota, Row, damaged, decoded, node_key, stored_element, stored_generation};
+use crate::things::row::{Quota, Row, node_key, stored_element, stored_generation};
 use crate::things::{Activity, Limits, Result};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -94,7 +95,7 @@ pub(super) fn ask(cx: &mut Evaluation<'_>, query: &Query, node: &NodeRef, record
         result => result?,
     }
     cx.tell(
-        BareJid::parse(&record.owner).map_err(damaged)?,
+        BareJid::parse(&record.owner).map_err(unreadable)?,
         &question.to_element(stored_generation(record.claimed_in)),
     );
     cx.count(Activity::Question);
@@ -123,7 +124,7 @@ pub(in crate::things) fn list(request: &Request, _: &Config) -> Result<List> {
     let (owner, generation) = (request.sender.clone(), request.generation);
     let sources = vec![vec![of_owner(request.domain(), owner.as_str()).all()]];
     let filter = move |_: &Key, row| {
-        let row: QuestionRow = decoded(row)?;
+        let row: QuestionRow = decode(row)?;
         let question = row.question()?;
         Ok((row.owner == owner.as_str()).then(|| question.to_element(generation)))
     };

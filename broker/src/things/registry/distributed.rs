@@ -3,13 +3,14 @@
 //! A registry that has seen the id does nothing, so loops end. A peer gets searches as iq requests, or as items of the pubsub node `nf:debby`
 //! once it has subscribed to that.
 
+use crate::rows::unreadable;
 use crate::shard::Config;
 use crate::tables::Table;
 use crate::things::bridge::sox::event;
 use crate::things::evaluation::{Evaluation, Reply, at_most};
 use crate::things::index::Term;
 use crate::things::route::{Request, Route};
-use crate::things::row::{Quota, Row, damaged};
+use crate::things::row::{Quota, Row};
 use crate::things::{Limits, Result};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random;
@@ -195,7 +196,7 @@ fn ask_peers(cx: &mut Evaluation<'_>, origin: &BareJid, id: &str, query: &Elemen
 }
 
 fn send_back(cx: &mut Evaluation<'_>, search: &SearchRow, result: &Element) -> Result<()> {
-    let origin = Jid::parse(&search.origin).map_err(damaged)?;
+    let origin = Jid::parse(&search.origin).map_err(unreadable)?;
     match search.of_peer {
         true => cx.send(
             origin,

@@ -14,8 +14,9 @@ use super::evaluation::{Evaluation, Reply, at_most};
 use super::index::{By, Term};
 use super::provisioning::rules;
 use super::route::Request;
-use super::row::{damaged, node_key};
+use super::row::node_key;
 use super::{Activity, Result, notices};
+use crate::rows::unreadable;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, StanzaError};
@@ -204,7 +205,7 @@ fn forget_owner(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
 
 fn claimed(record: &RecordRow) -> Result<Notice> {
     Ok(Notice::Claimed {
-        jid: BareJid::parse(&record.owner).map_err(damaged)?,
+        jid: BareJid::parse(&record.owner).map_err(unreadable)?,
         node: record.node.clone(),
         public: record.public,
     })

@@ -7,13 +7,14 @@ use regex::{Regex, RegexBuilder};
 
 use super::RecordRow;
 use super::record::{name_term, tag_term};
+use crate::rows::decode;
 use crate::shard::Config;
 use crate::things::Result;
 use crate::things::evaluation::at_most;
 use crate::things::index::{By, Term};
 use crate::things::listing::Query;
 use crate::things::route::Request;
-use crate::things::row::{decoded, home_of};
+use crate::things::row::home_of;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::iot::search::{Comparison, Condition, FoundThing, Search, Test};
@@ -145,7 +146,7 @@ pub(in crate::things) fn public(request: &Request, config: &Config) -> Result<Qu
         sources.push(vec![Term::new(By::Public).text(&domain).all()]);
     }
     let filter = move |key: &Key, row| {
-        let record: RecordRow = decoded(row)?;
+        let record: RecordRow = decode(row)?;
         let matches = record.public && matchers.iter().all(|matcher| matcher.matches(&domain, &record));
         // Only the XEP names the owner.
         matches
@@ -172,7 +173,7 @@ pub(in crate::things) fn owned(request: &Request, _: &Config) -> Result<Query> {
     let (owner, ns) = (request.sender.clone(), request.generation.ns(Interface::Rules));
     let sources = vec![vec![super::owner_term(request.domain(), owner.as_str()).all()]];
     let filter = move |key: &Key, row| {
-        let record: RecordRow = decoded(row)?;
+        let record: RecordRow = decode(row)?;
         (record.owner == owner.as_str())
             .then(|| item(key, record, ns, true))
             .transpose()

@@ -13,9 +13,10 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use super::evaluation::{Evaluation, Reply};
 use super::index::{Term, deadline_of};
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
-use super::row::{damaged, home_of};
+use super::row::home_of;
 use super::{Activity, FEATURE_LEVEL, Listing, Result};
 use crate::link::{Durable, Forward, SessionId};
+use crate::rows::unreadable;
 use crate::services::Service;
 use crate::session::Receipt;
 use crate::shard::scans::Subject;
@@ -225,7 +226,7 @@ impl Shard {
                 .overlay
                 .over(io.rows)
                 .scan(&prefix, &prefix, NAMESAKES)
-                .map_err(damaged)?
+                .map_err(unreadable)?
             {
                 let home = home_of(&key)?;
                 if let Some(found) = self.transact_at_home(&home, io, |cx| finder(cx, request, &key))? {
@@ -254,7 +255,7 @@ impl Shard {
             .overlay
             .over(io.rows)
             .scan(&prefix, &from, SWEPT + 1)
-            .map_err(damaged)?;
+            .map_err(unreadable)?;
         for (_, key) in entries.iter().take(SWEPT) {
             self.transact_at_home(&home_of(key)?, io, |cx| change(cx, request, key))?;
         }
@@ -295,17 +296,16 @@ impl Shard {
         let rows = self.overlay.over(io.rows);
         let mut cx = Evaluation::new(self, &rows, home.clone(), now, &mut *io.random);
         let result = evaluate(&mut cx)?;
-        let caused = cx.caused;
-        let sizes = caused
-            .writes
-            .values()
+        let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
+        let sizes = writes
+            .iter()
             .map(Write::size)
             .chain(caused.stanzas.iter().map(Stanza::size));
         if sizes.sum::<usize>() > BATCH_BYTES_MAX {
             return Err(StanzaError::resource_constraint().with_text("too much at once; send it in parts"));
         }
-        for (key, write) in caused.writes {
-            if let (Write::Put(..), Some(deadline)) = (&write, deadline_of(&key)) {
+        for write in writes {
+            if let (Write::Put(..), Some(deadline)) = (&write, deadline_of(write.key())) {
                 self.things.next_deadline = self.things.next_deadline.min(deadline);
             }
             self.things.in_use = Some(true);

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{KeyAddress, RegistrationEffect, RegistrationKey, operator};
-use crate::account::registration::by_owner::unreadable;
 use crate::account::registration::invitations::may_invite;
 use crate::link::{Conn, EdgeId, ToEdge};
+use crate::rows::unreadable;
 use crate::shard::{Account, Effect, Event, Io, Output, Shard, Transaction};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
@@ -92,7 +92,7 @@ impl Shard {
     }
 
     fn confirm_account(&self, account: &Account, io: &Io<'_>) -> Result<(), StanzaError> {
-        match self.account(&account.jid, io).map_err(|error| unreadable(&error))? {
+        match self.account(&account.jid, io).map_err(unreadable)? {
             Some(row) if row.has(&account.keys) => Ok(()),
             _ => Err(StanzaError::conflict()),
         }
@@ -101,14 +101,12 @@ impl Shard {
     /// The invitations of an account count as revoked while it is disabled or may not invite.
     fn unrevoked_key(&self, address: &KeyAddress, io: &Io<'_>) -> Result<RegistrationKey, StanzaError> {
         if address.issuer != operator() {
-            let issuer = self.account(&address.issuer, io).map_err(|error| unreadable(&error))?;
+            let issuer = self.account(&address.issuer, io).map_err(unreadable)?;
             if issuer.is_none_or(|row| row.disabled) || !may_invite(&self.config, &(&address.issuer).into()) {
                 return Err(unknown());
             }
         }
-        let key = address
-            .read(&self.overlay.over(io.rows))
-            .map_err(|error| unreadable(&error))?;
+        let key = address.read(&self.overlay.over(io.rows)).map_err(unreadable)?;
         key.filter(|key| !key.revoked).ok_or_else(unknown)
     }
 }
