@@ -98,6 +98,7 @@ impl Evaluation<'_> {
                 .delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
         }
         if next > 0 {
+            self.deadline = self.deadline.min(next);
             self.rows
                 .put_bytes(deadline_key(self.shard(), next, self.address), bytes::Bytes::new());
         }

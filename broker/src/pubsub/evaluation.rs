@@ -61,6 +61,8 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) has_surplus: bool,
     /// The node lets in others than before, and not all who are subscribed have been looked at: nobody may be notified until then.
     pub(crate) is_closing: bool,
+    /// The earliest deadline that it has written; `u64::MAX`: none.
+    pub(crate) deadline: u64,
     /// Through how many running totals of aggregators a publish has come here, this one included.
     pub(crate) totals: u32,
     /// What it means for MQTT.
@@ -197,6 +199,7 @@ impl<'a> Evaluation<'a> {
             order: None,
             has_surplus: false,
             is_closing: false,
+            deadline: u64::MAX,
             totals: 0,
             topic: AsTopic::default(),
             waiver: Waiver::None,

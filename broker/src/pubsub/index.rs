@@ -8,6 +8,7 @@ use super::config::Config;
 use super::rows::NodeRow;
 use crate::link::ShardId;
 use crate::pubsub::node_search;
+use crate::rows::Deadlines;
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -174,22 +175,9 @@ pub(crate) fn node_of_account_of_entity(rest: &[u8]) -> Option<(NodeAddress, u64
     Some((address, u64::from_be_bytes(*incarnation)))
 }
 
-/// What the keys of deadlines begin with.
-pub(crate) fn deadlines_prefix(shard: ShardId) -> Key {
-    shard_key(Table::PubsubDeadline, shard.0, &[])
-}
-
 /// The key that says that something of a node ends then.
 pub(crate) fn deadline_key(shard: ShardId, due: u64, address: &NodeAddress) -> Key {
-    let rest = [&due.to_be_bytes()[..], address.entity().as_bytes()].concat();
-    shard_key(Table::PubsubDeadline, shard.0, &rest)
-}
-
-/// Reads what follows the prefix in such a key.
-pub(crate) fn deadline_of(rest: &[u8]) -> Option<(u64, NodeAddress)> {
-    let (due, entity) = rest.split_first_chunk::<8>()?;
-    let address = NodeAddress::of_entity(std::str::from_utf8(entity).ok()?)?;
-    Some((u64::from_be_bytes(*due), address))
+    Deadlines::key(Table::PubsubDeadline, shard.0, due, address.entity().as_bytes())
 }
 
 /// What the keys of leftovers begin with.
@@ -263,7 +251,5 @@ mod tests {
             node_of_account_of_entity(&key[prefix.len()..]),
             Some((of_account, incarnation))
         );
-        let key = deadline_key(shard, 77, &address);
-        assert_eq!(deadline_of(&key[deadlines_prefix(shard).len()..]), Some((77, address)));
     }
 }

@@ -78,10 +78,10 @@ pub(crate) use evaluation::{Answer, Evaluation, Node, NodeEffect, Refusal, Waive
 pub(crate) use event::{item_element, items_event};
 pub(crate) use gather::{NS_COMMANDS, Question, described_command, is_get_pending, pending_asked, pending_node};
 pub(crate) use index::{
-    LeftoverRow, NodeCountRow, NodeOfShardRow, deadline_key, deadline_of, deadlines_prefix, entity_at_accounts_prefix,
-    entity_key, entity_prefix, event_key, events_prefix, leftover_key, leftovers_prefix, node_count_key,
-    node_of_account_of_entity, node_of_entity, node_of_shard_key, nodes_prefix, notifying_key, notifyings_prefix,
-    subscriber_key, subscribers_prefix, term_key,
+    LeftoverRow, NodeCountRow, NodeOfShardRow, deadline_key, entity_at_accounts_prefix, entity_key, entity_prefix,
+    event_key, events_prefix, leftover_key, leftovers_prefix, node_count_key, node_of_account_of_entity,
+    node_of_entity, node_of_shard_key, nodes_prefix, notifying_key, notifyings_prefix, subscriber_key,
+    subscribers_prefix, term_key,
 };
 pub(crate) use info::service_info;
 pub(crate) use listing::Listing;

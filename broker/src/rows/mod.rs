@@ -1,6 +1,7 @@
 //! The rows of a shard as its entities see them: what is applied, and over it what is evaluated and not yet committed.
 
 mod counted;
+mod deadlines;
 mod deleted;
 mod evaluation;
 mod overlay;
@@ -9,6 +10,7 @@ mod recent;
 mod working;
 
 pub(crate) use counted::Counted;
+pub(crate) use deadlines::{Deadlines, Due};
 pub(crate) use evaluation::{EvaluationRows, decode, read_row, unreadable};
 pub use overlay::{Overlay, View};
 pub use working::WorkingRows;

@@ -10,6 +10,7 @@ use prost::Message;
 
 use super::{Io, Shard, Transaction};
 use crate::link::{Forward, Origin, SessionId};
+use crate::rows::Deadlines;
 use crate::session::FRAMES_MAX;
 use crate::tables::{Table, account_key, shard_key};
 use heronry_rows::{Key, Rows, Timestamp, Write};
@@ -216,29 +217,20 @@ impl Shard {
     }
 
     fn deadline_key(&self, due: u64, key: &[u8]) -> Key {
-        let mut rest = due.to_be_bytes().to_vec();
-        rest.extend_from_slice(key);
-        shard_key(Table::Deadline, self.id.0, &rest)
+        Deadlines::key(Table::Deadline, self.id.0, due, key)
     }
 
     /// Removes notes whose time has come and that have not been added to since.
     pub(super) fn forget_executed(&mut self, io: &mut Io<'_>) {
         let prefix = shard_key(Table::Deadline, self.id.0, &[]);
         let (rows, now) = (self.overlay.over(io.rows), io.now.0);
-        let first = rows.scan(&prefix, &prefix, 1).unwrap_or_default().pop();
-        let due = first.filter(|(first, _)| *first < self.deadline_key(now + 1, &[]));
-        let Some(Ok(deadlines)) = due.map(|(first, _)| rows.scan(&prefix, &first, DEADLINES)) else {
+        let deadlines = Deadlines::default().due(&prefix, &rows, now, DEADLINES);
+        if deadlines.is_empty() {
             return;
-        };
+        }
         let mut transaction = Transaction::of_shard();
-        for (deadline, _) in deadlines {
-            let Some((due, key)) = deadline.get(prefix.len()..).and_then(<[u8]>::split_first_chunk::<8>) else {
-                continue;
-            };
-            if u64::from_be_bytes(*due) > now {
-                break;
-            }
-            let key = deadline.slice_ref(key);
+        for due in deadlines {
+            let key = due.name;
             let keep = u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
             match self.executed_row(&key, io) {
                 Some(row) if row.at.saturating_add(keep) > now => {
@@ -249,7 +241,7 @@ impl Shard {
                 Some(_) => transaction.delete(key),
                 None => {}
             }
-            transaction.delete(deadline);
+            transaction.delete(due.key);
         }
         self.finish(transaction, io);
     }

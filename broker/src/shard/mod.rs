@@ -92,7 +92,7 @@ use crate::link::{EdgeId, Finding, SessionId, ShardId, Term, ToEdge, ToPeer, ToR
 use crate::mqtt::{self, Mqtt};
 use crate::muc::shard::Rooms;
 use crate::pubsub::shard::Pubsub;
-use crate::rows::WorkingRows;
+use crate::rows::{Deadlines, WorkingRows};
 use crate::things::Things;
 use attach::CatchingUp;
 use carried_over::CarriedOver;
@@ -156,8 +156,8 @@ pub struct Shard {
     heard: Heard,
     /// How far the search for expired archives is.
     pub(crate) archive_expiry: archive::Expiry,
-    /// No push notification has an earlier deadline, in the shard's microseconds.
-    pub(crate) push_deadline: u64,
+    /// When push notifications are repeated or given up.
+    pub(crate) push_deadlines: Deadlines,
     /// Whether this is the only cluster node.
     pub(crate) alone: bool,
     /// A backup is being restored: nobody logs in.
@@ -205,7 +205,7 @@ impl Shard {
             gone: Gone::default(),
             heard: Heard::default(),
             archive_expiry: archive::Expiry::default(),
-            push_deadline: 0,
+            push_deadlines: Deadlines::default(),
             term: Term::default(),
             role: Role::Following,
             clock: 0,
@@ -651,7 +651,7 @@ impl Shard {
         self.gone = Gone::default();
         self.heard = Heard::default();
         self.components = Components::default();
-        self.push_deadline = 0;
+        self.push_deadlines = Deadlines::default();
         self.accepted.clear();
         self.rooms = Rooms::default();
         self.pubsub = Pubsub::default();

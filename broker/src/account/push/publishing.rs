@@ -10,7 +10,7 @@ use super::rows::{PendingRow, RegistrationRow};
 use crate::link::{Durable, ShardId};
 use crate::shard::{Event, Io, Output, Shard, Transaction};
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Rows, Value, Write};
+use heronry_rows::{Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random;
 use heronry_xmpp::stanza::{Condition, ErrorType, IqType, Kind, Stanza, StanzaError};
@@ -127,28 +127,17 @@ impl Shard {
 
     /// Repeats or gives up the notifications whose deadline has come.
     pub(crate) fn tick_push(&mut self, io: &mut Io<'_>) {
-        if io.now.0 < self.push_deadline {
-            return;
-        }
-        let (prefix, from) = (
+        let (prefix, rows) = (
             shard_key(Table::PushDeadline, self.id.0, &[]),
-            self.push_deadline_key(self.push_deadline, ""),
+            self.overlay.over(io.rows),
         );
-        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &from, DEADLINES_PER_TICK + 1) else {
-            return;
-        };
-        self.push_deadline = u64::MAX;
-        for (index, (key, _)) in rows.iter().enumerate() {
-            let Some((deadline, id)) = key.get(prefix.len()..).and_then(<[u8]>::split_first_chunk) else {
-                continue;
-            };
-            let deadline = u64::from_be_bytes(*deadline);
-            if deadline > io.now.0 || index == DEADLINES_PER_TICK {
-                self.push_deadline = self.push_deadline.min(deadline);
-                break;
-            }
+        for due in self.push_deadlines.due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK) {
             let mut transaction = Transaction::of_shard();
-            self.end_push_attempt(&mut transaction, &String::from_utf8_lossy(id), Outcome::Late, io);
+            self.end_push_attempt(&mut transaction, &String::from_utf8_lossy(&due.name), Outcome::Late, io);
+            if transaction.writes.is_empty() {
+                // A deadline without a notification would be due for ever.
+                transaction.delete(due.key);
+            }
             self.finish(transaction, io);
         }
     }
@@ -200,7 +189,7 @@ impl Shard {
         transaction
             .writes
             .push(Write::Put(self.push_deadline_key(pending.deadline, id), Value::new()));
-        self.push_deadline = self.push_deadline.min(pending.deadline);
+        self.push_deadlines.note(pending.deadline);
 
         let summary = Summary {
             count: self

@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::rows::Deadlines;
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{Table, account_key, shard_key};
 use heronry_rows::{Key, Write};
@@ -111,10 +112,6 @@ impl Shard {
     }
 
     pub(super) fn push_deadline_key(&self, deadline: u64, id: &str) -> Key {
-        shard_key(
-            Table::PushDeadline,
-            self.id.0,
-            &[&deadline.to_be_bytes(), id.as_bytes()].concat(),
-        )
+        Deadlines::key(Table::PushDeadline, self.id.0, deadline, id.as_bytes())
     }
 }

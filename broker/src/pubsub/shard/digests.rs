@@ -12,6 +12,7 @@ use super::fanout::Subscriber;
 use super::followers::follower_of;
 use crate::pubsub::body_of;
 use crate::pubsub::effect::{Notify, SubscriberRow};
+use crate::rows::{Deadlines, Due};
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value, Write};
@@ -139,24 +140,14 @@ impl Shard {
 
     /// Sends the digests that are due.
     pub(super) fn send_digests(&mut self, io: &mut Io<'_>) {
-        let prefix = self.digest_key(Part::Due, &[]);
-        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, DIGESTS) else {
-            return;
-        };
-        for (key, _) in rows {
-            let Some((due, name)) = key.get(prefix.len()..).and_then(|rest| rest.split_first_chunk::<8>()) else {
-                continue;
-            };
-            let due = u64::from_be_bytes(*due);
-            if due > io.now.0 {
-                return;
-            }
-            if self.digest(name, io).is_some_and(|digest| digest.due == due) {
-                self.send_digest(name, io);
+        let (prefix, rows) = (self.digest_key(Part::Due, &[]), self.overlay.over(io.rows));
+        for Due { at, name, key, .. } in Deadlines::default().due(&prefix, &rows, io.now.0, DIGESTS) {
+            if self.digest(&name, io).is_some_and(|digest| digest.due == at) {
+                self.send_digest(&name, io);
             } else {
                 // Nothing waits for it.
                 let mut transaction = Transaction::of_shard();
-                transaction.delete(key.clone());
+                transaction.delete(key);
                 self.finish(transaction, io);
             }
         }

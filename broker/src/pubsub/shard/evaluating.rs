@@ -215,9 +215,11 @@ impl Shard {
             rows,
             effects,
             is_closing,
+            deadline,
             ..
         } = evaluation;
         transaction.writes.extend(rows.into_writes());
+        self.pubsub.deadlines.note(deadline);
         if is_closing {
             self.begin_closing(transaction, address, leftover_key(self.id, now.0));
         }

@@ -9,12 +9,9 @@ use crate::mqtt::peer::MqttEffect;
 use crate::pubsub::collection_nodes::notice::{CollectionNotice, News, Source};
 use crate::pubsub::collection_nodes::rows::{ChildRow, child_of};
 use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::{
-    LeftoverRow, NodeAddress, deadline_of, deadlines_prefix, entity_key, event_key, events_prefix, leftovers_prefix,
-    subscriber_of,
-};
+use crate::pubsub::{LeftoverRow, NodeAddress, entity_key, event_key, events_prefix, leftovers_prefix, subscriber_of};
 use crate::shard::{Io, Shard, Transaction};
-use crate::tables::Table;
+use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::Jid;
 
@@ -50,21 +47,16 @@ impl Shard {
     }
 
     fn meet_deadlines(&mut self, io: &mut Io<'_>) {
-        let prefix = deadlines_prefix(self.id);
-        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, DEADLINES) else {
-            return;
-        };
-        for (key, _) in rows {
-            let Some((due, address)) = key.get(prefix.len()..).and_then(deadline_of) else {
+        let prefix = shard_key(Table::PubsubDeadline, self.id.0, &[]);
+        let rows = self.overlay.over(io.rows);
+        for due in self.pubsub.deadlines.due(&prefix, &rows, io.now.0, DEADLINES) {
+            let Some(address) = std::str::from_utf8(&due.name).ok().and_then(NodeAddress::of_entity) else {
                 continue;
             };
-            if due > io.now.0 {
-                return;
-            }
             let mut transaction = Transaction::of_node(&address);
             let origin = Jid::from(&address.service);
             let met = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                evaluation.due(due)?;
+                evaluation.due(due.at)?;
                 Ok(None)
             });
             if let Err(refusal) = met {

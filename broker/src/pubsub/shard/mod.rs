@@ -42,6 +42,7 @@ use std::time::Duration;
 use crate::link::{Forward, SessionId, ShardId};
 use crate::pubsub::pep;
 use crate::pubsub::{Merging, NodeAddress};
+use crate::rows::Deadlines;
 use crate::services::Service;
 use crate::session::Receipt;
 use crate::shard::{Config, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
@@ -70,6 +71,8 @@ const ACCOUNTS_LEVEL: u32 = pep::FEATURE_LEVEL;
 pub(crate) struct Pubsub {
     /// Scans for events begin here, after the tombstones of those that this term has removed.
     last_removed_event: heronry_rows::Key,
+    /// When items, leases and windows of nodes end.
+    deadlines: Deadlines,
     notifying: Notifying,
     /// For how long the oldest notification had waited at the last tick.
     pub(crate) behind: Duration,

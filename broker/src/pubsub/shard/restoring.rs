@@ -88,6 +88,7 @@ impl Shard {
             self.clock = self.clock.max(node.incarnation);
             let now = self.stamp(io).0;
             // It is looked at soon, and then when something of it ends.
+            self.pubsub.deadlines.note(now);
             transaction
                 .writes
                 .push(Write::Put(deadline_key(self.id, now, &address), Bytes::new()));

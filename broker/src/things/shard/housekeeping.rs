@@ -3,7 +3,7 @@
 use crate::shard::{Io, Shard, Transaction};
 use crate::tables::{Table, account_key, shard_key};
 use crate::things::evaluation::Evaluation;
-use crate::things::index::{By, Term, deadline_of};
+use crate::things::index::{By, Term};
 use crate::things::row::{KINDS, Kind, home_of};
 use crate::things::{Result, calls, notices};
 use heronry_rows::{Key, Rows, Value, Write};
@@ -15,25 +15,17 @@ const ROWS: usize = 64;
 impl Shard {
     /// Meets deadlines that have come. Reads nothing before the next one.
     pub(crate) fn tick_things(&mut self, io: &mut Io<'_>) {
-        let now = io.now.0.max(self.clock);
+        if self.restoring || !self.config.things.enabled {
+            return;
+        }
+        let (prefix, now) = (Term::new(By::Deadline).prefix(self.id), io.now.0.max(self.clock));
+        // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
         for _ in 0..ROWS {
-            if self.things.next_deadline > now || self.restoring || !self.config.things.enabled {
-                return;
-            }
-            let (prefix, from) = (
-                Term::new(By::Deadline).prefix(self.id),
-                Term::deadline(self.things.next_deadline).prefix(self.id),
-            );
-            let Ok(first) = self.overlay.over(io.rows).scan(&prefix, &from, 1) else {
+            let rows = self.overlay.over(io.rows);
+            let Some(due) = self.things.deadlines.due(&prefix, &rows, now, 1).pop() else {
                 return;
             };
-            self.things.next_deadline = first
-                .first()
-                .and_then(|(entry, _)| deadline_of(entry))
-                .unwrap_or(u64::MAX);
-            if let Some((entry, key)) = first.first().filter(|_| self.things.next_deadline <= now) {
-                self.maintain(entry, key, io, |kind, cx| (kind.expire)(cx, key));
-            }
+            self.maintain(&due.key, &due.value, io, |kind, cx| (kind.expire)(cx, &due.value));
         }
     }
 
@@ -95,7 +87,8 @@ impl Shard {
         transaction
             .writes
             .extend(entries.chain([Write::Put(key.clone(), value.clone())]));
-        (self.things.next_deadline, self.things.in_use) = (0, Some(true));
+        self.things.deadlines.note(0);
+        self.things.in_use = Some(true);
         self.finish(transaction, io);
         Some(())
     }

@@ -16,7 +16,7 @@ use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
 use super::row::home_of;
 use super::{Activity, FEATURE_LEVEL, Listing, Result};
 use crate::link::{Durable, Forward, SessionId};
-use crate::rows::unreadable;
+use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
 use crate::session::Receipt;
 use crate::shard::scans::Subject;
@@ -47,8 +47,8 @@ pub(crate) struct Things {
     /// By the frame that waits for it. Full (`searches_max`): `resource-constraint`.
     tours: HashMap<(SessionId, u64), Tour>,
     bookmarks: Bookmarks,
-    /// No deadline is earlier.
-    next_deadline: u64,
+    /// When rows expire.
+    deadlines: Deadlines,
     /// Whether the shard has an index, once that is read.
     in_use: Option<bool>,
 }
@@ -306,7 +306,7 @@ impl Shard {
         }
         for write in writes {
             if let (Write::Put(..), Some(deadline)) = (&write, deadline_of(write.key())) {
-                self.things.next_deadline = self.things.next_deadline.min(deadline);
+                self.things.deadlines.note(deadline);
             }
             self.things.in_use = Some(true);
             transaction.writes.push(write);
