@@ -121,7 +121,7 @@ rustdoc:
 # The profile `quick` of .config/nextest.toml selects them.
 test-quick: setup
 	@tools/nextest.sh
-	@$(CARGO) nextest run --workspace --profile quick
+	@$(CARGO) nextest run --workspace --profile quick --test-threads $$(($$(nproc) + 1))
 
 # The same selection of packages as in test-rust, so that nothing is compiled again.
 test-upgrade: setup

@@ -1,6 +1,7 @@
 //! The rows of one shard: what is committed survives everything.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use heronry_rows::{Batch, Key, Rows, RowsError, Value};
 
@@ -35,10 +36,9 @@ impl Rows for Disk {
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
-        let start = Key::copy_from_slice(prefix.max(from));
         let rows = self
             .0
-            .range(start..)
+            .range::<[u8], _>((Bound::Included(prefix.max(from)), Bound::Unbounded))
             .take_while(|(key, _)| key.starts_with(prefix))
             .take(limit);
         Ok(rows.map(|(key, value)| (key.clone(), value.clone())).collect())

@@ -64,7 +64,8 @@ impl StoreBuilder<Types, Log, Machine, TempDir> for OnDisk {
     }
 }
 
-#[tokio::test]
+// The suite sleeps after each purge, which this store does at once.
+#[tokio::test(start_paused = true)]
 async fn openraft_accepts_the_store_in_memory() {
     Suite::test_all(InMemory(Options::default())).await.unwrap();
     Suite::test_all(InMemory(short())).await.unwrap();
