@@ -26,7 +26,6 @@ mod accept;
 mod both_sides;
 mod certificate;
 mod clients;
-pub(crate) mod failure;
 #[cfg(test)]
 mod fuzz;
 mod key_exchange;

@@ -117,9 +117,11 @@ impl Gateway {
     /// bounds its time.
     ///
     /// # Errors
-    /// The process has no certificate, or the handshake has failed.
+    /// The process has no certificate, or the handshake has failed, which is [logged](crate::handshake_failure::log).
     pub async fn accept_tls(&self, alpn: &[&[u8]], socket: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        crate::tls::accept(socket, |_| self.tls_config(alpn).map_err(io::Error::other)).await
+        let peer = socket.peer_addr()?;
+        let accepted = crate::tls::accept(socket, |_| self.tls_config(alpn).map_err(io::Error::other)).await;
+        accepted.inspect_err(|error| crate::handshake_failure::log(peer.ip(), "gateway", error))
     }
 
     fn tls_config(&self, alpn: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {

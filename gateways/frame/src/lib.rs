@@ -14,6 +14,7 @@ mod feed;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
+pub mod handshake_failure;
 mod history;
 mod inbox;
 mod jobs;

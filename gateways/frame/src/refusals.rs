@@ -41,7 +41,7 @@ pub struct RefusedLogin {
 }
 
 /// The lines of the present period.
-struct Budget {
+pub(crate) struct Budget {
     began: Option<Instant>,
     lines: u32,
     by_address: BTreeMap<IpAddr, u32>,
@@ -71,17 +71,14 @@ impl RefusedLogin {
         let Some(omitted) = lock(budget).take(address, Instant::now()) else {
             return;
         };
-        let [account, client] = [&self.account, &self.client].map(|text| {
-            let end = text.char_indices().nth(TEXT_CHARS_MAX);
-            &text[..end.map_or(text.len(), |(at, _)| at)]
-        });
+        let (account, client) = (shortened(&self.account), shortened(&self.client));
         let (protocol, reason, omitted) = (self.protocol, self.reason, Some(omitted).filter(|count| *count > 0));
         tracing::info!(target: "login", %address, %protocol, %reason, omitted, account, client, "login refused");
     }
 }
 
 impl Budget {
-    const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             began: None,
             lines: 0,
@@ -91,7 +88,7 @@ impl Budget {
     }
 
     /// Takes a line, and says how many were omitted before it.
-    fn take(&mut self, address: IpAddr, now: Instant) -> Option<u64> {
+    pub(crate) fn take(&mut self, address: IpAddr, now: Instant) -> Option<u64> {
         if self.began.is_none_or(|began| now >= began + PERIOD) {
             (self.began, self.lines, self.by_address) = (Some(now), 0, BTreeMap::new());
         }
@@ -103,6 +100,12 @@ impl Budget {
         *self.by_address.entry(address).or_default() += 1;
         Some(std::mem::take(&mut self.omitted))
     }
+}
+
+/// As much of a client's text as a line repeats.
+pub(crate) fn shortened(text: &str) -> &str {
+    let end = text.char_indices().nth(TEXT_CHARS_MAX);
+    &text[..end.map_or(text.len(), |(at, _)| at)]
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The listeners: addresses in, connections out.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -269,12 +269,7 @@ pub(super) fn prepare(stream: &impl AsFd, limits: &EdgeLimits) -> io::Result<()>
 
 /// Takes a connection of a network that is simulated, without TLS.
 #[cfg(test)]
-pub(super) fn take_simulated(
-    edge: &Arc<Edge>,
-    stream: Box<dyn super::Simulated>,
-    peer: std::net::IpAddr,
-    begins: Begins,
-) {
+pub(super) fn take_simulated(edge: &Arc<Edge>, stream: Box<dyn super::Simulated>, peer: IpAddr, begins: Begins) {
     let Ok((place, stranger)) = edge.admission.admit(peer, edge.clock.elapsed()) else {
         return;
     };
@@ -292,7 +287,7 @@ async fn begin_tls(
 ) {
     let tls = edge.tls.current();
     let config = edge.mqtt_at(begins).map_or(&tls.direct, |_| &tls.mqtt);
-    let Some(accepted) = handshake(&edge, Arc::clone(config), stream).await else {
+    let Some(accepted) = handshake(&edge, Arc::clone(config), stream, stranger.address(), begins).await else {
         return;
     };
     let shown = tls.shown(accepted.server_name.as_deref());
@@ -302,7 +297,13 @@ async fn begin_tls(
 }
 
 /// The TLS handshake with which a connection begins. `None`: it has failed or taken too long.
-pub(super) async fn handshake(edge: &Edge, config: Arc<ServerConfig>, stream: TcpStream) -> Option<Accepted<Tcp>> {
+pub(super) async fn handshake(
+    edge: &Edge,
+    config: Arc<ServerConfig>,
+    stream: TcpStream,
+    address: IpAddr,
+    begins: Begins,
+) -> Option<Accepted<Tcp>> {
     let began = edge.clock.elapsed();
     let accept = Box::new(Accept::new(config, Tcp::from(stream)));
     edge.phases.enter(Phase::Handshake);
@@ -311,7 +312,7 @@ pub(super) async fn handshake(edge: &Edge, config: Arc<ServerConfig>, stream: Tc
     let accepted = match handshake {
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {
-            metrics::handshake_failed(&error);
+            metrics::handshake_failed(address, begins, &error);
             return None;
         }
         Err(_) => {

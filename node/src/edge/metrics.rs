@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use heronry_gateway::handshake_failure;
 use heronry_storage::Metric;
 use heronry_xmpp::stanza::Kind;
 use metrics::{Counter, counter, gauge, histogram};
@@ -105,7 +106,7 @@ pub(crate) const METRICS: &[Metric] = &[
             "`version`, `extended-master-secret`, `algorithms` (no common cipher, group or kind of key), \
              `client-certificate`, `alert` (of the client, most often about our certificate), `closed`, `protocol`",
         )])
-        .each(&[crate::tls::failure::REASONS]),
+        .each(&[handshake_failure::REASONS]),
     Metric::histogram("heronry_edge_tls_handshake_seconds", "Time of TLS handshakes that succeeded"),
     Metric::counter(
         "heronry_edge_negotiation_timeouts_total",
@@ -306,10 +307,14 @@ pub(super) fn handshake_done(version: Option<ProtocolVersion>, took: Duration) {
     histogram!("heronry_edge_tls_handshake_seconds").record(took.as_secs_f64());
 }
 
-/// A TLS handshake has failed.
-pub(super) fn handshake_failed(error: &std::io::Error) {
+/// A TLS handshake has failed: it is counted and logged.
+pub(super) fn handshake_failed(address: std::net::IpAddr, begins: super::Begins, error: &std::io::Error) {
+    // The address of a gateway's connection is that of its client, which has no part in the handshake.
+    if begins != super::Begins::Gateway {
+        handshake_failure::log(address, begins.protocol(), error);
+    }
     tracing::debug!(%error, "a TLS handshake failed");
-    counter!("heronry_edge_tls_handshake_failures_total", "reason" => crate::tls::failure::reason(error)).increment(1);
+    counter!("heronry_edge_tls_handshake_failures_total", "reason" => handshake_failure::reason(error)).increment(1);
     counter!("heronry_edge_tls_handshakes_total", "result" => "failed", "version" => "none").increment(1);
 }
 

@@ -28,7 +28,9 @@ impl Task {
                 self.step(scratch, |connection, io| connection.tls_established(bindings, io));
             }
             Poll::Ready(Err(error)) => {
-                metrics::handshake_failed(&error);
+                if let Some(negotiation) = &self.negotiation {
+                    metrics::handshake_failed(negotiation.stranger.address(), self.begins, &error);
+                }
                 self.gone(scratch);
             }
         }

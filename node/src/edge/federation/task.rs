@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, FutureExt as _, OptionFuture};
 use heronry_broker::federation::stream::{Identity, Io, Output, Purpose, ServerStream};
 use heronry_broker::federation::{Failure, Pair, Policy, Proof, Step};
 use heronry_broker::link::{ShardId, Term, ToEdge, ToShard};
+use heronry_gateway::handshake_failure;
 use heronry_xmpp::{jid::BareJid, stream::StreamError, xml::Frame};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -204,7 +205,10 @@ impl Task {
         };
         let done = timeout(self.federation.edge.limits.tls_timeout, Box::pin(handshake)).await;
         let done = done.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        if done.is_err() && self.dialed.is_none() {
+        if let Err(error) = &done
+            && self.dialed.is_none()
+        {
+            handshake_failure::log(self.address.ip(), "server", error);
             metrics::failed("in", Step::Tls);
         }
         let tls = done.map_err(|error| Failure::temporary(Step::Tls, error))?;

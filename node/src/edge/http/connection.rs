@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::{Site, WebSocket, peer::Peer, routes};
-use crate::edge::{Edge, listener, metrics, socket::Socket};
+use crate::edge::{Begins, Edge, listener, metrics, socket::Socket};
 
 /// Serves a connection of `address`, if it is admitted.
 pub(in crate::edge) fn accept(edge: &Arc<Edge>, stream: TcpStream, address: IpAddr, site: Site, tls: bool) {
@@ -28,7 +28,9 @@ pub(in crate::edge) fn accept(edge: &Arc<Edge>, stream: TcpStream, address: IpAd
     tokio::spawn(async move {
         let socket = if tls {
             let config = Arc::clone(&peer.edge.tls.current().https);
-            let Some(accepted) = Box::pin(listener::handshake(&peer.edge, config, stream)).await else {
+            let begins = Begins::Http { site, tls };
+            let Some(accepted) = Box::pin(listener::handshake(&peer.edge, config, stream, address, begins)).await
+            else {
                 return;
             };
             Socket::Tls(accepted.stream)

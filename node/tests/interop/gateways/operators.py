@@ -192,6 +192,15 @@ def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -
                 while not re.search(b"</failure>|<success", heard):
                     heard += xmpp.recv(4096)
     until(lambda: "127.0.0.7" in log.read_text())
+    for source, sent in [("127.0.0.10", b""), ("127.0.0.11", b"GET / HTTP/1.1\r\n\r\n")]:
+        for listener in (port(0, "edge.c2s_tls"), 5684):
+            with socket.create_connection((bench.host, listener), PATIENCE, (source, 0)) as stranger:
+                stranger.sendall(sent)
+                stranger.shutdown(socket.SHUT_WR)
+                stranger.recv(4096)
+    failed = "TLS handshake failed address=127.0.0.11 protocol={} reason=protocol"
+    until(lambda: all(failed.format(protocol) in log.read_text() for protocol in ("xmpp", "gateway")))
+    assert "address=127.0.0.10 " not in log.read_text()
     libcoap("-B1", "-u", "pump", "-k", "wrong", f"coaps://{bench.host}/ps/t")
     until(lambda: 'reason=psk account="" client="pump"' in log.read_text())
     for _ in range(15):
