@@ -7,7 +7,7 @@ use heronry_broker::federation::{DomainPattern, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Config, Role, units};
+use super::{Config, units};
 use crate::edge::{Begins, Network};
 
 /// In `blocked_networks`: all that callbacks may not reach by default.
@@ -127,21 +127,6 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
         return Err((
             "federation.blocked_networks",
             format!("names `{entry}`, which is not a network"),
-        ));
-    }
-    let overlap = |a: SocketAddr, b: SocketAddr| {
-        a.port() == b.port()
-            && a.port() != 0
-            && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
-    };
-    if federation.enabled
-        && config.roles.contains(&Role::Edge)
-        && let Some(peer) = config.peer.listen
-        && federation.listen.iter().any(|address| overlap(*address, peer))
-    {
-        return Err((
-            "peer.listen",
-            format!("is {peer}, where `federation.listen` is too: give one of them another port"),
         ));
     }
     config.limits.federation.check()

@@ -198,7 +198,8 @@ impl Loaded {
     /// # Errors
     /// Names the key and what to do instead.
     pub fn check_runnable(&self) -> Result<(), ConfigError> {
-        check::runnable(self)
+        check::runnable(self)?;
+        super::listeners::check(self)
     }
 }
 
@@ -722,6 +723,27 @@ mod tests {
         Loaded::load(&Sources::default()).unwrap().check_runnable().unwrap();
         let reachable = ["peer.listen=192.0.2.1:5269", "peer.insecure=true", "roles=core"];
         Loaded::load(&set(&reachable)).unwrap().check_runnable().unwrap();
+    }
+
+    #[test]
+    fn two_listeners_cannot_have_one_port() {
+        let check = |assignments: &[&str]| Loaded::load(&set(assignments)).unwrap().check_runnable();
+        assert_eq!(
+            check(&["admin.listen=127.0.0.1:5222"]).unwrap_err().to_string(),
+            "`admin.listen` in --set has 127.0.0.1:5222, and `edge.c2s` has 0.0.0.0:5222: give one of them another port"
+        );
+        let cases: [(&[&str], bool); 7] = [
+            (&["edge.c2s=127.0.0.1:1,127.0.0.1:1"], false),
+            (&["gateway.mqtt.listen=[::]:1", "gateway.amqp.listen=[::1]:1"], false),
+            (&["federation.enabled=true", "peer.listen=127.0.0.1:5269"], false),
+            (&["peer.listen=127.0.0.1:5269"], true),
+            (&["roles=core", "peer.listen=127.0.0.1:5222"], true),
+            (&["edge.c2s=127.0.0.1:1,127.0.0.2:1,[::1]:1"], true),
+            (&["edge.c2s=127.0.0.1:0", "edge.c2s_tls=127.0.0.1:0"], true),
+        ];
+        for (assignments, is_runnable) in cases {
+            assert_eq!(check(assignments).is_ok(), is_runnable, "{assignments:?}");
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub mod gateway;
 mod http;
 pub mod keys;
 mod limits;
+mod listeners;
 mod load;
 mod muc;
 mod peer;

@@ -2,7 +2,7 @@
 
 mod metrics;
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use heronry_client::Server;
 use heronry_gateway::{Gateway, Secret};
@@ -22,6 +22,15 @@ macro_rules! gateways {
         /// Those that are configured.
         pub(crate) fn enabled(config: &config::gateway::Gateway) -> impl Iterator<Item = &'static str> + use<> {
             [$(config.$section.is_enabled().then_some(stringify!($section))),*].into_iter().flatten()
+        }
+
+        /// The addresses of their listeners, each with its key.
+        pub(crate) fn listeners(config: &config::gateway::Gateway) -> impl Iterator<Item = (&'static str, SocketAddr)> {
+            let keys = [$(
+                (concat!("gateway.", stringify!($section), ".listen"), &config.$section.listen),
+                (concat!("gateway.", stringify!($section), ".listen_tls"), &config.$section.listen_tls),
+            )*];
+            keys.into_iter().flat_map(|(key, addresses)| addresses.iter().map(move |address| (key, *address)))
         }
 
         /// Opens the listeners of the named gateways.

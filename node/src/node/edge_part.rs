@@ -10,7 +10,7 @@ use crate::{
     clock::SystemRandom,
     config::{Config, Role},
     data,
-    edge::{Begins, Edge, Endpoints, Listeners, Reserved, federation::Federation, http::Site},
+    edge::{Begins, Edge, Endpoints, Listeners, Reserved, federation::Federation},
     tls::Tls,
 };
 
@@ -138,35 +138,15 @@ impl Addresses {
         if !config.roles.contains(&Role::Edge) {
             return Ok(Self::default());
         }
-        let http = |site, tls| Begins::Http { site, tls };
-        let listeners = [
-            ("edge.c2s", Begins::Clear, &config.edge.c2s),
-            ("edge.c2s_tls", Begins::Tls, &config.edge.c2s_tls),
-            ("edge.http", http(Site::Xmpp, false), &config.edge.http),
-            ("edge.https", http(Site::Xmpp, true), &config.edge.https),
-            (
-                "upload.listen",
-                http(Site::Upload, config.upload.has_tls()),
-                &config.upload.listen,
-            ),
-        ];
-        let addresses = listeners
-            .into_iter()
-            .flat_map(|(key, begins, addresses)| addresses.iter().map(move |address| (key, begins, *address)));
-        let taken = addresses
-            .chain(config.gateway.listeners())
-            .chain(config.federation.listeners())
-            .chain(config.component.listeners())
-            .chain(config.gateway.mqtt.listeners())
-            .map(|(key, begins, address)| {
-                let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });
-                reserved.map(|reserved| Taken {
-                    key,
-                    address,
-                    begins,
-                    reserved,
-                })
-            });
+        let taken = config.edge_listeners().map(|(key, begins, address)| {
+            let reserved = Reserved::take(address).map_err(|error| StartError::Listen { key, address, error });
+            reserved.map(|reserved| Taken {
+                key,
+                address,
+                begins,
+                reserved,
+            })
+        });
         taken.collect::<Result<_, _>>().map(Self)
     }
 }
