@@ -94,13 +94,20 @@ impl Keys {
 
     /// The known key whose name is nearest to `name`, when it is near enough to be meant.
     pub fn nearest(&self, name: &str) -> Option<&str> {
-        let last = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
+        let segments = name.split('.').count();
+        let likeness = |key: &str, segments: usize| {
+            let [name, key] = [name, key].map(|dotted| {
+                let dot = dotted.rmatch_indices('.').nth(segments - 1);
+                dot.map_or(dotted, |(at, _)| &dotted[at + 1..])
+            });
+            strsim::normalized_damerau_levenshtein(name, key)
+        };
         self.keys
             .iter()
             .map(|key| {
-                // A good key in the wrong section, or without its section, is as likely as a typing error.
+                // A good key without its outer sections, or in the wrong one, is as likely as a typing error.
                 let whole = strsim::normalized_damerau_levenshtein(name, &key.name);
-                let part = 0.9 * strsim::normalized_damerau_levenshtein(&last(name), &last(&key.name));
+                let part = f64::max(0.95 * likeness(&key.name, segments), 0.9 * likeness(&key.name, 1));
                 (whole.max(part), key.name.as_str())
             })
             .max_by(|a, b| a.0.total_cmp(&b.0))
@@ -290,6 +297,8 @@ mod tests {
         assert_eq!(nearest("domain"), Some("domains"));
         assert_eq!(nearest("c2s"), Some("edge.c2s"));
         assert_eq!(nearest("admin.lsten"), Some("admin.listen"));
+        assert_eq!(nearest("mqtt.listen"), Some("gateway.mqtt.listen"));
+        assert_eq!(nearest("coap.lisen"), Some("gateway.coap.listen"));
         assert_eq!(nearest("xyzzy"), None);
     }
 }
