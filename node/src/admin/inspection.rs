@@ -36,6 +36,24 @@ impl<B: Broker> AdminService<B> {
             .map_err(|_| Status::invalid_argument(format!("{text:?} is not an address")))
     }
 
+    /// As [`Self::address`], but a topic is refused. It reads as a resource of a pubsub service, or of an account that
+    /// is named without its domain and does not exist.
+    pub(super) async fn traced_address(&self, text: &str) -> Result<Jid, Status> {
+        let jid = self.address(text).await?;
+        let is_topic = if jid.local().is_none() {
+            !jid.is_bare() && self.config().pubsub_services().contains(&jid.domain().into())
+        } else {
+            let lookup = || self.broker().user_messages(jid.to_bare(), false);
+            !text.contains('@') && matches!(lookup().await, Err(BrokerError::NotFound(_)))
+        };
+        if is_topic {
+            return Err(Status::invalid_argument(format!(
+                "{text:?} is no account, and topics cannot be traced: name a publisher or a subscriber"
+            )));
+        }
+        Ok(jid)
+    }
+
     /// The account of this name, if exactly one of our domains has one.
     async fn only_account_named(&self, name: &str) -> Result<Option<BareJid>, Status> {
         let mut found = None;

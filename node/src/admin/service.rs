@@ -517,7 +517,7 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
     type TraceStream = stream::BoxStream<'static, Result<TraceReply, Status>>;
 
     async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<Self::TraceStream>, Status> {
-        self.trace_steps(self.address(&request.get_ref().jid).await?)
+        self.trace_steps(self.traced_address(&request.get_ref().jid).await?)
             .map(Response::new)
     }
 

@@ -107,6 +107,9 @@ def check_sessions_are_shown_and_ended_under_every_name_from_another_node(bench:
     assert edge.command("user", "list", "--domain", "LocalHost", "--prefix", "Hall") == "hall.lamp@localhost\n"
     assert "  hall.lamp@localhost/Lamp/1  cmd/+  qos 1  connected\n" in edge.command("pubsub", "show", "cmd/lamp")
 
+    for topic in ("cmd", "cmd/lamp", "pubsub.localhost/cmd/lamp"):
+        assert "topics cannot be traced" in edge.attempt("trace", topic, "--for", "1s").stderr, topic
+
     lamp.leave()
     Api(bench)(200, "PUT", "/v1/topics/cmd/lamp", b"ON")
     until(lambda: parsed(edge, "messages", "hall.lamp")["queued"] == 2)
