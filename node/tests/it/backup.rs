@@ -181,6 +181,10 @@ async fn a_backup_of_one_node_is_restored_into_another_and_only_once() {
             .starts_with("left out on purpose: configuration, certificates, "),
         "{checked:?}"
     );
+    assert!(
+        checked.stderr.contains("\npersistent MQTT sessions are kept"),
+        "{checked:?}"
+    );
     let _broker = new.start();
     let restored = json(command(&new, "restore", &backup));
     assert_eq!(

@@ -265,6 +265,10 @@ pub(super) fn note_left_out() {
     use std::io::Write as _;
     // A reader that has gone away is not our failure.
     let _ = writeln!(io::stderr(), "left out on purpose: {}", left_out().join(", "));
+    let _ = writeln!(
+        io::stderr(),
+        "persistent MQTT sessions are kept, with their subscriptions and queues"
+    );
 }
 
 pub(super) fn unwritable(path: &Path, error: &io::Error) -> Failure {
