@@ -14,6 +14,7 @@
 //! - [`things`]: registry, provisioning, and the bridge and twins of things;
 //! - `services`: which kind of entity answers for which address;
 //! - [`extensions`]: every document that is followed; [`tables`]: every kind of row, and what becomes of it;
+//! - [`levels`]: what each feature level of a cluster has added;
 //! - [`link`]: messages between edges and shards; [`feature`]: what an extension may see and cause;
 //! - `testkit` (a feature): a whole cluster in one thread under virtual time.
 
@@ -26,6 +27,7 @@ pub mod feature;
 pub mod federation;
 mod foreign;
 mod lazy_box;
+pub mod levels;
 pub mod link;
 pub mod mqtt;
 pub mod muc;

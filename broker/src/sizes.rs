@@ -3,12 +3,11 @@
 //! A cluster node below level 10 ends a link over a large frame. Until the cluster has that level, stanzas and items
 //! keep the *former* bounds: those that such a node has with the same configuration.
 
+pub use crate::levels::SIZES as FEATURE_LEVEL;
+
 use std::fmt;
 
 use heronry_xmpp::stanza::{Parsed, StanzaError};
-
-/// From this level on, all cluster nodes take the frames that `limits.payload_bytes_max` leads to.
-pub const FEATURE_LEVEL: u32 = 10;
 
 /// The default bound on a stanza below that level, in bytes.
 pub const FORMER_STANZA_BYTES: usize = 256 << 10;

@@ -61,9 +61,6 @@ const METADATA: &str = "urn:xmpp:avatar:metadata";
 /// The namespace of the hash in presence.
 const UPDATE: &str = "vcard-temp:x:update";
 
-/// The feature level from which on an account's row has the hash.
-const FEATURE_LEVEL: u32 = 8;
-
 /// An avatar.
 #[derive(Clone, Debug)]
 pub struct Image {
@@ -170,7 +167,7 @@ impl Evaluation<'_> {
         self.address.node.as_str() == METADATA
             && self.address.is_of_account()
             && !self.rows.writes().is_empty()
-            && self.feature_level >= FEATURE_LEVEL
+            && self.feature_level >= crate::levels::AVATARS
     }
 
     /// The hash for presence. An avatar that not all contacts may read has none.

@@ -14,8 +14,6 @@ use crate::rows::decode;
 use crate::shard::{Config, Io, Loss, Shard, Transaction};
 use crate::tables::{Table, account_key};
 
-const FEATURE_LEVEL: u32 = 8;
-
 /// Records of an account, and of the service account. Full: `resource-constraint`.
 const RECORDS_MAX: u64 = 10_000;
 const SERVICE_RECORDS_MAX: u64 = 1_000_000;
@@ -164,7 +162,7 @@ fn write(
     expected: Option<u64>,
     value: Option<Vec<u8>>,
 ) -> Result<Option<Entry>, StanzaError> {
-    if context.feature_level < FEATURE_LEVEL {
+    if context.feature_level < crate::levels::GATEWAY_STORE {
         return Err(StanzaError::feature_not_implemented().with_text("the cluster has to be upgraded first"));
     }
     let mut version = get(context, &key)?.map_or(ABSENT, |entry| entry.version);

@@ -18,9 +18,6 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0012.
 pub const NS: &str = "jabber:iq:last";
 
-/// Since this feature level the time is kept.
-pub(crate) const FEATURE_LEVEL: u32 = 3;
-
 /// When an account was last here.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct LastActivityRow {

@@ -18,9 +18,6 @@ use heronry_xmpp::xep::offline::{self, NS, Request};
 use heronry_xmpp::xep::payload::message_has_expired;
 use heronry_xmpp::xml::Element;
 
-/// From this feature level on, edges and rows keep that a session retrieves stored messages itself.
-const FEATURE_LEVEL: u32 = 8;
-
 /// Answers requests for stored messages. The node of a message is the time at which it was accepted.
 #[derive(Debug)]
 pub struct StoredRetrieval;
@@ -47,7 +44,7 @@ impl Feature for StoredRetrieval {
         if context.origin.bare_str() != context.account.as_str() || context.account.local().is_none() {
             return Err(StanzaError::forbidden());
         }
-        if context.feature_level < FEATURE_LEVEL {
+        if context.feature_level < crate::levels::STORED_RETRIEVAL {
             return Err(StanzaError::service_unavailable());
         }
         let request = Request::parse(request)?;

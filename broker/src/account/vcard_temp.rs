@@ -11,9 +11,6 @@ use heronry_xmpp::xml::{Element, Limits};
 /// The namespace of XEP-0054.
 pub const NS: &str = "vcard-temp";
 
-/// Since this feature level vCards are kept.
-const FEATURE_LEVEL: u32 = 3;
-
 /// Keeps and shows the vCards of accounts. Only the photo is looked at ([`avatars`]).
 #[derive(Debug)]
 pub struct VcardTemp;
@@ -37,7 +34,7 @@ impl Feature for VcardTemp {
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
-        if context.feature_level < FEATURE_LEVEL {
+        if context.feature_level < crate::levels::VCARDS {
             return Err(StanzaError::service_unavailable());
         }
         if request.kind == Kind::Iq(IqType::Set) {

@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
-use super::{Accounts, Archive, Class, FEATURE_LEVEL, FEATURES, preferences};
+use super::{Accounts, Archive, Class, FEATURES, preferences};
 use crate::account::uses::Uses;
 use crate::feature::{Consequence, Context, Feature, Payload, Target};
+use crate::levels;
 use crate::link::Forward;
 use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -34,7 +35,9 @@ impl Feature for AccountArchive {
 
     fn is_offered(&self, context: &Context<'_>) -> bool {
         let policy = context.config.archive_policy(context.account.domain());
-        context.feature_level >= FEATURE_LEVEL && policy.accounts != Accounts::Never && !is_anonymous(context.account)
+        context.feature_level >= levels::ARCHIVES
+            && policy.accounts != Accounts::Never
+            && !is_anonymous(context.account)
     }
 
     fn payloads(&self) -> &'static [Payload] {
@@ -129,7 +132,7 @@ impl Shard {
     pub(crate) fn archives(&self, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
         let has_archive = match self.config.archive_policy(domain).accounts {
             Accounts::OnUse => uses.archive,
-            Accounts::Always => self.feature_level >= FEATURE_LEVEL && self.config.serves(domain),
+            Accounts::Always => self.feature_level >= levels::ARCHIVES && self.config.serves(domain),
             Accounts::Never => false,
         };
         has_archive && stanza.kind.is_message() && stanza.kind != Kind::Message(MessageType::Groupchat)

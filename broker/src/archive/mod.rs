@@ -19,6 +19,7 @@ mod rows;
 mod tests;
 mod writing;
 
+pub use crate::levels::ARCHIVES as FEATURE_LEVEL;
 pub use accounts::AccountArchive;
 pub(crate) use expiry::Expiry;
 pub use policy::{Accounts, Class, Limits, Policies, Policy};
@@ -31,9 +32,6 @@ use crate::shard::Config;
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
-
-/// The feature level of the cluster from which archives are written.
-pub const FEATURE_LEVEL: u32 = 8;
 
 /// The archive of an account or a room, for the time of one evaluation.
 ///

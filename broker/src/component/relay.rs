@@ -13,7 +13,6 @@ use prost::Message;
 use sha2::Sha256;
 
 use super::{Component, delegation, privilege};
-use crate::foreign::FEATURE_LEVEL;
 use crate::shard::{Config, Shard};
 use heronry_xmpp::secret::SecretText;
 use heronry_xmpp::stanza::{Parsed, Stanza};
@@ -72,7 +71,7 @@ impl Shard {
     /// What is routed in place of a stanza that a session sends: the response that it stands for, or a delegated request as its component gets it.
     /// A request to another account is delegated in that account, which may block the sender.
     pub(crate) fn relayed(&self, stanza: &Stanza) -> Option<Arc<Stanza>> {
-        if self.config.components.is_empty() || !stanza.kind.is_iq() || self.feature_level < FEATURE_LEVEL {
+        if self.config.components.is_empty() || !stanza.kind.is_iq() || self.feature_level < crate::levels::FOREIGN {
             return None;
         }
         if !stanza.kind.is_request() {

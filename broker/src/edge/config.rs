@@ -30,7 +30,7 @@ pub struct EdgeLimits {
     pub frames_max: usize,
     /// Bytes of those frames. Full: the socket is not read.
     pub frames_bytes_max: usize,
-    /// Bytes of a stanza or MQTT packet below [`crate::sizes::FEATURE_LEVEL`]. A larger one is refused.
+    /// Bytes of a stanza or MQTT packet below [`crate::levels::SIZES`]. A larger one is refused.
     pub former_stanza_bytes_max: usize,
     /// Bytes released before the shard is told at once; a tick tells it otherwise.
     pub progress_bytes: usize,

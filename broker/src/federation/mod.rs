@@ -15,12 +15,10 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xep::{bidi, dialback};
 
+pub use crate::levels::FEDERATION as FEATURE_LEVEL;
 pub use policy::{DomainPattern, Policy, Proof, Trust};
 pub use queue::{PairStatus, QueueLimits};
 pub use report::{Failure, Report, Step, StreamEvent, StreamInfo};
-
-/// The cluster's feature level from which it federates.
-pub const FEATURE_LEVEL: u32 = 8;
 
 static HAPPY_EYEBALLS: Spec = Spec {
     document: "XEP-0495",

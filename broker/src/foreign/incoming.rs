@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{FEATURE_LEVEL, Outgoing};
+use super::Outgoing;
 use crate::account::subscription::states::Verb;
 use crate::account::{amp, blocking_reports, disco, entity_time, last_activity, multicast, ping, vcard4, version};
 use crate::feature::Target;
@@ -27,7 +27,7 @@ const PUBLIC_REQUESTS: [&str; 7] = [
 impl Shard {
     /// Checks that a domain, whose stream an edge has authenticated, may have another session.
     pub(crate) fn admit_domain(&self, domain: &BareJid, io: &mut Io<'_>) -> Result<(), StanzaError> {
-        if self.feature_level < FEATURE_LEVEL {
+        if self.feature_level < crate::levels::FOREIGN {
             return Err(StanzaError::resource_constraint().with_text("the feature level of the cluster is below 8"));
         }
         if self.restoring {

@@ -19,9 +19,6 @@ use crate::services;
 use crate::shard::{Config, Shard};
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// The feature level from which on all shards know foreign addresses.
-pub(crate) const FEATURE_LEVEL: u32 = 8;
-
 /// The entity that evaluates for a foreign address.
 pub(crate) fn domain_of(jid: &Jid) -> BareJid {
     jid.to_bare().to_domain()
@@ -80,6 +77,6 @@ impl Config {
 impl Shard {
     /// As [`Config::reaches`], once the cluster's feature level allows it.
     pub(crate) fn reaches(&self, jid: &Jid) -> bool {
-        self.feature_level >= FEATURE_LEVEL && self.config.reaches(jid)
+        self.feature_level >= crate::levels::FOREIGN && self.config.reaches(jid)
     }
 }

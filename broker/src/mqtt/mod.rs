@@ -22,6 +22,7 @@ mod rows;
 mod session;
 pub(crate) mod topic;
 
+pub use crate::levels::MQTT as FEATURE_LEVEL;
 pub use index::is_topic;
 pub use limits::Limits;
 pub(crate) use recovery::is_session_row;
@@ -34,9 +35,6 @@ use heronry_mqtt::Reason;
 use heronry_xmpp::jid::BareJid;
 use peer::{Deliver, PeerBody, PeerMessage};
 use session::{Queued, Ticket};
-
-/// The feature level from which there are rows and messages of MQTT.
-pub const FEATURE_LEVEL: u32 = 8;
 
 /// Microseconds of a second.
 const SECOND: u64 = 1_000_000;

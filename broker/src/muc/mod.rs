@@ -36,8 +36,5 @@ pub use settings::{Limits, Settings};
 
 use heronry_xmpp::stanza::StanzaError;
 
-/// The feature level from which on there are rooms.
-const FEATURE_LEVEL: u32 = 8;
-
 /// The outcome of a use case. After an error nothing of it is written or sent.
 type Result<T = ()> = std::result::Result<T, StanzaError>;

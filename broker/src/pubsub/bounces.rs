@@ -5,9 +5,6 @@ use super::evaluation::{Evaluation, Node};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Condition, ErrorType, StanzaError};
 
-/// The feature level from which on errors are counted.
-const FEATURE_LEVEL: u32 = 5;
-
 /// Errors that come later than this after the last one are counted anew, in microseconds: a day.
 const REMEMBERED: u64 = 24 * 3600 * 1_000_000;
 
@@ -17,7 +14,7 @@ impl Evaluation<'_> {
     pub(crate) fn came_back(&mut self, error: &StanzaError) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
         let is_over = error.type_ == ErrorType::Cancel || error.condition == Condition::Gone;
-        if error.type_ == ErrorType::Continue || (!is_over && self.feature_level < FEATURE_LEVEL) {
+        if error.type_ == ErrorType::Continue || (!is_over && self.feature_level < crate::levels::BOUNCES) {
             return Ok(());
         }
         let mut found = self.subscriptions_at(&node, self.origin)?;

@@ -7,7 +7,6 @@ use super::address::ID_BYTES_MAX;
 use super::errors;
 use super::payload::NewItem;
 use super::{Affiliation, Answer, Evaluation, Node, NodeAddress, NodeId};
-use crate::foreign::FEATURE_LEVEL;
 use crate::shard::Config;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
@@ -140,7 +139,7 @@ impl Evaluation<'_> {
     /// §2: an owner chains the node to a remote one, or to none.
     pub(crate) fn chain(&mut self, command: &Element) -> Answer {
         let mut node = self.owned_node()?;
-        if self.feature_level < FEATURE_LEVEL || self.address.is_of_account() {
+        if self.feature_level < crate::levels::FOREIGN || self.address.is_of_account() {
             return Err(StanzaError::service_unavailable().into());
         }
         if self.config.is_remote(self.origin) || !(self.config.owners_chain || self.is_admin()) {

@@ -7,7 +7,7 @@ use super::index::{NodeCountRow, NodeOfShardRow, entity_key, node_count_key, nod
 use super::limits::Limits;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key};
 use crate::account::vcard4;
-use crate::pubsub::collection_nodes::{self, Kinship};
+use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::{attachments, pep, social_feed};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
@@ -87,7 +87,7 @@ impl Evaluation<'_> {
     pub(crate) fn may_be(&self, from: NodeType, to: NodeType) -> Result<(), StanzaError> {
         match (from, to) {
             (NodeType::Collection, NodeType::Leaf) => Err(errors::invalid_relation()),
-            (_, NodeType::Collection) if self.feature_level < collection_nodes::FEATURE_LEVEL => {
+            (_, NodeType::Collection) if self.feature_level < crate::levels::COLLECTIONS => {
                 Err(errors::unsupported("collections"))
             }
             _ => Ok(()),

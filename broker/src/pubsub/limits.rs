@@ -19,7 +19,7 @@ pub struct Limits {
     pub batch_items_max: usize,
     /// Bytes of one payload, whatever the node's configuration says. Beyond: `not-acceptable` with `payload-too-big`.
     pub payload_bytes_max: usize,
-    /// The same below [`sizes::FEATURE_LEVEL`], if it is less.
+    /// The same below [`crate::levels::SIZES`], if it is less.
     pub former_payload_bytes_max: usize,
     /// Subscriptions to one node. Beyond: `policy-violation` with `too-many-subscriptions`.
     pub subscriptions_per_node_max: u64,

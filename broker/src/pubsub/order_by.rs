@@ -23,9 +23,6 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// The feature level from which on it is noted when an item was published first.
-pub(crate) const FEATURE_LEVEL: u32 = 3;
-
 /// What a service says of it (§6).
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS, "urn:xmpp:order-by:1@http://jabber.org/protocol/pubsub"];
 

@@ -12,7 +12,7 @@ use super::payload::NewItem;
 use super::rows::{Affiliation, ItemRow, item_key, order_key, order_prefix, order_value, place, place_in, read_order};
 use crate::pubsub::attachments;
 use crate::pubsub::collection_nodes::Kinship;
-use crate::pubsub::{order_by, social_feed};
+use crate::pubsub::social_feed;
 use crate::sizes::Bound;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::stanza::StanzaError;
@@ -254,7 +254,7 @@ impl Evaluation<'_> {
                     return Err(StanzaError::forbidden());
                 }
                 let order = order_key(self.address, incarnation, generation, former.place);
-                if self.feature_level >= order_by::FEATURE_LEVEL {
+                if self.feature_level >= crate::levels::ORDER_BY {
                     let row = self.rows.read_bytes(&order)?;
                     let known = row.and_then(|row| read_order(&row)).and_then(|(_, created)| created);
                     created = Some(known.unwrap_or(former.place));

@@ -11,9 +11,6 @@ use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
-/// The feature level from which on more than access is looked at.
-const FEATURE_LEVEL: u32 = 5;
-
 /// Subscriptions that are looked at at once.
 const SLICE: usize = 64;
 
@@ -21,7 +18,7 @@ impl Evaluation<'_> {
     /// Looks at the first subscriptions, and notes what else is to be looked at.
     pub(super) fn look_at_subscribers(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
         let sends = |config: &Config| config.send_last_published_item() == SendLast::OnSubAndPresence;
-        let knows = self.feature_level >= FEATURE_LEVEL;
+        let knows = self.feature_level >= crate::levels::RECONFIGURATION;
         // §14.3: who would not be let in any more is not notified any more.
         let recheck = node.config.admits_others_than(before) && !node.config.lets_anybody_in();
         let follow = knows && node.state.subscriptions > 0 && sends(&node.config) != sends(before);

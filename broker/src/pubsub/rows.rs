@@ -5,7 +5,7 @@ use super::chaining::ChainRow;
 use super::config::Config;
 use super::options::Options;
 use crate::pubsub::collection_nodes::rows::ParentRow;
-use crate::sizes::{self, FORMER_ITEM_BYTES};
+use crate::sizes::FORMER_ITEM_BYTES;
 use crate::tables::{Table, named_key};
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -58,7 +58,7 @@ impl NodeRow {
         }
         Self {
             config: Some(config),
-            has_own_payload_size: is_own && feature_level >= sizes::FEATURE_LEVEL,
+            has_own_payload_size: is_own && feature_level >= crate::levels::SIZES,
             ..self.clone()
         }
     }

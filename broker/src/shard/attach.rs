@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::endings::Subject;
 use super::former_leader::FormerLeaders;
-use super::{Effect, Io, Output, Role, SUCCESSION_LEVEL, SessionIndex, Shard, Transaction};
+use super::{Effect, Io, Output, Role, SessionIndex, Shard, Transaction};
 use crate::account::presence;
 use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
 use crate::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
@@ -151,7 +151,7 @@ impl Shard {
             term,
             message: ToEdge::Lead,
         });
-        if self.feature_level >= SUCCESSION_LEVEL {
+        if self.feature_level >= crate::levels::SUCCESSION {
             io.out.push(Output::Replica {
                 to: None,
                 term,

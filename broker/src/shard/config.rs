@@ -20,15 +20,6 @@ use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 use heronry_xmpp::xep::data_policy::DataPolicy;
 
-/// The highest feature level of the cluster that shards know.
-pub const FEATURE_LEVEL: u32 = 10;
-
-/// From this level on a shard's new leader asks the former one what was under way.
-pub const SUCCESSION_LEVEL: u32 = 4;
-
-/// From this level on it also asks for what the former one knew of sessions whose edge has died.
-pub(super) const LOST_SESSIONS_LEVEL: u32 = 7;
-
 /// What is done for a client that asks for a resource which another connection of its account has (RFC 6120 §7.7.2.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Conflict {
@@ -139,7 +130,7 @@ impl Config {
             map: ShardMap::even(shards),
             node: NodeId::default(),
             alone: true,
-            feature_level: FEATURE_LEVEL,
+            feature_level: crate::levels::HIGHEST,
             limits: Limits::default(),
             conflict: Conflict::default(),
             iq_from_strangers: IqFromStrangers::default(),

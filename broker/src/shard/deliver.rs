@@ -242,7 +242,7 @@ impl Shard {
     /// own, so that a few of them fit and the number of rows stays small.
     pub(super) fn queue_bytes_max(&self, place: SessionIndex, large: usize) -> usize {
         let limits = &self.config.limits;
-        if self.feature_level < crate::sizes::FEATURE_LEVEL {
+        if self.feature_level < crate::levels::SIZES {
             return limits.session_queue_bytes_max;
         }
         let drain = self.sessions.get(place).and_then(|session| session.drain.as_ref());

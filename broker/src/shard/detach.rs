@@ -331,7 +331,7 @@ impl Shard {
 
     /// XEP-0012: with the last session of an account it is noted when that was.
     fn note_last_activity(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
-        let is_noted = self.feature_level >= last_activity::FEATURE_LEVEL
+        let is_noted = self.feature_level >= crate::levels::LAST_ACTIVITY
             && self.sessions.of_account(account.as_str()).is_empty()
             && !is_anonymous(account);
         if !is_noted {

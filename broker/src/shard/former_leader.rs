@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use super::attach::CatchingUp;
-use super::config::LOST_SESSIONS_LEVEL;
 use super::{Io, Output, Role, Shard};
 use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
 
@@ -58,7 +57,7 @@ impl Shard {
         let Role::CatchingUp(catching_up) = &mut self.role else {
             return false;
         };
-        if self.alone || self.feature_level < LOST_SESSIONS_LEVEL {
+        if self.alone || self.feature_level < crate::levels::LOST_SESSIONS {
             return false;
         }
         let CatchingUp {

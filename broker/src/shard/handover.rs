@@ -17,9 +17,6 @@ use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-/// From this feature level on a session's row says what another one has been given.
-const FEATURE_LEVEL: u32 = 7;
-
 impl Shard {
     /// The session that gets what is for the account itself (RFC 6121 §8.5.2.1.1).
     pub(crate) fn most_available(&self, account: &BareJid) -> Option<SessionIndex> {
@@ -36,7 +33,7 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> Option<SessionIndex> {
         let places = self.sessions.of_account(account.as_str()).to_vec();
-        if places.len() < 2 || !(self.alone || self.feature_level >= FEATURE_LEVEL) {
+        if places.len() < 2 || !(self.alone || self.feature_level >= crate::levels::HANDOVER) {
             return None;
         }
         let to = self.most_available(account).filter(|to| Some(*to) != before)?;

@@ -8,9 +8,6 @@ use std::collections::BTreeMap;
 use super::{Administered, Effect, Io, Lane, Shard, Transaction};
 use heronry_xmpp::jid::FullJid;
 
-/// From this feature level on other nodes answer inspections.
-pub const INSPECTION_LEVEL: u32 = 10;
-
 /// A question to the leader of a shard.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Inspect {

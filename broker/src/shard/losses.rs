@@ -17,9 +17,6 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::Stanza;
 
-/// From this feature level on counts are rows. Below it they are in the leader's memory.
-const FEATURE_LEVEL: u32 = 10;
-
 /// Counts that wait for their rows. Full: further losses are in the metric only.
 const UNWRITTEN_MAX: usize = 65_536;
 
@@ -238,7 +235,7 @@ impl Shard {
 
     /// Adds some counts to their rows.
     pub(super) fn write_losses(&mut self, io: &mut Io<'_>) {
-        if self.losses.unwritten.is_empty() || self.feature_level < FEATURE_LEVEL {
+        if self.losses.unwritten.is_empty() || self.feature_level < crate::levels::LOSSES {
             return;
         }
         let mut rows: BTreeMap<Box<str>, LossesRow> = BTreeMap::new();

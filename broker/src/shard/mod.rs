@@ -65,11 +65,12 @@ pub use crate::account::management::{
     Account, Administer, Administered, Existing, Imported, Listed, SessionInfo, accounts_beginning, accounts_of,
 };
 pub use crate::account::tokens::HeldToken;
+pub use crate::levels::{HIGHEST as FEATURE_LEVEL, INSPECTION as INSPECTION_LEVEL, SUCCESSION as SUCCESSION_LEVEL};
 pub use crate::pubsub::shard::SlowSubscriber;
 pub use audit::{Act, Audit};
 pub use backlog::{HOPS_MAX, Lane};
-pub use config::{Config, Conflict, FEATURE_LEVEL, IqFromStrangers, Limits, SUCCESSION_LEVEL, ShardMap};
-pub use inspection::{Findings, INSPECTION_LEVEL, Inspect, Inspection, SubscribersOf, Subscription, Will};
+pub use config::{Config, Conflict, IqFromStrangers, Limits, ShardMap};
+pub use inspection::{Findings, Inspect, Inspection, SubscribersOf, Subscription, Will};
 pub use io::{Event, Io, Output, Read, Reader, Stats};
 pub use losses::Loss;
 pub use operator::OPERATOR_RESOURCE;

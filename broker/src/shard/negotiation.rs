@@ -225,7 +225,7 @@ impl Shard {
             .enable
             .map(|enable| manage(&mut session, 0, enable, longest, io.random));
         transaction.put(session_key(account, id), &session.row());
-        if self.feature_level >= last_login::FEATURE_LEVEL && !is_domain && !is_anonymous(account) {
+        if self.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
             let at = self.stamp(io).0;
             transaction.put(last_login::key(account), &LastLoginRow { at });
         }

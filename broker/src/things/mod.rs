@@ -28,7 +28,4 @@ pub(crate) use listing::Listing;
 pub(crate) use row::is_row;
 pub(crate) use shard::{Things, ThingsService};
 
-/// Below this feature level there is no service.
-const FEATURE_LEVEL: u32 = 8;
-
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

@@ -24,9 +24,6 @@ use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
 use heronry_xmpp::xep::http_upload::{self, SlotRequest};
 use heronry_xmpp::xml::Element;
 
-/// The feature level from which slots are granted.
-const FEATURE_LEVEL: u32 = 8;
-
 /// What makes the service's address of a domain.
 const PREFIX: &str = "upload.";
 
@@ -145,7 +142,7 @@ impl Shard {
             .config
             .upload
             .as_ref()
-            .filter(|_| self.feature_level >= FEATURE_LEVEL);
+            .filter(|_| self.feature_level >= crate::levels::UPLOADS);
         let config =
             config.ok_or_else(|| StanzaError::service_unavailable().with_text("uploads need feature level 8"))?;
         // Anonymous sessions, components and remote servers have no account here.

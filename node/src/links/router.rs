@@ -9,7 +9,6 @@ use std::sync::{
 use bytes::Bytes;
 use heronry_broker::federation::Pair;
 use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
-use heronry_broker::shard::SUCCESSION_LEVEL;
 
 use super::{Links, Outboxes, flush_now, metrics};
 use crate::{
@@ -357,7 +356,7 @@ impl Router {
                 if *leads {
                     outbox.add(&leading(*shard, *term));
                 }
-                if self.feature_level() >= SUCCESSION_LEVEL {
+                if self.feature_level() >= heronry_broker::levels::SUCCESSION {
                     outbox.add(&succession(*shard, *term));
                 }
             }

@@ -8,8 +8,9 @@ use std::{
 
 use bytes::Bytes;
 use heronry_broker::{
+    levels,
     link::{Conn, NodeId, ShardId},
-    shard::{Administer, Administered, INSPECTION_LEVEL, ShardMap, accounts_beginning},
+    shard::{Administer, Administered, ShardMap, accounts_beginning},
     tables::SHARD_SLOTS,
 };
 use heronry_cluster::{
@@ -92,7 +93,8 @@ impl Accounts {
         let answer = match self.led_elsewhere(shard) {
             Some(_) if matches!(request, Administer::Inspect(_)) && !self.are_others_inspected() => {
                 return Err(BrokerError::Refused(format!(
-                    "that needs feature level {INSPECTION_LEVEL}: see `heronry cluster upgrade`"
+                    "that needs feature level {}: see `heronry cluster upgrade`",
+                    levels::INSPECTION
                 )));
             }
             Some(node) => {
@@ -124,7 +126,7 @@ impl Accounts {
     }
 
     fn are_others_inspected(&self) -> bool {
-        self.router.feature_level() >= INSPECTION_LEVEL
+        self.router.feature_level() >= levels::INSPECTION
     }
 
     /// One page of accounts, slot by slot; of each shard as its leader has them.

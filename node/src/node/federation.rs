@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use heronry_broker::federation::{FEATURE_LEVEL, Pair, stream::Settings};
+use heronry_broker::federation::{Pair, stream::Settings};
 use heronry_broker::link::ShardId;
 use heronry_broker::shard::{Administer, Administered};
 use heronry_cluster::member::Member;
@@ -82,7 +82,7 @@ fn reload(federation: &Federation, sources: &Sources) {
 impl LocalBroker {
     /// The pairs of all shards.
     pub(super) async fn federated_pairs(&self) -> Result<StatusReply, BrokerError> {
-        if self.router.feature_level() < FEATURE_LEVEL {
+        if self.router.feature_level() < heronry_broker::levels::FEDERATION {
             return Err(BrokerError::Refused(
                 "federation needs a higher feature level: run `heronry cluster upgrade`".to_owned(),
             ));

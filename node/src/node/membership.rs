@@ -35,9 +35,6 @@ use crate::{
 /// How often the cluster is told of connections.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
-/// The highest feature level this program knows.
-pub(super) const FEATURE_LEVEL: u32 = heronry_broker::shard::FEATURE_LEVEL;
-
 /// In builds with debug assertions, this variable of the environment names another level: a test can have the program that comes after this one
 /// in its cluster.
 const NEXT_FEATURE_LEVEL: &str = "NEXT_HERONRY_FEATURE_LEVEL";
@@ -172,7 +169,7 @@ pub(super) fn feature_level() -> u32 {
     let next = cfg!(debug_assertions).then(|| std::env::var(NEXT_FEATURE_LEVEL).ok());
     next.flatten()
         .and_then(|level| level.parse().ok())
-        .unwrap_or(FEATURE_LEVEL)
+        .unwrap_or(heronry_broker::levels::HIGHEST)
 }
 
 fn is_loopback(ip: IpAddr) -> bool {

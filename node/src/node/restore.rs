@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use heronry_broker::{
+    levels,
     link::ShardId,
     shard::{Administer, Administered, Phase, Restore, place_of},
     tables::SHARD_SLOTS,
@@ -12,10 +13,7 @@ use heronry_proto::admin::{RestoreBeginRequest, RestorePhase};
 use heronry_rows::{Key, Timestamp, Value};
 use tokio::time::Instant;
 
-use super::{
-    accounts::{Accounts, unavailable},
-    membership::FEATURE_LEVEL,
-};
+use super::accounts::{Accounts, unavailable};
 use crate::admin::BrokerError;
 
 /// How long a shard may be unavailable before a step fails.
@@ -125,8 +123,9 @@ impl Accounts {
         };
         if request.feature_level > level {
             return Err(BrokerError::Refused(format!(
-                "the backup needs feature level {}, but this cluster is at {level}, and this program knows {FEATURE_LEVEL}: upgrade it first",
-                request.feature_level
+                "the backup needs feature level {}, but this cluster is at {level}, and this program knows {}: upgrade it first",
+                request.feature_level,
+                levels::HIGHEST
             )));
         }
         let missing: Vec<_> = request

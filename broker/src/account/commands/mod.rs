@@ -8,19 +8,17 @@ pub(crate) mod administration;
 pub(crate) mod orders;
 mod session;
 
-use self::administration::{Order, Task, access_lists};
+use self::administration::{Order, Task};
 use crate::account::disco;
-use crate::account::registration::{invitations, keys};
+use crate::account::registration::invitations;
 use crate::feature::{Context, Feature, Payload, Target};
+use crate::levels;
 use heronry_rows::Key;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::commands::{Action, NS, Request, Status, answer, expired, forbidden, note, only_stage, refused};
 use heronry_xmpp::xep::data_forms;
 use heronry_xmpp::xml::Element;
-
-/// Since this feature level there are commands with forms.
-const FEATURE_LEVEL: u32 = 3;
 
 /// Lists and executes commands.
 #[derive(Debug)]
@@ -124,12 +122,13 @@ impl Command {
         match self {
             Self::Ping => true,
             Self::Invite => {
-                context.feature_level >= keys::FEATURE_LEVEL && invitations::may_invite(context.config, context.origin)
+                context.feature_level >= levels::REGISTRATION_KEYS
+                    && invitations::may_invite(context.config, context.origin)
             }
             Self::CreateAccount => Self::Invite.is_for(context) && context.config.is_admin(context.origin),
-            Self::Administration(Task::Edit(_)) if context.feature_level < access_lists::FEATURE_LEVEL => false,
+            Self::Administration(Task::Edit(_)) if context.feature_level < levels::ACCESS_LISTS => false,
             Self::Administration(_) => {
-                context.feature_level >= FEATURE_LEVEL && context.config.is_admin(context.origin)
+                context.feature_level >= levels::COMMANDS && context.config.is_admin(context.origin)
             }
         }
     }

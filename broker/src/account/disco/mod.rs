@@ -151,7 +151,7 @@ fn account_info(context: &Context<'_>) -> Element {
     let identity = Element::new("identity", NS_INFO)
         .with_attr("category", "account")
         .with_attr("type", kind);
-    let has_nodes = context.feature_level >= pep::FEATURE_LEVEL && !is_anonymous(context.account);
+    let has_nodes = context.feature_level >= crate::levels::PEP && !is_anonymous(context.account);
     let pubsub = has_nodes.then(|| {
         Element::new("identity", NS_INFO)
             .with_attr("category", "pubsub")

@@ -14,9 +14,6 @@ use heronry_xmpp::stream::StreamError;
 /// Rows of one table that are deleted one by one; more are deleted as a range.
 const FEW_ROWS: usize = 64;
 
-/// The feature level from which there are range deletions.
-const RANGES_LEVEL: u32 = 8;
-
 /// Rows of one table that are deleted below that level; the account's limits keep them fewer.
 const ROWS: usize = 65_536;
 
@@ -41,7 +38,7 @@ impl Shard {
             return Administered::Unavailable;
         }
         let deleted = |table: &&Table| table.on_removal() == OnRemoval::Deleted;
-        let has_ranges = self.feature_level >= RANGES_LEVEL;
+        let has_ranges = self.feature_level >= crate::levels::RANGE_DELETIONS;
         for table in Table::ALL.iter().filter(deleted) {
             let prefix = account_key(*table, account.as_str(), &[]);
             let Ok(rows) = view.scan(&prefix, &prefix, if has_ranges { FEW_ROWS } else { ROWS }) else {

@@ -10,9 +10,6 @@ use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stream::StreamError;
 use prost::Message;
 
-/// The feature level from which a session's row says when it was bound.
-const BOUND_AT_LEVEL: u32 = 8;
-
 /// Sessions that one page of a list looks at.
 const PAGE: u32 = 2048;
 
@@ -66,7 +63,7 @@ impl Shard {
     pub(crate) fn bound_at(&self, io: &Io<'_>) -> u32 {
         let seconds = u32::try_from(io.now.0 / 1_000_000).ok();
         seconds
-            .filter(|_| self.feature_level >= BOUND_AT_LEVEL)
+            .filter(|_| self.feature_level >= crate::levels::BOUND_AT)
             .unwrap_or_default()
     }
 

@@ -22,9 +22,6 @@ use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::push::{Detail, NS, NS_DETAIL, Registration};
 use heronry_xmpp::xml::Element;
 
-/// The feature level of the cluster from which registrations are written.
-const FEATURE_LEVEL: u32 = 8;
-
 /// What an operator decides about push notifications.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -77,7 +74,7 @@ impl Feature for Push {
     }
 
     fn is_offered(&self, context: &Context<'_>) -> bool {
-        context.feature_level >= FEATURE_LEVEL && !is_anonymous(context.account)
+        context.feature_level >= crate::levels::PUSH && !is_anonymous(context.account)
     }
 
     fn payloads(&self) -> &'static [Payload] {

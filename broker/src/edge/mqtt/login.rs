@@ -13,7 +13,6 @@ use heronry_xmpp::stream::NegotiationPhase;
 use super::{Context, UNREACHABLE, session::Session, translate::Terms};
 use crate::edge::{EdgeLimits, Io, Output, Patience};
 use crate::link::{Conn, ShardId, ToShard};
-use crate::mqtt::FEATURE_LEVEL;
 
 const WRONG_CREDENTIALS: Error = Error::new(Reason::BAD_USER_NAME_OR_PASSWORD, "wrong user name or password");
 const NO_CREDENTIALS: Error = Error::new(
@@ -69,7 +68,7 @@ impl Login {
         cx.writer.bytes_max = terms.packet_bytes_max;
         cx.writer.takes_reasons = terms.takes_reasons;
         let responder = &cx.config.edge.responder;
-        if responder.feature_level.load(Ordering::Relaxed) < FEATURE_LEVEL {
+        if responder.feature_level.load(Ordering::Relaxed) < crate::levels::MQTT {
             return Err(Error::new(
                 Reason::SERVER_UNAVAILABLE,
                 "the cluster's feature level is too low for MQTT",

@@ -46,7 +46,7 @@ pub struct Limits {
     pub payload_bytes_max: usize,
     /// The shards' bound on a payload as XML.
     pub item_bytes_max: usize,
-    /// The same below [`sizes::FEATURE_LEVEL`].
+    /// The same below [`crate::levels::SIZES`].
     pub former_item_bytes_max: usize,
     /// Bytes that wait for a slow client's socket. Full: messages with QoS 0 are dropped.
     pub backlog_bytes_max: usize,

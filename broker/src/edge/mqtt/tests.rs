@@ -44,7 +44,7 @@ impl Rig {
     fn accepted(version: Version) -> Self {
         let domains = vec![BareJid::parse("example.org").unwrap()];
         let mut responder = ResponderConfig::new(domains, UnknownUsers::new(&[], &[]));
-        responder.feature_level = Arc::new(crate::mqtt::FEATURE_LEVEL.into());
+        responder.feature_level = Arc::new(crate::levels::MQTT.into());
         let edge = Arc::new(edge::Config {
             responder: Arc::new(responder),
             limits: EdgeLimits::default(),

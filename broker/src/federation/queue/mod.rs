@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::{FEATURE_LEVEL, Failure, Pair, StreamInfo};
+use super::{Failure, Pair, StreamInfo};
 use crate::foreign::Outgoing;
 use crate::link::{Conn, EdgeId, NodeId, Origin, ToEdge};
 use crate::session::{Item, QueueRow};
@@ -214,7 +214,7 @@ impl Shard {
 
     /// The pair whose queue takes the stanza.
     fn admit_remote(&self, stanza: &Stanza, io: &mut Io<'_>) -> Result<Pair, StanzaError> {
-        let federates = self.config.federation && self.feature_level >= FEATURE_LEVEL;
+        let federates = self.config.federation && self.feature_level >= crate::levels::FEDERATION;
         let pair = Pair::of_outgoing(stanza).filter(|_| federates);
         let pair = pair.ok_or_else(StanzaError::remote_server_not_found)?;
         let bytes_max = self.config.limits.federation.stanza_bytes_max;

@@ -122,7 +122,7 @@ impl Peer {
     fn step(&mut self, step: impl FnOnce(&mut ServerStream, &mut Io<'_>)) -> String {
         let (mut bytes, mut out) = (Vec::new(), Vec::new());
         let mut io = Io {
-            feature_level: crate::shard::FEATURE_LEVEL,
+            feature_level: crate::levels::HIGHEST,
             policy: &self.policy,
             elapsed: self.now,
             random: &mut Seeded(1),

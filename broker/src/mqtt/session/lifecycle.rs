@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use super::{State, Ticket, notice_to, transaction_of};
 use crate::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::link::{Conn, EdgeId};
+use crate::mqtt::Task;
 use crate::mqtt::link::{Connect, Connected, Disconnect, Notice};
 use crate::mqtt::rows::{SessionRow, account_of, client_key, end_of, session_key};
-use crate::mqtt::{FEATURE_LEVEL, Task};
 use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
 use crate::tables::Table;
 use heronry_mqtt::Reason;
@@ -89,7 +89,7 @@ impl Shard {
     }
 
     fn admit_client(&self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Result<BareJid, Reason> {
-        if self.feature_level < FEATURE_LEVEL || self.restoring || self.is_closing(account_of(name)) {
+        if self.feature_level < crate::levels::MQTT || self.restoring || self.is_closing(account_of(name)) {
             return Err(Reason::SERVER_UNAVAILABLE);
         }
         let account = FullJid::parse(name)

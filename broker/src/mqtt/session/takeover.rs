@@ -12,9 +12,6 @@ use crate::mqtt::rows::{SessionRow, session_key};
 use crate::shard::{Io, Shard};
 use heronry_mqtt::Reason;
 
-/// The feature level from which edges know [`Notice::Check`].
-const CHECK_LEVEL: u32 = 10;
-
 /// A connection with a will whose edge has been asked whether it lasts.
 #[derive(Debug)]
 pub(super) struct Check {
@@ -40,7 +37,7 @@ impl Shard {
         if !(client.has_connection() || has_will || connect.clean_start) {
             return false;
         }
-        if !(client.has_connection() && has_will && self.feature_level >= CHECK_LEVEL) {
+        if !(client.has_connection() && has_will && self.feature_level >= crate::levels::MQTT_CHECK) {
             self.ready.push_back(notice_to(new.0, new.1, Notice::InUse(())));
             return true;
         }

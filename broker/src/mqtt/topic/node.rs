@@ -5,11 +5,11 @@ use std::sync::Arc;
 use super::Topics;
 use super::access::Access;
 use crate::link::ShardId;
+use crate::mqtt::SECOND;
 use crate::mqtt::index::is_topic;
 use crate::mqtt::link::Message;
 use crate::mqtt::peer::Publication;
 use crate::mqtt::rows::{RetainedRow, retained_key};
-use crate::mqtt::{FEATURE_LEVEL, SECOND};
 use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress};
@@ -42,7 +42,7 @@ pub(crate) struct Outcome {
 impl Evaluation<'_> {
     /// Whether the node can be a topic and have a retained value.
     pub(crate) fn can_be_topic(&self) -> bool {
-        self.feature_level >= FEATURE_LEVEL && !self.address.is_of_account()
+        self.feature_level >= crate::levels::MQTT && !self.address.is_of_account()
     }
 
     /// Whether MQTT can name the node.

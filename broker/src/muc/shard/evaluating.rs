@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::{RoomService, RoomTask};
 use crate::link::{Forward, ShardId};
+use crate::muc::Result;
 use crate::muc::dispatch::{Client, Inbound};
 use crate::muc::room::Room;
 use crate::muc::routing::refusal;
-use crate::muc::{FEATURE_LEVEL, Result};
 use crate::services::Service;
 use crate::session::Receipt;
 use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
@@ -82,7 +82,7 @@ impl Shard {
         // The end of a session here reaches its rooms by itself.
         let is_news = |from: &Jid| stanza.kind.is_iq() || !self.config.is_account(from);
         stanza.kind.is_error()
-            && self.feature_level >= FEATURE_LEVEL
+            && self.feature_level >= crate::levels::ROOMS
             && stanza.to.as_ref().is_some_and(is_room)
             && stanza.from.as_ref().is_some_and(is_news)
     }

@@ -24,7 +24,6 @@ use std::sync::Arc;
 pub(crate) use lifecycle::is_of_room;
 pub(crate) use outgoing::is_room_effect;
 
-use super::FEATURE_LEVEL;
 use super::dispatch::Client;
 use super::routing::refusal;
 use crate::link::{Forward, SessionId};
@@ -113,7 +112,7 @@ impl Shard {
         match self.feature_level {
             // A node that has just started does not know yet.
             0 => return Err(StanzaError::resource_constraint()),
-            1..FEATURE_LEVEL => {
+            1..crate::levels::ROOMS => {
                 return Err(StanzaError::service_unavailable().with_text("rooms need a higher feature level"));
             }
             _ => {}

@@ -14,16 +14,11 @@ pub(crate) use reduction::Function;
 
 use super::config::{AggregateFormat, Config, NodeType};
 use super::{Evaluation, Node, errors};
+use crate::levels;
 use heronry_xmpp::stanza::StanzaError;
 
 /// The namespace of the items of an aggregator.
 pub(crate) const NS: &str = "urn:heronry:aggregate:0";
-
-/// The feature level from which there are aggregators.
-const FEATURE_LEVEL: u32 = 8;
-
-/// The feature level from which they may publish JSON.
-const JSON_LEVEL: u32 = 10;
 
 /// Bytes of a tag by which sources are grouped. Longer tags are not sent with each publish.
 const TAG_BYTES_MAX: usize = 128;
@@ -71,7 +66,7 @@ impl Evaluation<'_> {
             .tags
             .iter()
             .filter(|tag| tag.contains('=') && tag.len() <= TAG_BYTES_MAX);
-        (self.feature_level >= FEATURE_LEVEL).then(|| {
+        (self.feature_level >= levels::AGGREGATORS).then(|| {
             Box::new(Provenance {
                 at: self.now.0,
                 tags: tags.cloned().collect(),
@@ -82,10 +77,10 @@ impl Evaluation<'_> {
 
     /// Checks what a configuration says about aggregation.
     pub(crate) fn may_aggregate(&self, config: &Config) -> Result<(), StanzaError> {
-        if config.is_aggregator() && self.feature_level < FEATURE_LEVEL {
+        if config.is_aggregator() && self.feature_level < levels::AGGREGATORS {
             return Err(StanzaError::feature_not_implemented().with_text("aggregators need feature level 8"));
         }
-        if config.aggregate_format() == AggregateFormat::Json && self.feature_level < JSON_LEVEL {
+        if config.aggregate_format() == AggregateFormat::Json && self.feature_level < levels::JSON_AGGREGATES {
             return Err(StanzaError::feature_not_implemented().with_text("aggregates in JSON need feature level 10"));
         }
         if config.is_aggregator() && config.node_type() == NodeType::Collection {

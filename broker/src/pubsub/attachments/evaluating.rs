@@ -2,6 +2,7 @@
 
 use super::summary::{Attachments, Summary};
 use super::{NS, Target, is_summary, summary_of};
+use crate::levels;
 use crate::pubsub::collection_nodes::relation::Role;
 use crate::pubsub::config::PublishModel;
 use crate::pubsub::effect::PubsubEffect;
@@ -14,9 +15,6 @@ use heronry_xmpp::xml::{Element, Limits};
 
 /// Nodes with attachments that hear at once of another access model; the others hear a moment later.
 const TOLD_AT_ONCE: usize = 64;
-
-/// Since this feature level things are attached: shards below it do not know what they are told of them.
-const FEATURE_LEVEL: u32 = 4;
 
 /// Who may see and publish, as a target node says it of what is attached to its items (§4.3).
 #[derive(Clone, PartialEq, prost::Message)]
@@ -90,7 +88,7 @@ impl Models {
 impl Evaluation<'_> {
     /// What this node is attached to, if it is one with attachments.
     pub(crate) fn target(&self) -> Option<Target> {
-        (self.feature_level >= FEATURE_LEVEL)
+        (self.feature_level >= levels::ATTACHMENTS)
             .then(|| Target::of(self.address))
             .flatten()
     }
@@ -174,7 +172,7 @@ impl Evaluation<'_> {
 
     /// A node's access or publish model has changed: so do those of what is attached to its items (§4.3).
     pub(crate) fn models_changed(&mut self, node: &Node) {
-        if self.feature_level >= FEATURE_LEVEL && !super::is_reserved(&self.address.node) {
+        if self.feature_level >= levels::ATTACHMENTS && !super::is_reserved(&self.address.node) {
             self.tell_summary(node, &self.address.node.clone(), Attached::default());
         }
     }

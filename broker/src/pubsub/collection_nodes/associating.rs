@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use super::PARENTS_MAX;
 use super::notice::{CollectionNotice, News, Source};
 use super::relation::{Relative, Role};
 use super::rows::{ChildRow, ParentRow, child_key, child_of, children_prefix};
-use super::{FEATURE_LEVEL, PARENTS_MAX};
 use crate::account::disco;
 use crate::link::ShardId;
 use crate::pubsub::config::{Config, NodeType};
@@ -240,7 +240,7 @@ impl Evaluation<'_> {
 
     /// What a node that is to be a relative says, when it wants to.
     pub(crate) fn relative(&self, node: &NodeId, role: Role) -> Result<Relative, Refusal> {
-        if self.feature_level < FEATURE_LEVEL {
+        if self.feature_level < crate::levels::COLLECTIONS {
             return Err(errors::unsupported("collections").into());
         }
         Ok(self.asked(node, role)?.willing()?.clone())

@@ -32,9 +32,6 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// The feature level from which on there are collections: before, a shard does not know what their children tell it.
-pub(crate) const FEATURE_LEVEL: u32 = 3;
-
 /// Collections that one node is a child of. Beyond: `not-allowed` with `max-nodes-exceeded`.
 pub(crate) const PARENTS_MAX: usize = 16;
 

@@ -8,14 +8,11 @@ use crate::link::ShardId;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::{AccessModel, Config, Evaluation, Node, NodeEffect, NodeId, NodeRow, NodeType, StateRow};
 
-/// Since this feature level there is a root: shards below it do not know what they are told of it.
-const FEATURE_LEVEL: u32 = 4;
-
 impl Evaluation<'_> {
     /// The root, as it is before anybody has subscribed to it; `None`: another node is asked. Nobody owns it.
     pub(crate) fn root_if_asked(&self) -> Option<Node> {
         let is_root = self.address.node.is_root() && !self.address.is_of_account();
-        (is_root && self.feature_level >= FEATURE_LEVEL).then(|| Node {
+        (is_root && self.feature_level >= crate::levels::ROOT_COLLECTION).then(|| Node {
             row: NodeRow {
                 creator: self.address.service.to_string(),
                 incarnation: self.now.0,

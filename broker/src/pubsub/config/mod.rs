@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use super::effect::Terms;
 use super::limits::Limits;
+use crate::levels;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::compare_and_publish;
 use crate::sizes::Bound;
@@ -30,9 +31,6 @@ pub(crate) const FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#node_confi
 pub(crate) const OPTIONS_FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#publish-options";
 
 const ACCESS_MODEL: &str = "pubsub#access_model";
-
-/// The feature level from which on a configuration names transformations.
-const TRANSFORMATIONS_LEVEL: u32 = 5;
 
 /// Preconditions that are no fields of a configuration.
 const IS_ELSEWHERE: [fn(&str) -> bool; 2] = [|var| var == compare_and_publish::FIELD, Kinship::is_field];
@@ -64,8 +62,8 @@ impl Config {
     /// As programs know it at that feature level: what is newer they would lose.
     pub(crate) fn known_at(&self, feature_level: u32) -> Self {
         let mut config = self.clone();
-        config.topic &= feature_level >= crate::mqtt::FEATURE_LEVEL;
-        if feature_level < TRANSFORMATIONS_LEVEL {
+        config.topic &= feature_level >= levels::MQTT;
+        if feature_level < levels::TRANSFORMATIONS {
             config.body_xslt.clear();
             config.dataform_xslt.clear();
         }

@@ -19,9 +19,6 @@ use heronry_xmpp::xep::data_forms;
 use heronry_xmpp::xep::offline;
 use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
 
-/// The cluster's feature level from which on accounts have nodes.
-pub(crate) const FEATURE_LEVEL: u32 = 3;
-
 /// The document.
 pub static SPEC: Spec = Spec {
     document: "XEP-0163",

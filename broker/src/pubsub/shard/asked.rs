@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::FEATURE_LEVEL;
 use crate::account::{disco, ping};
+use crate::levels;
 use crate::link::{Forward, SessionId};
 use crate::pubsub::{
     self, Evaluation, NodeAddress, NodeId, Question, Verdict, is_get_pending, keeps_payload, node_of,
@@ -35,7 +35,7 @@ impl Shard {
     /// process.
     pub(super) fn destination_of(&self, forward: &mut Forward) -> Result<Asked, StanzaError> {
         match published_to(&forward.stanza) {
-            Some(address) if self.feature_level >= FEATURE_LEVEL => Ok(Asked::Node(address)),
+            Some(address) if self.feature_level >= levels::PUBSUB => Ok(Asked::Node(address)),
             _ => self.asked(forward),
         }
     }
@@ -45,7 +45,7 @@ impl Shard {
         let stanza = &forward.stanza;
         let to = stanza.to.as_ref().ok_or_else(StanzaError::bad_request)?;
         let service = to.to_bare();
-        if self.feature_level < FEATURE_LEVEL {
+        if self.feature_level < levels::PUBSUB {
             return match stanza.kind {
                 Kind::Presence(_) => Ok(Asked::Nothing),
                 // A node that has just started does not know yet.

@@ -8,14 +8,11 @@ use super::fanout::Subscriber;
 use super::notifying::count_notified;
 use crate::account::delivery::Disposition;
 use crate::account::stored::is_storable;
+use crate::levels;
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::subscribers_prefix;
-use crate::shard::durable::UNNOTED_LEVEL;
 use crate::shard::{Io, SessionIndex, Shard};
 use heronry_xmpp::stanza::Kind;
-
-/// From this feature level on notifications have serials.
-const SERIAL_LEVEL: u32 = 9;
 
 /// A notification has been delivered without a row.
 pub(crate) struct Notified {
@@ -28,7 +25,7 @@ impl Shard {
     /// Gives a notification of a node in this shard its serial. One that may be stored gets none: a stored message has a stamp of its
     /// account's shard as its key, which only a row there keeps the same under the next leader.
     pub(super) fn assign_serial(&mut self, notify: &mut Notify, io: &Io<'_>) {
-        if !self.alone && self.feature_level >= SERIAL_LEVEL && !is_storable(&notify.stanza) {
+        if !self.alone && self.feature_level >= levels::SERIALS && !is_storable(&notify.stanza) {
             notify.terms.serial = self.stamp(io).0;
         }
     }
@@ -40,7 +37,7 @@ impl Shard {
         };
         let is_repeatable = self.alone || notify.terms.serial > 0;
         let is_plain = !notify.ends && !notify.silent && !notify.only_available && notify.way.told.is_empty();
-        if !is_repeatable || self.feature_level < UNNOTED_LEVEL || !is_plain || !self.is_next(notify) {
+        if !is_repeatable || self.feature_level < levels::UNNOTED_ENDS || !is_plain || !self.is_next(notify) {
             return None;
         }
         let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use super::ACCOUNTS_LEVEL;
 use crate::pubsub::{NodeAddress, NodeId, entity_prefix, node_count_key, node_of_entity, nodes_prefix};
 use crate::shard::{Io, Shard, Transaction};
 use heronry_rows::Rows;
@@ -24,7 +23,7 @@ impl Shard {
         let rows = self.overlay.over(io.rows);
         // Most accounts have published nothing.
         let has_nodes = matches!(rows.row(&node_count_key(self.id, account)), Ok(Some(_)));
-        if self.feature_level < ACCOUNTS_LEVEL || !has_nodes {
+        if self.feature_level < crate::levels::PEP || !has_nodes {
             return;
         }
         let is_somebody = address.local().is_some();

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::ACCOUNTS_LEVEL;
 use super::fanout::Page;
 use crate::account::disco;
 use crate::foreign::Outgoing;
+use crate::levels;
 use crate::link::{Durable, Forward, LastItemsRequest, Origin, ShardId, ToPeer};
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::pep;
@@ -25,7 +25,7 @@ impl Shard {
         let account = stanza.to.as_ref().or(stanza.from.as_ref());
         // XEP-0175 §3: who is nobody in particular leaves nothing behind.
         let has_any = account.is_some_and(|account| !is_anonymous(&account.to_bare()));
-        self.feature_level >= ACCOUNTS_LEVEL && has_any && pep::is_for_nodes(stanza)
+        self.feature_level >= levels::PEP && has_any && pep::is_for_nodes(stanza)
     }
 
     /// What is said when a request is refused. RFC 6121 §8.5.1: to who does not see an account's presence, its nodes answer as if there were
@@ -197,7 +197,7 @@ impl Shard {
         let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
             return;
         };
-        if nodes.is_empty() || self.feature_level < ACCOUNTS_LEVEL {
+        if nodes.is_empty() || self.feature_level < levels::PEP {
             return;
         }
         let mut by_shard: BTreeMap<ShardId, Vec<BareJid>> = BTreeMap::new();

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::ACCOUNTS_LEVEL;
 use crate::link::{Durable, ShardId};
 use crate::pubsub::{NodeAddress, entity_at_accounts_prefix, entity_prefix, node_of_account_of_entity, node_of_entity};
 use crate::shard::{Effect, Io, Shard, Transaction};
@@ -27,7 +26,7 @@ type Node = Option<(NodeAddress, u64)>;
 impl Shard {
     /// An account is removed: all shards hear of it.
     pub(crate) fn part_from_nodes(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
-        if self.feature_level < ACCOUNTS_LEVEL {
+        if self.feature_level < crate::levels::PEP {
             return;
         }
         for shard in (0..self.config.map.shards()).map(ShardId) {

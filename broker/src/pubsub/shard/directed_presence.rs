@@ -14,9 +14,6 @@ use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::PresenceType;
 
-/// The feature level from which on they are notified.
-const FEATURE_LEVEL: u32 = 5;
-
 /// The SubID by which their shards speak of them; those of subscriptions are numbers.
 pub(super) const DIRECTED_PRESENCE: &str = "presence";
 
@@ -59,7 +56,7 @@ impl Shard {
             self.state_between(account, device, io)
                 .is_ok_and(|state| state.discloses())
         };
-        self.feature_level >= FEATURE_LEVEL
+        self.feature_level >= crate::levels::DIRECTED_PRESENCE
             && !device.is_bare()
             && device.bare_str() != account.as_str()
             && has_nodes()

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::ACCOUNTS_LEVEL;
 use super::asked::Asked;
 use super::directed_presence::DIRECTED_PRESENCE;
 use super::evicting::Evicting;
@@ -234,7 +233,7 @@ impl Shard {
         match effect {
             NodeEffect::Send(message) => self.durably(transaction, Arc::new(message), io),
             // Older programs do not know it.
-            NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.feature_level < ACCOUNTS_LEVEL => {}
+            NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.feature_level < crate::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
             NodeEffect::Notify(mut notify, shards) => {
                 self.assign_serial(&mut notify, io);

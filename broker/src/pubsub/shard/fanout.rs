@@ -25,9 +25,6 @@ use heronry_xmpp::xml::{CLIENT, Element};
 /// The namespace of XEP-0131.
 const NS_SHIM: &str = "http://jabber.org/protocol/shim";
 
-/// From this feature level on edges of other nodes take one message for many devices.
-const FANOUT_LEVEL: u32 = 3;
-
 /// A notification for some of those who get it.
 pub(super) struct Page<'a> {
     notify: &'a Notify,
@@ -296,7 +293,7 @@ impl Shard {
     pub(crate) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
         let session = self.sessions.get(place)?;
         let to = addressee(jid, &session.full)?;
-        let understands = session.edge.node == self.config.node || self.feature_level >= FANOUT_LEVEL;
+        let understands = session.edge.node == self.config.node || self.feature_level >= crate::levels::FANOUT;
         let held = !self
             .pipeline
             .is_committed(self.pipeline.waits_for(Some(jid.bare_str())));

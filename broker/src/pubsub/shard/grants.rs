@@ -8,7 +8,6 @@ use std::collections::HashMap;
 
 use prost::Message;
 
-use super::ACCOUNTS_LEVEL;
 use crate::account::roster::row::{ContactRow, contact_key};
 use crate::feature::Consequence;
 use crate::link::ShardId;
@@ -100,7 +99,7 @@ impl Shard {
         let before = self.relation_in_rows(account, contact, io);
         let is_new = |group: &String| !before.groups.contains(group);
         let gains = before.subscribed && roster_relation.subscribed && roster_relation.groups.iter().any(is_new);
-        if !gains || self.feature_level < ACCOUNTS_LEVEL {
+        if !gains || self.feature_level < crate::levels::PEP {
             return;
         }
         let prefix = nodes_prefix(self.id, account);

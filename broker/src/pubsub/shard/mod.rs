@@ -40,7 +40,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::link::{Forward, SessionId, ShardId};
-use crate::pubsub::pep;
 use crate::pubsub::{Merging, NodeAddress};
 use crate::rows::Deadlines;
 use crate::services::Service;
@@ -59,12 +58,6 @@ use relations::Parked;
 pub(crate) use restoring::{RestoredNodes, is_pubsub, node_of_leftover};
 pub use slow::SlowSubscriber;
 use slow::Slowest;
-
-/// The feature level from which on there are pubsub services.
-const FEATURE_LEVEL: u32 = 2;
-
-/// The feature level from which on accounts have nodes, and nodes hear of accounts that are gone.
-const ACCOUNTS_LEVEL: u32 = pep::FEATURE_LEVEL;
 
 /// What pubsub has under way in a shard. All of it is said again to whoever leads next.
 #[derive(Debug, Default)]

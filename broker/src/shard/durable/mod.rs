@@ -16,9 +16,6 @@ pub(super) use outbox::Outbox;
 use super::{Io, Shard};
 use heronry_rows::{Key, Rows};
 
-/// From this feature level on neither the end of an outbox nor that of an inbox is noted with each effect: every shard finds them without.
-pub(crate) const UNNOTED_LEVEL: u32 = 6;
-
 /// The number of the last durable effect: of the outbox for a shard, or of a shard's that was done here.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct LastRow {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::super::{Effect, Io, Lane, Shard, Transaction};
-use super::{LastRow, UNNOTED_LEVEL, last_number};
+use super::{LastRow, last_number};
 use crate::component::relay;
+use crate::levels;
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::pubsub::Pressure;
 use crate::tables::{Table, shard_key};
@@ -99,7 +100,7 @@ impl Shard {
     ) {
         let number = self.last_durable(to, io) + 1;
         self.peers.known.entry(to).or_default().outbox.last = Some(number);
-        if self.feature_level < UNNOTED_LEVEL {
+        if self.feature_level < levels::UNNOTED_ENDS {
             transaction.put(self.outbox_last_key(to), &LastRow { number });
         }
         transaction
@@ -287,7 +288,7 @@ impl Shard {
             let numbers = outbox.removed + 1..=through;
             outbox.removed = through;
             numbers.for_each(|number| transaction.delete(outbox_key(self.id, shard, number)));
-            if self.feature_level >= UNNOTED_LEVEL {
+            if self.feature_level >= levels::UNNOTED_ENDS {
                 // The newest of them may have been the last one.
                 transaction.put(self.outbox_last_key(shard), &LastRow { number: through });
             }

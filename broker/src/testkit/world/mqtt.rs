@@ -82,7 +82,7 @@ impl World {
         (client.edge, client.sockets) = (Some(edge.id), client.sockets + 1);
         edge.conns += 1;
         let level = &self.edge_config.responder.feature_level;
-        level.store(crate::mqtt::FEATURE_LEVEL, Ordering::Relaxed);
+        level.store(crate::levels::MQTT, Ordering::Relaxed);
         let config = mqtt::Config {
             edge: Arc::clone(&self.edge_config),
             limits: mqtt::Limits::default(),

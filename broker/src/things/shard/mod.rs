@@ -14,7 +14,7 @@ use super::evaluation::{Evaluation, Reply};
 use super::index::{Term, deadline_of};
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
 use super::row::home_of;
-use super::{Activity, FEATURE_LEVEL, Listing, Result};
+use super::{Activity, Listing, Result};
 use crate::link::{Durable, Forward, SessionId};
 use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
@@ -119,7 +119,9 @@ impl Shard {
         match self.feature_level {
             // A node that has just started does not know yet.
             0 => return Err(StanzaError::resource_constraint()),
-            1..FEATURE_LEVEL => return Err(StanzaError::service_unavailable().with_text("things need feature level 8")),
+            1..crate::levels::THINGS => {
+                return Err(StanzaError::service_unavailable().with_text("things need feature level 8"));
+            }
             _ => {}
         }
         if self.peers.forwards() >= self.config.limits.forwards_max {

@@ -23,9 +23,6 @@ use heronry_xmpp::xep::iot::search::{CURSOR, Page};
 use heronry_xmpp::xep::iot::{self, NS_HERONRY};
 use heronry_xmpp::xml::Element;
 
-/// The feature level from which all shards go on from a cursor.
-const CURSOR_LEVEL: u32 = 10;
-
 /// A request on its way through the shards.
 #[derive(Debug)]
 pub(super) struct Tour {
@@ -192,7 +189,8 @@ impl Shard {
         let Progress::List(page) = &mut tour.progress else {
             return Ok(());
         };
-        let cursor = match (tour.question.payload.attr(CURSOR), self.feature_level >= CURSOR_LEVEL) {
+        let has_cursors = self.feature_level >= crate::levels::THINGS_CURSOR;
+        let cursor = match (tour.question.payload.attr(CURSOR), has_cursors) {
             (None, false) => return Ok(()),
             (Some(_), false) => {
                 return Err(StanzaError::feature_not_implemented().with_text("cursors need feature level 10"));

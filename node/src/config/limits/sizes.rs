@@ -2,12 +2,13 @@
 //!
 //! A payload travels in an item, that in a stanza, that in a frame, and so on outwards. A key that the configuration
 //! names keeps its value. One that it does not name is as large as what it carries needs, as far as a named one around
-//! it allows, and never smaller than below [`sizes::FEATURE_LEVEL`]: so a configuration of that time stays consistent.
+//! it allows, and never smaller than below [`heronry_broker::levels::SIZES`]: so a configuration of that time stays
+//! consistent.
 //!
 //! Bounds between cluster nodes are those of the largest payload there can be. Nodes with different values then work
 //! together, and stored payloads survive a lower value.
 
-use heronry_broker::sizes::{self, Bound, FORMER_ITEM_BYTES, FORMER_STANZA_BYTES};
+use heronry_broker::sizes::{Bound, FORMER_ITEM_BYTES, FORMER_STANZA_BYTES};
 
 use super::{Limits, component::ATTACHMENT_BYTES};
 
@@ -38,7 +39,7 @@ const LADDER: [(&str, usize, usize, usize); 6] = [
     ("limits.link.call_queue_bytes_max", 32 * MIB, 1, 24 * MIB),
 ];
 
-/// The bounds below [`sizes::FEATURE_LEVEL`], in bytes.
+/// The bounds below [`heronry_broker::levels::SIZES`], in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Former {
     pub(crate) stanza: usize,
@@ -182,7 +183,7 @@ impl Limits {
              follows that key, from feature level {} on",
             named.join("`, `"),
             if named.len() == 1 { "is" } else { "are" },
-            sizes::FEATURE_LEVEL,
+            heronry_broker::levels::SIZES,
         ))
     }
 }

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use heronry_broker::federation::stream::{Purpose, Settings};
-use heronry_broker::federation::{FEATURE_LEVEL, Failure, Pair, Policy, Report, Step, StreamEvent};
+use heronry_broker::federation::{Failure, Pair, Policy, Report, Step, StreamEvent};
 use heronry_broker::link::{Conn, ShardId, Term, ToShard};
 use heronry_xmpp::jid::BareJid;
 use rustls::RootCertStore;
@@ -169,7 +169,7 @@ impl Federation {
     fn settings(&self) -> Result<&Arc<Settings>, Failure> {
         let settings = self.settings.get();
         let settings = settings.ok_or_else(|| Failure::temporary(Step::Edge, "this edge is starting"))?;
-        if self.edge.config.responder.feature_level.load(Ordering::Acquire) < FEATURE_LEVEL {
+        if self.edge.config.responder.feature_level.load(Ordering::Acquire) < heronry_broker::levels::FEDERATION {
             return Err(Failure::temporary(
                 Step::Edge,
                 "the feature level is too low: run `heronry cluster upgrade`",

@@ -108,7 +108,7 @@ impl Host {
             number,
             is_core: config.roles.contains(&crate::config::Role::Core),
             is_edge: config.roles.contains(&crate::config::Role::Edge),
-            feature_level: heronry_broker::shard::FEATURE_LEVEL,
+            feature_level: heronry_broker::levels::HIGHEST,
             data: tempfile::tempdir().expect("a directory"),
             config,
             network,

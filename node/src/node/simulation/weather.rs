@@ -12,7 +12,7 @@ use super::{net::HostId, world::World};
 const STORM: u64 = 25_000;
 
 /// The feature level of a newer program than the one that is installed at first.
-const NEWER: u32 = heronry_broker::shard::FEATURE_LEVEL + 1;
+const NEWER: u32 = heronry_broker::levels::HIGHEST + 1;
 
 /// What may be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

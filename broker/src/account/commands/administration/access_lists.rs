@@ -13,9 +13,6 @@ use heronry_rows::{Key, Rows as _, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
-/// The feature level from which on the lists can be edited.
-pub(crate) const FEATURE_LEVEL: u32 = 8;
-
 /// One of the lists. The numbers are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AccessList {

@@ -4,9 +4,6 @@ use crate::tables::{Table, account_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 
-/// Since this feature level the time is kept.
-pub(crate) const FEATURE_LEVEL: u32 = 4;
-
 /// When somebody has last logged in to an account; resuming a session is none.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct LastLoginRow {

@@ -1,6 +1,6 @@
 //! Management of the operator's registration keys, for `heronry key`.
 
-use super::{FEATURE_LEVEL, KeyAddress, RegistrationKey, decode, operator};
+use super::{KeyAddress, RegistrationKey, decode, operator};
 use crate::shard::{Administered, Effect, Io, Shard, Transaction};
 use heronry_rows::{Rows, RowsError};
 
@@ -24,7 +24,8 @@ impl Shard {
     pub(crate) fn manage_keys(&mut self, ticket: u64, command: KeyCommand, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&operator());
         let rows = self.overlay.over(io.rows);
-        let keys = (self.feature_level >= FEATURE_LEVEL).then(|| execute(&mut transaction, command, &rows));
+        let keys =
+            (self.feature_level >= crate::levels::REGISTRATION_KEYS).then(|| execute(&mut transaction, command, &rows));
         let result = match keys {
             Some(Ok(mut keys)) => {
                 keys.iter_mut().for_each(|key| key.secret.clear());

@@ -22,9 +22,6 @@ use heronry_rows::{Key, Rows, RowsError, Timestamp};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::Random;
 
-/// The feature level from which on there are registration keys.
-pub(crate) const FEATURE_LEVEL: u32 = 8;
-
 /// Random bytes in the token of an invitation.
 const TOKEN_BYTES: usize = 16;
 

@@ -1,0 +1,122 @@
+//! Feature levels: what each has added to rows and to the messages between cluster nodes (`docs/cluster.md`).
+//!
+//! A cluster's level is one that all its members know. A row or message of a higher level is neither written nor sent.
+//! The level 0 means that the cluster's level is not known yet.
+//!
+//! Two crates cannot depend on this one and have constants of their own: the responder of `heronry_xmpp` offers
+//! XEP-0388 from level 3 on and registration keys from level 8 on, and `heronry_cluster` keeps bans as rows from
+//! level 7 on.
+
+/// The highest level that this program knows.
+pub const HIGHEST: u32 = 10;
+
+// Level 2
+
+/// Pubsub services.
+pub const PUBSUB: u32 = 2;
+
+// Level 3
+
+/// Pubsub nodes of accounts (XEP-0163), and the effects that tell nodes of a removed account.
+pub const PEP: u32 = 3;
+/// Collection nodes, and the effects of their children.
+pub const COLLECTIONS: u32 = 3;
+/// The time at which an item was first published (XEP-0413).
+pub const ORDER_BY: u32 = 3;
+/// One message for many devices to the edge of another cluster node.
+pub const FANOUT: u32 = 3;
+/// Commands with forms.
+pub const COMMANDS: u32 = 3;
+/// The time of an account's last activity (XEP-0012).
+pub const LAST_ACTIVITY: u32 = 3;
+/// The vCards of accounts (XEP-0054).
+pub const VCARDS: u32 = 3;
+
+// Level 4
+
+/// A new leader's question to the former one about what was under way.
+pub const SUCCESSION: u32 = 4;
+/// The root collection, and the effects for it.
+pub const ROOT_COLLECTION: u32 = 4;
+/// Attachments of items, and the effects for them.
+pub const ATTACHMENTS: u32 = 4;
+/// The time of an account's last login.
+pub const LAST_LOGIN: u32 = 4;
+
+// Level 5
+
+/// The count of errors that a subscriber has returned.
+pub const BOUNCES: u32 = 5;
+/// Transformations in a node's configuration.
+pub const TRANSFORMATIONS: u32 = 5;
+/// Consequences of a node's new configuration for its subscribers, other than those of access.
+pub const RECONFIGURATION: u32 = 5;
+/// Notifications for devices that have sent directed presence to an account.
+pub const DIRECTED_PRESENCE: u32 = 5;
+
+// Level 6
+
+/// Durable effects that note neither the end of the outbox nor that of the inbox: every shard finds both without.
+pub const UNNOTED_ENDS: u32 = 6;
+
+// Level 7
+
+/// A new leader's question to the former one about sessions whose edge has died.
+pub const LOST_SESSIONS: u32 = 7;
+/// The note in a session's row of what another session has been given.
+pub const HANDOVER: u32 = 7;
+
+// Level 8
+
+/// Foreign addresses: those of components and of other servers.
+pub const FOREIGN: u32 = 8;
+/// Streams with other servers.
+pub const FEDERATION: u32 = 8;
+/// Rows and messages of MQTT.
+pub const MQTT: u32 = 8;
+/// Rooms.
+pub const ROOMS: u32 = 8;
+/// The things service.
+pub const THINGS: u32 = 8;
+/// Message archives.
+pub const ARCHIVES: u32 = 8;
+/// Slots for uploads.
+pub const UPLOADS: u32 = 8;
+/// Aggregators.
+pub const AGGREGATORS: u32 = 8;
+/// Registrations for push notifications.
+pub const PUSH: u32 = 8;
+/// Registration keys and invitations.
+pub const REGISTRATION_KEYS: u32 = 8;
+/// Edits of the access lists.
+pub const ACCESS_LISTS: u32 = 8;
+/// The hash of the avatar in an account's row.
+pub const AVATARS: u32 = 8;
+/// The gateways' store.
+pub const GATEWAY_STORE: u32 = 8;
+/// The note, in edges and rows, that a session retrieves stored messages itself (XEP-0013).
+pub const STORED_RETRIEVAL: u32 = 8;
+/// The time of binding in a session's row.
+pub const BOUND_AT: u32 = 8;
+/// Deletions of a range of rows.
+pub const RANGE_DELETIONS: u32 = 8;
+
+// Level 9
+
+/// Serials of notifications.
+pub const SERIALS: u32 = 9;
+
+// Level 10
+
+/// Frames as large as `limits.payload_bytes_max` makes them.
+pub const SIZES: u32 = 10;
+/// Counts of losses as rows. Below this level they are in the leader's memory.
+pub const LOSSES: u32 = 10;
+/// Inspections of shards that other cluster nodes lead.
+pub const INSPECTION: u32 = 10;
+/// The check of an MQTT client's connection by its edge, before another connection takes its session over.
+pub const MQTT_CHECK: u32 = 10;
+/// Aggregators that publish JSON.
+pub const JSON_AGGREGATES: u32 = 10;
+/// Cursors from which shards go on with a listing of things.
+pub const THINGS_CURSOR: u32 = 10;
