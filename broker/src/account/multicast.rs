@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::account::blocking;
 use crate::link::{Forward, SessionId};
 use crate::session::Receipt;
-use crate::shard::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Effect, Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::spec::Spec;
@@ -97,7 +97,7 @@ impl Shard {
             Ok(copies) if copies.is_empty() => return self.settle(sender, frame, None, io),
             Ok(copies) => copies,
             Err(error) => {
-                io.out.push(Output::Count(Event::Refused("multicast")));
+                io.count_refusal(RefusalReason::Multicast);
                 return self.bounce(sender, frame, stanza, error, io);
             }
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Balance;
 use crate::foreign::{Outgoing, hash};
 use crate::link::{Origin, SessionId};
-use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -73,7 +73,7 @@ impl Shard {
             return;
         }
         if connections.is_empty() {
-            io.out.push(Output::Count(Event::Refused("component-unavailable")));
+            io.count_refusal(RefusalReason::ComponentUnavailable);
             let error = StanzaError::service_unavailable().with_text("the component is not connected");
             return self.return_to_sender(transaction, &stanza, owed, &error, io);
         }

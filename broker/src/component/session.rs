@@ -6,7 +6,7 @@ use super::privilege::{self, PresenceAccess};
 use super::{Component, delegation};
 use crate::account::disco::NS_INFO;
 use crate::link::{Durable, SessionId, ShardId};
-use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_rows::Write;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
@@ -58,7 +58,7 @@ impl Shard {
             self.tell_all_shards(component, Stanza::clone(&stanza), io);
         }
         let unwrapped = privilege::unwrap(component, &stanza);
-        let inner = unwrapped.inspect_err(|_| io.out.push(Output::Count(Event::Refused("component-forbidden"))))?;
+        let inner = unwrapped.inspect_err(|_| io.count_refusal(RefusalReason::ComponentForbidden))?;
         Ok(inner.map_or(stanza, Arc::new))
     }
 

@@ -9,7 +9,7 @@ use crate::feature::Target;
 use crate::link::{Forward, Origin};
 use crate::services;
 use crate::session::Receipt;
-use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -42,7 +42,7 @@ impl Shard {
             None => limits.federation.domain_streams_max,
         };
         if self.sessions.of_account(domain.as_str()).len() >= max {
-            io.out.push(Output::Count(Event::Refused("sessions-per-domain")));
+            io.count_refusal(RefusalReason::SessionsPerDomain);
             return Err(StanzaError::resource_constraint().with_text("this domain has too many connections"));
         }
         Ok(())
@@ -69,7 +69,7 @@ impl Shard {
             false => self.config.is_remote(from),
         };
         if !stanza.from.as_ref().is_some_and(speaks_for) {
-            io.out.push(Output::Count(Event::Refused("invalid-from")));
+            io.count_refusal(RefusalReason::InvalidFrom);
             return self.settle(place, frame, None, io);
         }
         let stanza = match component.map(|component| self.component_sent(component, place, Arc::clone(&stanza), io)) {
@@ -78,7 +78,7 @@ impl Shard {
             Some(Err(error)) => return self.bounce(place, frame, &stanza, error, io),
         };
         if self.config.bars(&stanza) {
-            io.out.push(Output::Count(Event::Refused("access-list")));
+            io.count_refusal(RefusalReason::AccessList);
             return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
         }
         let Some((from, to)) = stanza.from.clone().zip(stanza.to.clone()) else {

@@ -9,7 +9,7 @@ use super::Task;
 use super::peer::{PeerBody, Reply};
 use super::session::Ticket;
 use crate::link::ShardId;
-use crate::shard::{Event, Io, Output, Shard};
+use crate::shard::{Io, RefusalReason, Shard};
 use heronry_mqtt::Reason;
 
 #[derive(Debug, Default)]
@@ -155,7 +155,7 @@ impl Shard {
         while let Some((&number, pending)) = self.mqtt.calls.open.first_key_value()
             && pending.since < oldest
         {
-            io.out.push(Output::Count(Event::Refused("forward-timeout")));
+            io.count_refusal(RefusalReason::ForwardTimeout);
             let reason = match pending.call.query {
                 Some(PeerBody::Publish(_) | PeerBody::Retained(_)) => Reason::UNSPECIFIED_ERROR,
                 // The subscription holds: its route is in the outbox, and rights are checked for each message.

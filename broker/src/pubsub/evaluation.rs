@@ -18,7 +18,7 @@ use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::collection_nodes::relation::{Relatives, Role};
 use crate::pubsub::order_by::{InOrder, OrderReading};
 use crate::rows::EvaluationRows;
-use crate::shard::Config;
+use crate::shard::{Config, RefusalReason};
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -46,7 +46,7 @@ pub(crate) struct Evaluation<'a> {
     /// How the shards of subscribers keep up.
     pub(crate) pressure: &'a dyn Fn(ShardId) -> Pressure,
     /// Why it refuses to notify, when they do not: a name for metrics.
-    pub(crate) strained: Option<&'static str>,
+    pub(crate) strained: Option<RefusalReason>,
     /// The cluster's feature level.
     pub(crate) feature_level: u32,
     /// Which root collection the service has, if anybody is subscribed to it.

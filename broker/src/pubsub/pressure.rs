@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::evaluation::{Evaluation, Node};
 use crate::link::ShardId;
+use crate::shard::RefusalReason;
 use heronry_xmpp::stanza::StanzaError;
 
 /// How another shard, or this one, keeps up with what it is owed.
@@ -32,9 +33,12 @@ impl Evaluation<'_> {
         for shard in followed.chain(self.routed_shards()) {
             let pressure = (self.pressure)(shard);
             let (reason, text) = if pressure.owed >= self.limits().outbox_max {
-                ("outbox-full", "too many notifications wait to be delivered")
+                (RefusalReason::OutboxFull, "too many notifications wait to be delivered")
             } else if delay_max.is_some_and(|max| pressure.delay > max) {
-                ("delivery-deadline", "subscribers cannot be notified in time")
+                (
+                    RefusalReason::DeliveryDeadline,
+                    "subscribers cannot be notified in time",
+                )
             } else {
                 continue;
             };

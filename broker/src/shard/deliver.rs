@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Event, Io, Loss, Output, SessionIndex, Shard, Transaction};
+use super::{Effect, Io, Loss, RefusalReason, SessionIndex, Shard, Transaction};
 use crate::account::gateway_inbox::is_for_inbox;
 use crate::account::stored::{is_storable, stored_count_key};
 use crate::link::{Origin, ToEdge};
@@ -216,13 +216,13 @@ impl Shard {
         let Some(drain) = &mut session.drain else { return };
         if is_component && drain.queued_bytes + stanza.size() > self.config.limits.component.queue_bytes_max {
             // To end the session would cut off everything that is behind it.
-            io.out.push(Output::Count(Event::Refused("component-queue-full")));
+            io.count_refusal(RefusalReason::ComponentQueueFull);
             let error = StanzaError::resource_constraint()
                 .with_text("the component does not keep up (limits.component.queue_bytes_max)");
             return self.return_to_sender(transaction, stanza, owed, &error, io);
         }
         if !is_component && drain.queued_bytes + stanza.size() > max {
-            io.out.push(Output::Count(Event::Refused("session-queue-full")));
+            io.count_refusal(RefusalReason::SessionQueueFull);
             // Whatever was left out, the device would count on having got everything (XEP-0198 §5).
             return self.overwhelmed(transaction, place, stanza, owed, io);
         }

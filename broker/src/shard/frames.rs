@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use super::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
 use crate::account::anonymous;
 use crate::account::registration::by_owner;
 use crate::account::roster;
@@ -87,7 +87,7 @@ impl Shard {
             return self.bounce(place, frame, &stanza, error, io);
         }
         if self.config.bars(&stanza) {
-            io.out.push(Output::Count(Event::Refused("access-list")));
+            io.count_refusal(RefusalReason::AccessList);
             return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
         }
         if session.blocks
@@ -325,7 +325,7 @@ impl Shard {
         // Whatever refuses the stanza comes before the turn causes anything: its effects would be lost with it.
         let to = self.config.shard_of_jid(&account.into());
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
         }
         let mut transaction = Transaction::of(&from);
@@ -367,7 +367,7 @@ impl Shard {
         let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
         let to = self.config.shard_of_jid(to);
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
         }
         let mut transaction = Transaction::of(&from);

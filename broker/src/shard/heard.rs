@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::transaction::Effect;
-use super::{Event, Io, Output, Shard, Transaction};
+use super::{Io, RefusalReason, Shard, Transaction};
 use crate::link::{Durable, ShardId};
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::node_count_key;
@@ -156,7 +156,7 @@ impl Shard {
     pub(super) fn answer_late(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
         while let Some(waiting) = self.heard.waiting.pop_front_if(|waiting| waiting.since < oldest) {
-            io.out.push(Output::Count(Event::Refused("nodes-not-told")));
+            io.count_refusal(RefusalReason::NodesNotTold);
             self.ready.push_back(waiting.late);
         }
         self.perform_ready(io);

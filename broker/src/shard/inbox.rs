@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Event, Io, IqFromStrangers, Output, SessionIndex, Shard, Transaction};
+use super::{Event, Io, IqFromStrangers, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use crate::account::delivery::{self, Disposition, Resource};
 use crate::account::gateway_store;
 use crate::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
@@ -462,7 +462,7 @@ impl Shard {
         count.messages += 1;
         count.bytes += row.size();
         if !has_room(&count) {
-            io.out.push(Output::Count(Event::Refused("store-full")));
+            io.count_refusal(RefusalReason::StoreFull);
             return false;
         }
         transaction.replace(key, &count);

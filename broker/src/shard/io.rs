@@ -132,7 +132,7 @@ pub struct Read {
 /// What an operator counts: refusals and ends, each with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A stanza was refused.
+    /// A stanza was refused, for one of [`RefusalReason::NAMES`](super::RefusalReason::NAMES).
     Refused(&'static str),
     /// So many acknowledged messages were lost.
     Lost(super::Loss, u64),

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::{Conflict, Io, Output, Resumption, SessionIndex, Shard, Transaction};
+use super::{Conflict, Io, Output, RefusalReason, Resumption, SessionIndex, Shard, Transaction};
 use crate::account::anonymous::is_admitted;
 use crate::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::account::management::{AccountRow, key};
@@ -187,8 +187,7 @@ impl Shard {
             }
         }
         if !is_domain && !self.make_room_for_session(transaction, account, io) {
-            io.out
-                .push(Output::Count(super::Event::Refused("sessions-per-account")));
+            io.count_refusal(RefusalReason::SessionsPerAccount);
             return Err(StanzaError::resource_constraint()
                 .with_text("too many resources are bound to this account (limits.shard.sessions_per_account_max)"));
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::durable::{Inbox, Outbox};
-use super::{Event, Io, Output, PendingBroadcast, Shard};
+use super::{Io, Output, PendingBroadcast, RefusalReason, Shard};
 use crate::link::{Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, Term, ToPeer};
 use crate::pubsub::Pressure;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -205,7 +205,7 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         if self.peers.forwards() >= self.config.limits.forwards_max {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             if let Some(broadcast) = broadcast {
                 self.broadcast_done(broadcast, io);
             }
@@ -226,7 +226,7 @@ impl Shard {
     /// is published.
     pub(super) fn want_of_peer(&mut self, to: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
         if self.peers.forwards() >= self.config.limits.forwards_max {
-            return io.out.push(Output::Count(Event::Refused("forwards-full")));
+            return io.count_refusal(RefusalReason::ForwardsFull);
         }
         let peer = self.peers.known.entry(to).or_default();
         let message = peer.leads.then(|| ToPeer::LastItemsRequest(Box::new(want.clone())));
@@ -291,7 +291,7 @@ impl Shard {
             }
         }
         for what in expired {
-            io.out.push(Output::Count(Event::Refused("forward-timeout")));
+            io.count_refusal(RefusalReason::ForwardTimeout);
             let forward = match what {
                 Ephemeral::Forward(forward) => forward,
                 Ephemeral::PresenceBroadcast(_, broadcast) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use super::{Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use crate::account::stored::is_result;
 use crate::link::Origin;
 use crate::session::Drain;
@@ -38,7 +38,7 @@ impl Shard {
         }
         let sizes = || replies.iter().map(|reply| reply.size());
         if sizes().sum::<usize>() > self.room_for_results(place, sizes().map(Drain::if_large).sum()) {
-            io.out.push(Output::Count(Event::Refused("results-full")));
+            io.count_refusal(RefusalReason::ResultsFull);
             let text = "the results do not fit into the session's queue (limits.shard.session_queue_bytes_max): \
                 ask for fewer at a time";
             let mut refusal = answer.with_payload(&StanzaError::resource_constraint().with_text(text).to_element());

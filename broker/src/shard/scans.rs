@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{Effect, Event, Io, Output, Shard, Transaction};
+use super::{Effect, Io, Output, RefusalReason, Shard, Transaction};
 use crate::account::management::AccountListing;
 use crate::account::roster::long::RosterListing;
 use crate::account::roster::reading::RosterReading;
@@ -87,7 +87,7 @@ impl Shard {
     pub(crate) fn scan(&mut self, receipt: Receipt, request: Forward, subject: Subject, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         if self.scans.waiting.len() >= WAITING_MAX {
-            io.out.push(Output::Count(Event::Refused("scans-full")));
+            io.count_refusal(RefusalReason::ScansFull);
             let error = request.stanza.error(&StanzaError::resource_constraint());
             transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
         } else {

@@ -4,49 +4,11 @@ use std::time::Duration;
 
 use heronry_broker::{
     link::Origin,
-    shard::{Event, Loss, Stats},
+    shard::{Event, Loss, RefusalReason, Stats},
 };
 use heronry_storage::Metric;
 use heronry_xmpp::stanza::{Kind, Stanza};
 use metrics::{Counter, Histogram};
-
-/// Why stanzas and requests are refused.
-const REFUSALS: &[&str] = &[
-    "session-queue-full",
-    "sessions-per-account",
-    "sessions-per-domain",
-    "invalid-from",
-    "component-unavailable",
-    "component-queue-full",
-    "component-forbidden",
-    "store-full",
-    "results-full",
-    "forwards-full",
-    "mqtt-queue-full",
-    "mqtt-publish",
-    "mqtt-subscribe",
-    "mqtt-groups",
-    "mqtt-behind",
-    "forward-timeout",
-    "overload",
-    "outbox-full",
-    "delivery-deadline",
-    "gatherings-full",
-    "scans-full",
-    "nodes-not-told",
-    "commands-full",
-    "registration-key",
-    "multicast",
-    "access-list",
-    "directed-presence",
-    "subscription",
-    "subscription-requests",
-    "conflict",
-    "not-acceptable",
-    "service-unavailable",
-    "recipient-unavailable",
-    "internal-server-error",
-];
 
 /// Why sessions end.
 const ENDS: &[&str] = &[
@@ -110,7 +72,7 @@ pub(crate) const METRICS: &[Metric] = &[
         .each(&[&["sent", "repeated", "accepted", "failed", "disabled"]]),
     Metric::counter("heronry_shard_stanzas_refused_total", "Stanzas and requests refused at a limit")
         .with(&[("reason", "one for each limit, such as `session-queue-full`, `store-full`, `forwards-full`")])
-    .each(&[REFUSALS]),
+    .each(&[RefusalReason::NAMES]),
     Metric::counter("heronry_messages_lost_total", "Acknowledged messages that did not reach a recipient")
         .with(&[("cause", "one for each row of the [table of losses](promises/acknowledged.md#losses)")])
         .each(&[LOSSES]),

@@ -20,7 +20,7 @@ use crate::mqtt::Cause;
 use crate::session::Receipt;
 use crate::shard::endings::Ending;
 use crate::shard::scans::Subject;
-use crate::shard::{Act, Audit, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Act, Audit, Effect, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Condition, IqType, Kind, Stanza, StanzaError};
@@ -112,7 +112,7 @@ impl Shard {
         let is_full = self.commands.gatherings.len() >= GATHERINGS_MAX
             || self.peers.forwards() + shards.len() > self.config.limits.forwards_max;
         if is_full {
-            io.out.push(Output::Count(Event::Refused("commands-full")));
+            io.count_refusal(RefusalReason::CommandsFull);
             return self.bounce(place, frame, request, StanzaError::resource_constraint(), io);
         }
         // To the domain: that is for no account, and the shards know what it is.

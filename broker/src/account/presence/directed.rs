@@ -7,7 +7,7 @@ use prost::Message;
 use crate::account::blocking;
 use crate::rows::unreadable;
 use crate::session::{SessionFlagsRow, SessionRow, session_key};
-use crate::shard::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Io, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 
@@ -38,7 +38,7 @@ impl Shard {
                     return Ok(false);
                 }
                 if known >= self.config.limits.directed_presence_max {
-                    io.out.push(Output::Count(Event::Refused("directed-presence")));
+                    io.count_refusal(RefusalReason::DirectedPresence);
                     return Err(StanzaError::resource_constraint()
                         .with_text("presence was sent to too many addresses (limits.shard.directed_presence_max)"));
                 }

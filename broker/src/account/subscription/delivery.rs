@@ -7,7 +7,7 @@ use crate::account::subscription::states::Verb;
 use crate::feature::{Consequence, Context};
 use crate::rows::EvaluationRows;
 use crate::session::Receipt;
-use crate::shard::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -65,7 +65,7 @@ impl Shard {
                 self.finish(transaction, io);
             }
             Err(error) => {
-                io.out.push(Output::Count(Event::Refused("subscription")));
+                io.count_refusal(RefusalReason::Subscription);
                 self.bounce(place, frame, stanza, error, io);
             }
         }
@@ -100,7 +100,7 @@ impl Shard {
                 transaction.writes.extend(writes);
                 self.carry_out(transaction, account, None, consequences, io);
             }
-            Err(_) => io.out.push(Output::Count(Event::Refused("subscription-requests"))),
+            Err(_) => io.count_refusal(RefusalReason::SubscriptionRequests),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::mqtt::credit::DELIVERY_BYTES;
 use crate::mqtt::link::{Delivery, Fanout, Message, Notice, Options};
 use crate::mqtt::peer::Deliver;
 use crate::mqtt::rows::{ProgressRow, QueueRow, account_of};
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::Value;
 
@@ -151,7 +151,7 @@ impl Shard {
         let max = self.config.limits.mqtt.qos0_bytes_max;
         let credit = self.mqtt.sessions.credits.entry(edge).or_default();
         if !credit.take(fanout.conns.len() * DELIVERY_BYTES + fanout.delivery.encoded_len(), max) {
-            io.out.push(Output::Count(Event::Refused("mqtt-behind")));
+            io.count_refusal(RefusalReason::MqttBehind);
         } else if fanout.conns.len() == 1 {
             self.ready
                 .push_back(notice_to(edge, Conn(last), Notice::Deliver(fanout.delivery)));

@@ -8,7 +8,7 @@ use crate::link::{Conn, EdgeId};
 use crate::mqtt::Task;
 use crate::mqtt::link::{Connect, Connected, Disconnect, Notice};
 use crate::mqtt::rows::{SessionRow, account_of, client_key, end_of, session_key};
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Event, Io, Output, RefusalReason, Shard, Transaction};
 use crate::tables::Table;
 use heronry_mqtt::Reason;
 use heronry_rows::Write;
@@ -109,7 +109,7 @@ impl Shard {
         if !sessions.contains(name)
             && sessions.count_of(account.as_str()) >= self.config.limits.mqtt.sessions_per_account_max
         {
-            io.out.push(Output::Count(Event::Refused("sessions-per-account")));
+            io.count_refusal(RefusalReason::SessionsPerAccount);
             return Err(Reason::QUOTA_EXCEEDED);
         }
         Ok(account)

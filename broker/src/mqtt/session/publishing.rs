@@ -12,7 +12,7 @@ use crate::mqtt::link::{self, Message};
 use crate::mqtt::peer::{EffectBody, PeerBody, Publish};
 use crate::mqtt::rows::received_key;
 use crate::pubsub::address::ID_BYTES_MAX;
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, Shard, Transaction};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::xml::are_chars;
@@ -67,13 +67,13 @@ impl Shard {
             return Ok(());
         }
         let target = self.target_of(&ticket.client, &publish.message);
-        let topic = match target.inspect_err(|_| io.out.push(Output::Count(Event::Refused("mqtt-publish"))))? {
+        let topic = match target.inspect_err(|_| io.count_refusal(RefusalReason::MqttPublish))? {
             Target::Topic(topic) => topic,
             Target::Jid(to) => return self.client_sends(ticket, repeat, to, &publish, io),
         };
         let to = self.config.shard_of(&topic);
         if self.would_overtake_will(&ticket.client, to) {
-            io.out.push(Output::Count(Event::Refused("forward-timeout")));
+            io.count_refusal(RefusalReason::ForwardTimeout);
             return Err(Reason::UNSPECIFIED_ERROR);
         }
         let awaited = (ticket.frame != 0).then(|| ticket.clone());

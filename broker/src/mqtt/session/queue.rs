@@ -8,7 +8,7 @@ use super::{Client, Sessions, State, transaction_of};
 use crate::mqtt::Task;
 use crate::mqtt::link::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
-use crate::shard::{Effect, Event, Io, Loss, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, Loss, RefusalReason, Shard, Transaction};
 use crate::tables::Table;
 use heronry_rows::{Value, Write};
 
@@ -142,7 +142,7 @@ impl Shard {
             })
         });
         if queue.backlog().1 > self.config.limits.mqtt.queue_bytes_max as u64 {
-            io.out.push(Output::Count(Event::Refused("mqtt-queue-full")));
+            io.count_refusal(RefusalReason::MqttQueueFull);
             self.count_loss(Loss::MqttQueueFull, name, 1, io);
             return 0;
         }

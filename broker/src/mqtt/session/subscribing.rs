@@ -13,7 +13,7 @@ use crate::mqtt::link::{Filter, Options};
 use crate::mqtt::peer::{EffectBody, PeerBody, Read, Route};
 use crate::mqtt::rows::{RouteRow, SubscriptionRow, account_of, split_key, subscription_key};
 use crate::pubsub::address::ID_BYTES_MAX;
-use crate::shard::{Config, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Config, Io, RefusalReason, Shard, Transaction};
 use heronry_mqtt::{Reason, topic};
 
 /// A subscription whose SUBACK is not sent yet.
@@ -75,7 +75,7 @@ impl Shard {
                     granted.push(Granted { part, filter, row });
                 }
                 Err(reason) => {
-                    io.out.push(Output::Count(Event::Refused("mqtt-subscribe")));
+                    io.count_refusal(RefusalReason::MqttSubscribe);
                     reasons.push(reason.0);
                 }
             }
@@ -153,7 +153,7 @@ impl Shard {
         }
         for Granted { part, filter, row } in done.granted {
             if done.reasons.get(part).is_some_and(|reason| Reason(*reason).is_error()) {
-                io.out.push(Output::Count(Event::Refused("mqtt-subscribe")));
+                io.count_refusal(RefusalReason::MqttSubscribe);
                 self.set_subscription(name, &filter, None, io);
             } else if row.awaits_retained {
                 self.want_retained(name, &filter, row.options);

@@ -11,7 +11,7 @@ use crate::mqtt::SECOND;
 use crate::mqtt::link::Message;
 use crate::mqtt::peer::{EffectBody, Publish};
 use crate::mqtt::rows::{SessionRow, account_of};
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, Shard, Transaction};
 
 /// How much later than a client the shard may learn that its connection has ended, in microseconds.
 const NOTICE_DELAY: u64 = 30 * SECOND;
@@ -119,7 +119,7 @@ impl Shard {
                     .effects
                     .extend(forward.map(|(shard, forward)| Effect::Forward(shard, forward)));
             }
-            Err(_) => io.out.push(Output::Count(Event::Refused("mqtt-publish"))),
+            Err(_) => io.count_refusal(RefusalReason::MqttPublish),
         }
     }
 

@@ -13,7 +13,7 @@ use crate::mqtt::rows::account_of;
 use crate::mqtt::session::session_id;
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{Evaluation, NodeAddress, Pressure, Refusal, Waiver, attachments};
-use crate::shard::{Event, Io, Loss, Output, Shard, Transaction};
+use crate::shard::{Io, Loss, RefusalReason, Shard, Transaction};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -65,7 +65,7 @@ impl Shard {
         }
         let waiting = self.mqtt.topics.parked.entry(parked.publish.topic.clone()).or_default();
         if call == 0 && waiting.len() >= UNANSWERED_MAX {
-            return io.out.push(Output::Count(Event::Refused("outbox-full")));
+            return io.count_refusal(RefusalReason::OutboxFull);
         }
         waiting.push_back(parked);
     }
@@ -276,7 +276,7 @@ impl Shard {
         });
         verdict.unwrap_or_else(|| {
             let Err(refusal) = answer else { return Reason::SUCCESS };
-            io.out.push(Output::Count(Event::Refused("mqtt-publish")));
+            io.count_refusal(RefusalReason::MqttPublish);
             match refusal {
                 Refusal::Error(error) => reason_of(&error),
                 _ => Reason::NOT_AUTHORIZED,

@@ -13,7 +13,7 @@ use crate::mqtt::index::Index;
 use crate::mqtt::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route};
 use crate::mqtt::rows::{RouteRow, account_of};
 use crate::pubsub::event_key;
-use crate::shard::{Event, Io, Loss, Output, Shard, Transaction};
+use crate::shard::{Io, Loss, RefusalReason, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 
 /// Bytes of the copies of a publication in outboxes. Beyond: they refer to one row.
@@ -140,7 +140,7 @@ impl Shard {
         if credit.take(DELIVERY_BYTES + deliver.encoded_len(), max) {
             transaction.effects.push(PeerBody::Deliver(deliver).to(to, 0));
         } else {
-            io.out.push(Output::Count(Event::Refused("mqtt-behind")));
+            io.count_refusal(RefusalReason::MqttBehind);
         }
         let probe = credit.probe(max).map(PeerBody::Probe);
         transaction.effects.extend(probe.map(|probe| probe.to(to, 0)));
@@ -181,7 +181,7 @@ impl Shard {
             chosen.push((shard_of(row), member));
         }
         if left_out > 0 {
-            io.out.push(Output::Count(Event::Refused("mqtt-groups")));
+            io.count_refusal(RefusalReason::MqttGroups);
         }
         (chosen, left_out)
     }

@@ -10,7 +10,7 @@ use crate::muc::room::Room;
 use crate::muc::routing::refusal;
 use crate::services::Service;
 use crate::session::Receipt;
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Event, Io, Output, RefusalReason, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -134,7 +134,7 @@ impl Shard {
                 .iter()
                 .any(|shard| self.peers.pressure(*shard, io.elapsed).owed >= max)
         {
-            io.out.push(Output::Count(Event::Refused("room-backlog")));
+            io.count_refusal(RefusalReason::RoomBacklog);
             return Err(StanzaError::resource_constraint().with_text("delivery to the occupants is behind"));
         }
         io.out.extend(outcome.events.into_iter().map(Output::Count));

@@ -29,7 +29,7 @@ use super::routing::refusal;
 use crate::link::{Forward, SessionId};
 use crate::services::Service;
 use crate::session::Receipt;
-use crate::shard::{Config, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Config, Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, MessageType, PresenceType, Stanza, StanzaError};
 
@@ -122,7 +122,7 @@ impl Shard {
             && let Some(session) = self.sessions.get(sender)
             && !self.rooms.listeners.expect(session.id, to.bare_str(), max)
         {
-            io.out.push(Output::Count(Event::Refused("rooms-per-session")));
+            io.count_refusal(RefusalReason::RoomsPerSession);
             return Err(StanzaError::policy_violation().with_text(format!(
                 "a session is in at most {max} rooms (limits.muc.rooms_per_session_max)"
             )));

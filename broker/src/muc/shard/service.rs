@@ -9,7 +9,7 @@ use crate::muc::disco::{node_of, service_info};
 use crate::muc::{Result, avatar};
 use crate::session::Receipt;
 use crate::shard::scans::Subject;
-use crate::shard::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
@@ -77,7 +77,7 @@ impl Shard {
         if self.rooms.searches.len() >= limits.muc.searches_max
             || self.peers.forwards() + usize::from(shards) > limits.forwards_max
         {
-            io.out.push(Output::Count(Event::Refused("room-searches-full")));
+            io.count_refusal(RefusalReason::RoomSearchesFull);
             let condition = Element::new("rate-limit", directory::NS_ERROR).with_attr("retry-after", "1");
             return Err(StanzaError::resource_constraint().with_application(condition));
         }

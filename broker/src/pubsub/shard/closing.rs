@@ -12,7 +12,7 @@ use super::relations::Known;
 use crate::link::Forward;
 use crate::pubsub::{LeftoverRow, NodeAddress, leftovers_prefix};
 use crate::session::Receipt;
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, Shard, Transaction};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -67,7 +67,7 @@ impl Shard {
             return Some(request);
         }
         if self.pubsub.waiting_for_closing() >= self.config.limits.forwards_max {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             let (receipt, forward, _) = request;
             let error = forward.stanza.error(&StanzaError::resource_constraint());
             let mut transaction = Transaction::of_node(address);

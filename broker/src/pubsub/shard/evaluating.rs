@@ -201,7 +201,7 @@ impl Shard {
         evaluation.topic.topics = Some(&self.mqtt.topics);
         let answer = evaluate(&mut evaluation);
         if let Some(reason) = evaluation.strained {
-            io.out.push(Output::Count(Event::Refused(reason)));
+            io.out.push(Output::Count(Event::Refused(reason.name())));
         }
         if !matches!(answer, Ok(_) | Err(Refusal::Partly(..))) {
             return answer;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::link::{Forward, SessionId, ShardId};
 use crate::pubsub::Merging;
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, Shard, Transaction};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -105,7 +105,7 @@ impl Shard {
         let missing: Vec<(ShardId, Stanza)> = match missing {
             Ok(missing) => missing,
             Err(error) => {
-                io.out.push(Output::Count(Event::Refused("forwards-full")));
+                io.count_refusal(RefusalReason::ForwardsFull);
                 gathering.failure = Some(error);
                 return false;
             }

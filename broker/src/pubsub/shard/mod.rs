@@ -44,7 +44,7 @@ use crate::pubsub::{Merging, NodeAddress};
 use crate::rows::Deadlines;
 use crate::services::Service;
 use crate::session::Receipt;
-use crate::shard::{Config, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Config, Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
 use asked::Asked;
 pub(crate) use at_once::Notified;
 use closing::Closing;
@@ -160,7 +160,7 @@ impl Shard {
                 if self.pubsub.gatherings.len() + self.pubsub.partner_searches.len()
                     >= self.config.limits.pubsub.gatherings_max
                 {
-                    io.out.push(Output::Count(Event::Refused("gatherings-full")));
+                    io.count_refusal(RefusalReason::GatheringsFull);
                     return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
                 }
                 let shards: Vec<ShardId> = (0..self.config.map.shards()).map(ShardId).collect();
@@ -190,7 +190,7 @@ impl Shard {
         let others = shards.iter().filter(|shard| **shard != self.id).count();
         let room = others == 0 || self.peers.forwards() + others <= self.config.limits.forwards_max;
         if !room {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             let error = StanzaError::resource_constraint();
             self.bounce(place, forward.frame, &forward.stanza, error, io);
         }

@@ -12,7 +12,7 @@ use crate::pubsub::collection_nodes::relation::{Question, Relative, Relatives, R
 use crate::pubsub::order_by::InOrder;
 use crate::pubsub::{NodeAddress, NodeId, RosterRelation};
 use crate::session::Receipt;
-use crate::shard::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Effect, Io, RefusalReason, Shard, Transaction};
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -67,7 +67,7 @@ impl Shard {
         let about = forward.stanza.from.as_ref().map(Jid::to_bare);
         let full = self.pubsub.parked.len() >= self.config.limits.forwards_max;
         let Some(about) = about.filter(|_| !full) else {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             let error = forward.stanza.error(&StanzaError::resource_constraint());
             transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
             return self.finish(transaction, io);

@@ -10,7 +10,7 @@ mod relief;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{BatchNo, Event, Io, Limits, Output, Shard, Transaction};
+use super::{BatchNo, Io, Limits, RefusalReason, Shard, Transaction};
 use crate::link::Forward;
 use crate::session::Receipt;
 use baseline::{Baseline, Wait};
@@ -191,7 +191,7 @@ impl Shard {
         }
         let Some(to) = &forward.stanza.to else { return false };
         self.overload.refused(io.elapsed);
-        io.out.push(Output::Count(Event::Refused("overload")));
+        io.count_refusal(RefusalReason::Overload);
         let error = forward.stanza.error(&StanzaError::resource_constraint());
         let mut transaction = Transaction::of(&to.to_bare());
         transaction.answer(receipt, error.map(Arc::new).into_iter().collect());

@@ -20,7 +20,7 @@ use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
 use crate::session::Receipt;
 use crate::shard::scans::Subject;
-use crate::shard::{Config, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::shard::{Config, Effect, Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
 use bookmarks::Bookmarks;
 use heronry_rows::{Rows, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -125,7 +125,7 @@ impl Shard {
             _ => {}
         }
         if self.peers.forwards() >= self.config.limits.forwards_max {
-            io.out.push(Output::Count(Event::Refused("forwards-full")));
+            io.count_refusal(RefusalReason::ForwardsFull);
             return Err(StanzaError::resource_constraint());
         }
         let request = Request::read(Arc::clone(&forward.stanza), None)?;

@@ -8,7 +8,7 @@ use super::{KeyAddress, RegistrationKey};
 use crate::account::management::{self, AccountRow};
 use crate::account::subscription;
 use crate::link::Durable;
-use crate::shard::{Account, Act, Audit, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Account, Act, Audit, Event, Io, Output, RefusalReason, Shard, Transaction};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows as _};
 use heronry_xmpp::jid::BareJid;
@@ -171,7 +171,7 @@ impl Shard {
                 transaction.writes.extend(writes);
                 self.carry_out(transaction, account, None, consequences, io);
             }
-            Err(_) => io.out.push(Output::Count(Event::Refused("subscription"))),
+            Err(_) => io.count_refusal(RefusalReason::Subscription),
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{KeyAddress, RegistrationEffect, RegistrationKey, operator};
 use crate::account::registration::invitations::may_invite;
 use crate::link::{Conn, EdgeId, ToEdge};
 use crate::rows::unreadable;
-use crate::shard::{Account, Effect, Event, Io, Output, Shard, Transaction};
+use crate::shard::{Account, Effect, Io, RefusalReason, Shard, Transaction};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
@@ -43,7 +43,7 @@ impl Shard {
             KeyRequest::Confirm(account) => self.confirm_account(account, io).map(|()| String::new()),
         };
         if result.is_err() && !matches!(request, KeyRequest::Confirm(_)) {
-            io.out.push(Output::Count(Event::Refused("registration-key")));
+            io.count_refusal(RefusalReason::RegistrationKey);
         }
         let answer = |result| Effect::Edge(edge, ToEdge::Redeemed { conn, result });
         transaction.effects.push(match request {
