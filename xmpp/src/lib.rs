@@ -7,8 +7,10 @@
 //! - [`sasl`], [`stream`]: authentication and the negotiation of streams, both sides;
 //! - [`xep`]: the elements of extensions, read and written, a folder for each;
 //! - [`typed`]: names as phones type them;
+//! - [`hex`]: a small mechanism that devices, gateways and servers share;
 //! - [`spec`]: which documents are followed.
 
+pub mod hex;
 pub mod jid;
 pub mod random;
 pub mod sasl;

@@ -12,13 +12,13 @@ use prost::Message as _;
 use sha1::{Digest as _, Sha1};
 
 use crate::account::management::{self, AccountRow};
-use crate::account::registration::keys::hex;
 use crate::account::vcard_temp::NS as NS_VCARD;
 use crate::feature::{Consequence, Context};
 use crate::pubsub::config::OPTIONS_FORM_TYPE;
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{AccessModel, Evaluation, node_key, pep};
 use crate::shard::{Io, Shard, Transaction};
+use heronry_xmpp::hex;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
@@ -92,7 +92,7 @@ impl Image {
     }
 
     fn hash(&self) -> String {
-        hex(&Sha1::digest(&self.bytes))
+        hex::encode(&Sha1::digest(&self.bytes))
     }
 
     fn to_photo(&self) -> Element {

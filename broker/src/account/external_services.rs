@@ -12,9 +12,9 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha1::Sha1;
 
-use crate::account::registration::keys::hex;
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::shard::Config;
+use heronry_xmpp::hex;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -180,7 +180,7 @@ impl Server {
         let settings = &context.config.external_services;
         let expires = (context.now.0 / 1_000_000).saturating_add(settings.credential_lifetime.as_secs());
         // TURN sends usernames in the clear: a pseudonym allows quotas by user and does not show the address.
-        let pseudonym = hex(&settings.mac(context.account.as_str())[..8]);
+        let pseudonym = hex::encode(&settings.mac(context.account.as_str())[..8]);
         let username = format!("{expires}:{pseudonym}");
         service
             .with_attr("restricted", "true")

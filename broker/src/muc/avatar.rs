@@ -10,6 +10,7 @@ use super::room::{Room, check_size, require};
 use super::routing::Sender;
 use crate::rows::unreadable;
 use crate::tables::Table;
+use heronry_xmpp::hex;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::muc::{Affiliation, Status};
 use heronry_xmpp::xml::{Element, Limits};
@@ -55,5 +56,5 @@ fn hash(binval: &Element) -> Result<String> {
     let image = STANDARD
         .decode(text)
         .map_err(|_| StanzaError::bad_request().with_text("BINVAL is not base64"))?;
-    Ok(Sha1::digest(image).iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(&Sha1::digest(image)))
 }

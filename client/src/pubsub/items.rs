@@ -1,8 +1,6 @@
 //! Items, and pages of them.
 
-use std::fmt::Write as _;
-
-use heronry_xmpp::{xep::rsm, xml::Element};
+use heronry_xmpp::{hex, xep::rsm, xml::Element};
 
 use super::NS;
 
@@ -28,12 +26,7 @@ impl Item {
     pub fn new(payload: Element) -> Self {
         let mut random = [0; 16];
         getrandom::fill(&mut random).expect("the operating system has randomness");
-        let id = random.iter().fold(String::with_capacity(32), |mut id, byte| {
-            // Writing to a string does not fail.
-            let _ = write!(id, "{byte:02x}");
-            id
-        });
-        Self::named(id, payload)
+        Self::named(hex::encode(&random), payload)
     }
 
     /// An item with this id, such as `current` where a node has but one.

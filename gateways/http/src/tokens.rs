@@ -5,6 +5,7 @@ use std::{num::NonZeroU64, time::Duration};
 use axum::{extract::Path, http::StatusCode};
 use bytes::Bytes;
 use heronry_gateway::{SecretText, units};
+use heronry_xmpp::hex;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -33,7 +34,7 @@ impl Wanted {
         match (self.psk_identity.as_deref(), &self.psk_key, &self.psk_key_hex) {
             (None, None, None) => Ok(None),
             (Some(identity), Some(key), None) => Ok(Some((identity, key.expose().into()))),
-            (Some(identity), None, Some(digits)) => match from_hex(digits.expose()) {
+            (Some(identity), None, Some(digits)) => match hex::decode(digits.expose()) {
                 Some(key) => Ok(Some((identity, key))),
                 None => Err(Problem::bad_request(
                     "`psk_key_hex` has two hexadecimal digits for each byte",
@@ -44,12 +45,6 @@ impl Wanted {
             )),
         }
     }
-}
-
-fn from_hex(digits: &str) -> Option<Vec<u8>> {
-    let digit = |digit: &u8| char::from(*digit).to_digit(16);
-    let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? << 4 | digit(pair.get(1)?)?).ok();
-    digits.as_bytes().chunks(2).map(byte).collect()
 }
 
 pub(crate) async fn create(Caller(session): Caller, body: Bytes) -> Answer<(StatusCode, Json)> {

@@ -3,10 +3,11 @@
 //! Each exported topic and each imported container is a task that one process of the cluster runs. After an error the
 //! frame starts it again, and it creates whatever the remote has lost.
 
-use std::{fmt::Write, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::http::StatusCode;
 use heronry_gateway::{Credentials, Error, ErrorKind, Feed, Outgoing, Protocol, Session, Value};
+use heronry_xmpp::hex;
 use serde_json::json;
 use subtle::ConstantTimeEq;
 
@@ -243,10 +244,7 @@ fn resource_name(level: &str) -> String {
     if is_name(level) && !level.contains('.') && !level.starts_with("x-") {
         return level.to_owned();
     }
-    level.bytes().fold("x-".to_owned(), |mut name, byte| {
-        let _ = write!(name, "{byte:02x}");
-        name
-    })
+    format!("x-{}", hex::encode(level.as_bytes()))
 }
 
 #[cfg(test)]

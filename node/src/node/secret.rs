@@ -8,7 +8,7 @@ use heronry_cluster::{
     map::{ClusterMap, Command, SECRET, is_secret},
     member::WeakMember,
 };
-use heronry_xmpp::stream::ResponderConfig;
+use heronry_xmpp::{hex, stream::ResponderConfig};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
@@ -51,7 +51,7 @@ async fn wait(member: &WeakMember, own: &[u8]) -> Option<Option<Vec<u8>>> {
     }
     let command = Command::SetSetting {
         name: SECRET.to_owned(),
-        value: Some(hex(own)),
+        value: Some(setting_of(own)),
     };
     let map = match member.upgrade()?.command(&command).await {
         Ok(map) => return Some(secret_of(&map)),
@@ -65,19 +65,14 @@ async fn wait(member: &WeakMember, own: &[u8]) -> Option<Option<Vec<u8>>> {
 
 pub(super) fn secret_of(map: &ClusterMap) -> Option<Vec<u8>> {
     let digits = map.settings.get(SECRET).filter(|digits| is_secret(digits))?;
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    digits.as_bytes().chunks(2).map(byte).collect()
+    hex::decode(digits)
 }
 
 /// A secret as the map has it. One of another length than ours counts by its hash.
-fn hex(own: &[u8]) -> String {
-    use std::fmt::Write as _;
+fn setting_of(own: &[u8]) -> String {
     let hashed = Sha256::digest(own);
     let own = if own.len() == 32 { own } else { &hashed[..] };
-    own.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(own)
 }
 
 #[cfg(test)]
@@ -109,8 +104,11 @@ mod tests {
             ..map.clone()
         };
         let own: Vec<u8> = (0..32).collect();
-        assert_eq!(secret_of(&with(hex(&own))), Some(own));
-        assert_eq!(secret_of(&with(hex(b"short"))).map(|secret| secret.len()), Some(32));
+        assert_eq!(secret_of(&with(setting_of(&own))), Some(own));
+        assert_eq!(
+            secret_of(&with(setting_of(b"short"))).map(|secret| secret.len()),
+            Some(32)
+        );
         for nonsense in ["", "0", "zz", &"0".repeat(63), &"é".repeat(32)] {
             assert_eq!(secret_of(&with(nonsense.to_owned())), None, "{nonsense}");
         }

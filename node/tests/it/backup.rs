@@ -313,7 +313,7 @@ fn change_manifest(directory: &Path, from: &str, to: &str, sealed: bool) {
     let compact = compact.replace("\": ", "\":");
     let open = compact.rfind(",\"sha256\":\"").unwrap();
     let sum = Sha256::digest(format!("{},\"sha256\":\"\"}}", &compact[..open]));
-    let sum: String = sum.iter().map(|byte| format!("{byte:02x}")).collect();
+    let sum = heronry_xmpp::hex::encode(&sum);
     fs::write(&path, format!("{},\"sha256\":\"{sum}\"}}", &compact[..open])).unwrap();
 }
 

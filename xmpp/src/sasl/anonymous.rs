@@ -23,7 +23,7 @@ pub const NO_CREDENTIALS: u64 = 0;
 pub(super) fn account(domain: &str, random: &mut dyn Random) -> Result<BareJid, Failure> {
     let mut bytes = [0; BYTES];
     random.fill(&mut bytes);
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = crate::hex::encode(&bytes);
     BareJid::new(Some(&format!("{PREFIX}{hex}")), domain).map_err(|_| Failure::malformed("no such domain"))
 }
 

@@ -2,6 +2,7 @@
 
 use sha1::{Digest, Sha1};
 
+use crate::hex;
 use crate::spec::Spec;
 
 /// The content namespace of a component's stream.
@@ -28,5 +29,5 @@ pub static SPEC_GATEWAYS: Spec = Spec {
 /// The text of the `<handshake/>` that proves knowledge of `secret` on the stream with this id (§3).
 pub fn handshake(stream_id: &str, secret: &str) -> String {
     let hash = Sha1::new().chain_update(stream_id).chain_update(secret).finalize();
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash)
 }

@@ -13,6 +13,7 @@ use crate::pubsub::{
 };
 use crate::pubsub::{archive, chaining, node_search};
 use crate::shard::Shard;
+use heronry_xmpp::hex;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
@@ -192,8 +193,7 @@ fn instant_node(session: SessionId, frame: u64) -> NodeId {
         .chain_update(session.to_bytes())
         .chain_update(frame.to_be_bytes())
         .finalize();
-    let hex: String = hash.iter().take(20).map(|byte| format!("{byte:02x}")).collect();
-    NodeId::new(&hex).expect("40 characters are an id")
+    NodeId::new(&hex::encode(&hash[..20])).expect("40 characters are an id")
 }
 
 #[cfg(test)]

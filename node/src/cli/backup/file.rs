@@ -16,12 +16,10 @@ use bytes::Bytes;
 use heronry_broker::shard::{Phase, RestorePlace, ShardMap, UnknownRow, place_of};
 use heronry_cluster::{Chunks, Position, StoreError};
 use heronry_rows::{Key, Value};
+use heronry_xmpp::hex;
 use sha2::{Digest as _, Sha256};
 
-use super::{
-    bans::BANS,
-    manifest::{MANIFEST_UNFINISHED, hex},
-};
+use super::{bans::BANS, manifest::MANIFEST_UNFINISHED};
 
 /// A chunk is never longer, bytes: a shard makes them of some hundred KiB, or of one row that is larger.
 pub(in crate::cli) const CHUNK_BYTES_MAX: usize = 64 << 20;
@@ -90,7 +88,7 @@ impl ShardFile {
         file.sync_all()?;
         Ok(Sum {
             bytes: self.bytes,
-            sha256: hex(&self.hash.finalize()),
+            sha256: hex::encode(&self.hash.finalize()),
         })
     }
 }
@@ -104,7 +102,7 @@ pub(in crate::cli) fn sum(path: &Path, mut progress: impl FnMut(u64)) -> io::Res
         if read == 0 {
             return Ok(Sum {
                 bytes,
-                sha256: hex(&hash.finalize()),
+                sha256: hex::encode(&hash.finalize()),
             });
         }
         hash.update(&buffer[..read]);

@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use heronry_xmpp::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -173,17 +174,8 @@ impl Manifest {
         };
         // Neither maps nor floats: it cannot fail, and it is the same each time.
         let text = serde_json::to_vec(&open).unwrap_or_default();
-        hex(&Sha256::digest(text))
+        hex::encode(&Sha256::digest(text))
     }
-}
-
-/// Hexadecimal digits.
-pub(in crate::cli) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

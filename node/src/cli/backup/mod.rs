@@ -15,6 +15,7 @@ use std::{
 use clap::Args;
 use heronry_broker::tables::not_restored;
 use heronry_proto::admin::{BackupReply, BackupRequest, BackupSettleRequest, BackupShardRequest};
+use heronry_xmpp::hex;
 use tonic::{Code, Status};
 
 use self::{
@@ -216,7 +217,7 @@ fn manifest(of: BackupReply, shards: Vec<Shard>, bans: Option<Bans>) -> Result<M
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Ok(Manifest {
         form: Manifest::form_with(bans.as_ref()),
-        backup: manifest::hex(&name),
+        backup: hex::encode(&name),
         made: now.as_secs(),
         version: of.version,
         cluster: of.cluster,

@@ -4,6 +4,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
+use crate::hex;
 use crate::jid::BareJid;
 use crate::spec::Spec;
 use crate::stanza::{Condition, StanzaError};
@@ -148,7 +149,7 @@ impl Dialback {
 impl Secret {
     /// A secret of these random bytes.
     pub fn new(secret: &[u8]) -> Self {
-        let hashed = hex(&Sha256::digest(secret));
+        let hashed = hex::encode(&Sha256::digest(secret));
         Self(Hmac::new_from_slice(hashed.as_bytes()).expect("HMAC takes keys of every length"))
     }
 
@@ -158,7 +159,7 @@ impl Secret {
             .0
             .clone()
             .chain_update(format!("{receiving} {originating} {stream_id}"));
-        hex(&mac.finalize().into_bytes()).into()
+        hex::encode(&mac.finalize().into_bytes()).into()
     }
 
     /// Whether a `<db:verify/>` request has a key of this secret. Compares in constant time.
@@ -169,10 +170,6 @@ impl Secret {
         let expected = self.key(&request.from, &request.to, stream_id);
         expected.as_bytes().ct_eq(key.as_bytes()).into()
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 const fn spec(document: &'static str, title: &'static str, version: &'static str) -> Spec {

@@ -19,6 +19,7 @@ pub use self::management::{KEYS_AT_ONCE_MAX, KeyCommand};
 pub use self::redemption::KeyRequest;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp};
+use heronry_xmpp::hex;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::Random;
 
@@ -101,17 +102,12 @@ pub fn operator() -> BareJid {
 pub fn new_token(issuer: Option<&BareJid>, random: &mut dyn Random) -> String {
     let mut bytes = [0; TOKEN_BYTES];
     random.fill(&mut bytes);
-    hex(&bytes) + &hex(issuer.and_then(BareJid::local).unwrap_or_default().as_bytes())
+    hex::encode(&bytes) + &hex::encode(issuer.and_then(BareJid::local).unwrap_or_default().as_bytes())
 }
 
 /// The id of the invitation with this token.
 pub fn invitation_id(token: &str) -> String {
-    format!("{INVITATION}{}", hex(&Sha256::digest(token)[..TOKEN_BYTES]))
-}
-
-/// Bytes in lower-case hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    format!("{INVITATION}{}", hex::encode(&Sha256::digest(token)[..TOKEN_BYTES]))
 }
 
 impl KeyAddress {
@@ -125,9 +121,9 @@ impl KeyAddress {
 
     /// The address of the invitation whose token is presented at `domain`. A malformed token leads to an address without a key.
     pub(crate) fn of_token(token: &str, domain: &str) -> Self {
-        let byte = |at| u8::from_str_radix(token.get(at..at + 2)?, 16).ok();
-        let local: Option<Vec<u8>> = (2 * TOKEN_BYTES..token.len()).step_by(2).map(byte).collect();
-        let local = local
+        let local = token
+            .get(2 * TOKEN_BYTES..)
+            .and_then(hex::decode)
             .and_then(|local| String::from_utf8(local).ok())
             .filter(|local| !local.is_empty());
         let issuer = local.and_then(|local| BareJid::new(Some(&local), domain).ok());
