@@ -7,7 +7,7 @@
 //! - [`sasl`], [`stream`]: authentication and the negotiation of streams, both sides;
 //! - [`xep`]: the elements of extensions, read and written, a folder for each;
 //! - [`typed`]: names as phones type them;
-//! - [`hex`]: a small mechanism that devices, gateways and servers share;
+//! - [`hex`], [`signer`]: small mechanisms that devices, gateways and servers share;
 //! - [`spec`]: which documents are followed.
 
 pub mod hex;
@@ -15,6 +15,7 @@ pub mod jid;
 pub mod random;
 pub mod sasl;
 pub mod secret;
+pub mod signer;
 pub mod spec;
 pub mod stanza;
 pub mod stream;

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::shard::Config;
 use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::secret::SecretText;
 
 /// A component as it is configured.
 #[derive(Clone, Debug)]
@@ -31,7 +32,7 @@ pub struct Component {
     pub privileges: Privileges,
     /// The requests that it answers for its host and the accounts there.
     pub delegations: Vec<Delegation>,
-    secret: relay::Secret,
+    secret: SecretText,
 }
 
 impl Component {
@@ -43,13 +44,13 @@ impl Component {
             balance: Balance::default(),
             privileges: Privileges::default(),
             delegations: Vec::new(),
-            secret: relay::Secret(secret.into()),
+            secret: secret.into(),
         }
     }
 
     /// The secret that it connects with.
     pub fn secret(&self) -> &str {
-        self.secret.0.expose()
+        self.secret.expose()
     }
 }
 

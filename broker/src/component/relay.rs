@@ -8,13 +8,11 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use hmac::{Hmac, KeyInit, Mac};
 use prost::Message;
-use sha2::Sha256;
 
 use super::{Component, delegation, privilege};
 use crate::shard::{Config, Shard};
-use heronry_xmpp::secret::SecretText;
+use heronry_xmpp::signer::Signer;
 use heronry_xmpp::stanza::{Parsed, Stanza};
 use heronry_xmpp::xep::carbons::NS_FORWARD;
 use heronry_xmpp::xep::component::NS as NS_COMPONENT;
@@ -28,17 +26,6 @@ const SIGNATURE_BYTES: usize = 16;
 
 /// Bytes of an id that a ticket holds. A request with a longer one gets `service-unavailable`, without an id.
 const ID_BYTES_MAX: usize = 16 << 10;
-
-/// The secret of a component.
-#[derive(Clone, Debug)]
-pub(super) struct Secret(pub(super) SecretText);
-
-impl Secret {
-    fn sign(&self, ticket: &[u8]) -> Hmac<Sha256> {
-        let mac = Hmac::<Sha256>::new_from_slice(self.0.expose().as_bytes()).expect("HMAC takes keys of any length");
-        mac.chain_update(ticket)
-    }
-}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Ticket {
@@ -59,11 +46,10 @@ impl Ticket {
         let bytes = URL_SAFE_NO_PAD
             .decode(stanza.id.as_deref()?.strip_prefix(PREFIX)?)
             .ok()?;
-        let (signature, signed) = bytes.split_at_checked(SIGNATURE_BYTES)?;
+        let (signature, signed) = bytes.split_first_chunk::<SIGNATURE_BYTES>()?;
         let ticket = Self::decode(signed).ok()?;
-        let secret = &config.component(&ticket.component)?.secret;
-        secret.sign(signed).verify_truncated_left(signature).ok()?;
-        Some(ticket)
+        let signer = Signer::new(config.component(&ticket.component)?.secret().as_bytes());
+        signer.verifies(signed, signature).then_some(ticket)
     }
 }
 
@@ -97,7 +83,7 @@ pub(super) fn id(component: &Component, request: &Stanza, inner_id: Option<&str>
         inner_id: inner_id.map(str::to_owned),
     }
     .encode_to_vec();
-    let signature = component.secret.sign(&ticket).finalize().into_bytes();
+    let signature = Signer::new(component.secret().as_bytes()).sign(&ticket);
     PREFIX.to_owned() + &URL_SAFE_NO_PAD.encode([&signature[..SIGNATURE_BYTES], &ticket].concat())
 }
 

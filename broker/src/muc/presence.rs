@@ -2,8 +2,6 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hmac::{Hmac, KeyInit, Mac};
-use sha2::Sha256;
 
 use super::dispatch::Audience;
 use super::room::Room;
@@ -12,6 +10,7 @@ use super::rows::Occupant;
 use super::{Result, hats, retraction};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{FullJid, Jid};
+use heronry_xmpp::signer::Signer;
 use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xep::muc::{self, NS_OCCUPANT_ID, NS_USER, Role, Status};
 use heronry_xmpp::xep::{delay, stanza_ids};
@@ -194,7 +193,5 @@ pub(super) fn occupant_id(secret: &[u8], user: &str) -> Element {
 
 /// 144 bits that stand for `name` and do not reveal it.
 pub(super) fn pseudonym(secret: &[u8], name: &str) -> String {
-    let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
-    mac.update(name.as_bytes());
-    URL_SAFE_NO_PAD.encode(&mac.finalize().into_bytes()[..18])
+    URL_SAFE_NO_PAD.encode(&Signer::new(secret).sign(name.as_bytes())[..18])
 }

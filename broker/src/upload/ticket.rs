@@ -4,12 +4,11 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use hmac::{Hmac, KeyInit as _, Mac as _};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message;
-use sha2::Sha256;
 
 use heronry_xmpp::random::Random;
+use heronry_xmpp::signer::{SIGNATURE_BYTES, Signer};
 
 /// Everything but the unreserved characters of RFC 3986 §2.3.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -81,41 +80,30 @@ impl fmt::Display for FileId {
 }
 
 /// The key for tickets, shared by its clones. It signs and accepts nothing before [`Self::derive_from`].
-#[derive(Clone, Default)]
-pub struct SigningKey(Arc<OnceLock<Hmac<Sha256>>>);
+#[derive(Clone, Debug, Default)]
+pub struct SigningKey(Arc<OnceLock<Signer>>);
 
 impl SigningKey {
     /// Derives the key from the cluster's secret; later calls do nothing.
     pub fn derive_from(&self, secret: &[u8]) {
-        let keyed = |key: &[u8]| Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
-        let key = keyed(b"heronry upload ticket").chain_update(secret).finalize();
-        self.0.get_or_init(|| keyed(&key.into_bytes()));
+        self.0
+            .get_or_init(|| Signer::for_purpose("heronry upload ticket", secret));
     }
 
     /// The ticket and its signature, as text for a URL.
     pub(super) fn sign(&self, ticket: &Ticket) -> Option<String> {
         let mut bytes = ticket.encode_to_vec();
-        let signature = self.0.get()?.clone().chain_update(&bytes).finalize();
-        bytes.extend_from_slice(&signature.into_bytes());
+        bytes.extend(self.0.get()?.sign(&bytes));
         Some(URL_SAFE_NO_PAD.encode(bytes))
     }
 
     /// The ticket in `signed`, if this key has signed it.
     pub fn verify(&self, signed: &str) -> Option<Ticket> {
         let bytes = URL_SAFE_NO_PAD.decode(signed).ok()?;
-        let (ticket, signature) = bytes.split_last_chunk::<32>()?;
+        let (ticket, signature) = bytes.split_last_chunk::<SIGNATURE_BYTES>()?;
         self.0
             .get()?
-            .clone()
-            .chain_update(ticket)
-            .verify_slice(signature)
-            .ok()?;
-        Ticket::decode(ticket).ok()
-    }
-}
-
-impl fmt::Debug for SigningKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SigningKey")
+            .verifies(ticket, signature)
+            .then(|| Ticket::decode(ticket).ok())?
     }
 }

@@ -5,15 +5,13 @@ use std::net::{IpAddr, Ipv6Addr};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use heronry_client::{Password, jid::BareJid};
 use heronry_xmpp::sasl::{ITERATIONS_MIN, ScramHash, ScramKeys};
-use ring::{
-    aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
-    hmac,
-};
+use heronry_xmpp::signer::Signer;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use subtle::ConstantTimeEq as _;
 
 /// `gateway.secret`.
 #[derive(Clone, Debug)]
-pub struct Secret(hmac::Key);
+pub struct Secret(Signer);
 
 /// For whom a gateway opens a connection to an edge. It says so before TLS begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -32,7 +30,7 @@ impl Origin {
 impl Secret {
     /// From at least 16 bytes that cannot be guessed.
     pub fn new(secret: &[u8]) -> Self {
-        Self(hmac::Key::new(hmac::HMAC_SHA256, secret))
+        Self(Signer::new(secret))
     }
 
     /// Reads a preamble; `None` if its sender does not have the secret.
@@ -104,12 +102,8 @@ impl Secret {
     }
 
     fn derive(&self, purpose: &str, parts: &[&[u8]]) -> [u8; 32] {
-        let mut context = hmac::Context::with_key(&self.0);
-        for part in [b"heronry gateway", purpose.as_bytes()].iter().chain(parts) {
-            context.update(&(part.len() as u64).to_be_bytes());
-            context.update(part);
-        }
-        context.sign().as_ref().try_into().expect("SHA-256 has 32 bytes")
+        let head = [b"heronry gateway".as_slice(), purpose.as_bytes()];
+        self.0.sign_parts(head.iter().chain(parts).copied())
     }
 }
 

@@ -1,11 +1,11 @@
 //! Server dialback (XEP-0220): its elements, and its keys (XEP-0185).
 
-use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use crate::hex;
 use crate::jid::BareJid;
+use crate::signer::Signer;
 use crate::spec::Spec;
 use crate::stanza::{Condition, StanzaError};
 use crate::stream::StreamError;
@@ -51,7 +51,7 @@ pub enum Content {
 
 /// The secret from which all servers of a domain make their keys.
 #[derive(Clone)]
-pub struct Secret(Hmac<Sha256>);
+pub struct Secret(Signer);
 
 /// The stream feature, with support for dialback errors (§2.4.2).
 pub fn feature() -> Element {
@@ -150,16 +150,13 @@ impl Secret {
     /// A secret of these random bytes.
     pub fn new(secret: &[u8]) -> Self {
         let hashed = hex::encode(&Sha256::digest(secret));
-        Self(Hmac::new_from_slice(hashed.as_bytes()).expect("HMAC takes keys of every length"))
+        Self(Signer::new(hashed.as_bytes()))
     }
 
     /// The key of a stream from `originating` to `receiving` (XEP-0185 §2).
     pub fn key(&self, receiving: &BareJid, originating: &BareJid, stream_id: &str) -> Box<str> {
-        let mac = self
-            .0
-            .clone()
-            .chain_update(format!("{receiving} {originating} {stream_id}"));
-        hex::encode(&mac.finalize().into_bytes()).into()
+        let signed = format!("{receiving} {originating} {stream_id}");
+        hex::encode(&self.0.sign(signed.as_bytes())).into()
     }
 
     /// Whether a `<db:verify/>` request has a key of this secret. Compares in constant time.
