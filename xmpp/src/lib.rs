@@ -7,9 +7,10 @@
 //! - [`sasl`], [`stream`]: authentication and the negotiation of streams, both sides;
 //! - [`xep`]: the elements of extensions, read and written, a folder for each;
 //! - [`typed`]: names as phones type them;
-//! - [`hex`], [`signer`]: small mechanisms that devices, gateways and servers share;
+//! - [`backoff`], [`hex`], [`signer`]: small mechanisms that devices, gateways and servers share;
 //! - [`spec`]: which documents are followed.
 
+pub mod backoff;
 pub mod hex;
 pub mod jid;
 pub mod random;

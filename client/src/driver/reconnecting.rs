@@ -3,6 +3,7 @@
 use std::{sync::PoisonError, time::Duration};
 
 use heronry_xmpp::{
+    backoff::{Backoff, jittered},
     stream::{StreamCondition, StreamError},
     xep::sm::{Counter, Resume},
 };
@@ -65,8 +66,9 @@ impl Driver {
         mut after: Option<Duration>,
     ) -> Option<Result<(Connection, Resumption), ConnectError>> {
         let closing = self.shared.closing.clone();
-        let mut wait = first.min(max);
+        let mut backoff = Backoff::new(first.min(max), max);
         loop {
+            let wait = backoff.next_delay();
             // A server that says when knows better, and does not say the same to all.
             let pause = after.unwrap_or_else(|| shortened(wait));
             closing.run_until_cancelled(sleep(pause)).await?;
@@ -77,7 +79,6 @@ impl Driver {
                 }
                 done => return Some(done),
             }
-            wait = (wait * 2).min(max);
         }
     }
 
@@ -186,7 +187,7 @@ fn shortened(wait: Duration) -> Duration {
     let mut random = [0; 4];
     // Without randomness a fleet returns as one, which is still better than not at all.
     let _ = getrandom::fill(&mut random);
-    wait.mul_f64(1.0 - 0.5 * f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX))
+    jittered(wait, f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX))
 }
 
 #[cfg(test)]

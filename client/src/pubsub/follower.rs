@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use heronry_xmpp::{stanza::Condition, xml::Element};
+use heronry_xmpp::{backoff::Backoff, stanza::Condition, xml::Element};
 use tokio::{sync::mpsc, time::sleep};
 use tracing::debug;
 
@@ -16,8 +16,7 @@ use super::{
 use crate::RequestError;
 
 /// Waits between attempts to ask for what was missed.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 pub(super) struct Follower {
     node: Node,
@@ -253,7 +252,7 @@ impl Follower {
 
     /// A new session may have another address, and a subscription may have ended meanwhile. To subscribe twice is to do it once.
     async fn subscribe_again(&self) -> Result<(), Over> {
-        let mut patience = Patience(RETRY_FIRST);
+        let mut patience = Patience(RETRY);
         let refused = loop {
             let answer = self.node.subscribe(&self.options).await;
             if patience.asks_again(&answer).await {
@@ -312,7 +311,7 @@ impl Follower {
 
 /// Asks for what was missed until there is an answer that does not pass by itself.
 async fn missed_patiently(node: &Node, since: &Element) -> Result<Option<Recovered>, RequestError> {
-    let mut patience = Patience(RETRY_FIRST);
+    let mut patience = Patience(RETRY);
     loop {
         let answer = node.missed(since.clone()).await;
         if !patience.asks_again(&answer).await {
@@ -321,16 +320,15 @@ async fn missed_patiently(node: &Node, since: &Element) -> Result<Option<Recover
     }
 }
 
-/// The next wait between attempts.
-struct Patience(Duration);
+/// The waits between attempts.
+struct Patience(Backoff);
 
 impl Patience {
     /// Waits, if this answer may be another one after that.
     async fn asks_again<T>(&mut self, answer: &Result<T, RequestError>) -> bool {
         let passes = answer.as_ref().is_err_and(RequestError::is_transient);
         if passes {
-            sleep(self.0).await;
-            self.0 = (self.0 * 2).min(RETRY_MAX);
+            sleep(self.0.next_delay()).await;
         }
         passes
     }

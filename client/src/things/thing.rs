@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use heronry_xmpp::{
+    backoff::{Backoff, jittered},
     jid::Jid,
     stanza::StanzaError,
     xep::{
@@ -213,7 +214,10 @@ impl Thing {
             return Err(ThingError::Tags(Box::new(error)));
         }
         let service = super::service_of(&self.options)?;
-        let mut backoff = Backoff(self.options.reconnect);
+        let mut retries = Retries(match self.options.reconnect {
+            Reconnect::Automatic { first, max } => Some(Backoff::new(first, max)),
+            Reconnect::OnDemand => None,
+        });
         let (client, events) = loop {
             let connected = match self.registration.clone() {
                 Some(registration) => Client::connect_or_register(self.options.clone(), &registration)
@@ -223,13 +227,13 @@ impl Thing {
             };
             match connected {
                 Ok(connected) => break connected,
-                Err(error) => backoff.wait_after(error).await?,
+                Err(error) => retries.wait_after(error).await?,
             }
         };
         let (requests, label) = (client.requests(), self.tags.to_uri(None));
         let access = Access::new(client.clone(), service);
         while let Err(error) = Worker::new(&mut self, &access).register().await {
-            backoff.wait_after(error.into()).await?;
+            retries.wait_after(error.into()).await?;
         }
         let (jobs, queue) = mpsc::channel(self.options.limits.events_max.max(1));
         let mut followers = JoinSet::new();
@@ -284,10 +288,10 @@ impl RunningThing {
     }
 }
 
-/// The waits between attempts to start.
-struct Backoff(Reconnect);
+/// The waits between attempts to start; `None` if there is only one attempt.
+struct Retries(Option<Backoff>);
 
-impl Backoff {
+impl Retries {
     /// Waits after a transient error, and returns any other.
     async fn wait_after(&mut self, error: ThingError) -> Result<(), ThingError> {
         let (is_transient, advised) = match &error {
@@ -298,14 +302,14 @@ impl Backoff {
             ThingError::Registry(error) => (error.is_transient(), None),
             ThingError::Tags(_) | ThingError::Replaced => (false, None),
         };
-        let (true, Reconnect::Automatic { first, max }) = (is_transient, &mut self.0) else {
+        let (true, Some(backoff)) = (is_transient, &mut self.0) else {
             return Err(error);
         };
         warn!(%error, "the thing cannot start yet");
         let mut jitter = [0];
         random(&mut jitter);
-        sleep(advised.unwrap_or_else(|| first.mul_f64(0.5 + f64::from(jitter[0]) / 512.0))).await;
-        *first = first.saturating_mul(2).min(*max);
+        let delay = backoff.next_delay();
+        sleep(advised.unwrap_or_else(|| jittered(delay, 1.0 - f64::from(jitter[0]) / 256.0))).await;
         Ok(())
     }
 }

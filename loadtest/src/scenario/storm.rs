@@ -18,6 +18,7 @@ use heronry_client::{
     connection::OpenSession,
     jid::{BareJid, FullJid},
 };
+use heronry_xmpp::backoff::{Backoff, jittered};
 use serde::Serialize;
 use tokio::{
     task::JoinSet,
@@ -226,7 +227,7 @@ impl Crew {
     /// Comes until it is let in, as the SDK does.
     async fn enter(&self, number: usize, earlier: Option<(FullJid, Box<str>)>) -> anyhow::Result<Entered> {
         let options = self.options(number)?;
-        let (mut wait, mut was_put_off) = (FIRST_WAIT, false);
+        let (mut backoff, mut was_put_off) = (Backoff::new(FIRST_WAIT, LONGEST_WAIT), false);
         loop {
             let began = Instant::now();
             let attempt = match earlier.clone() {
@@ -260,8 +261,7 @@ impl Crew {
             }
             self.tally.failed(&error);
             // Up to half of it less, and not the same for all.
-            sleep(wait.mul_f64(1.0 - fraction(number) / 2.0)).await;
-            wait = (wait * 2).min(LONGEST_WAIT);
+            sleep(jittered(backoff.next_delay(), fraction(number))).await;
         }
     }
 

@@ -4,6 +4,7 @@
 //! messages that come meanwhile share the next. It is from the domain, and its random id names only the shard: the push service learns no address.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::reason::Reason;
 use super::rows::{PendingRow, RegistrationRow};
@@ -11,6 +12,7 @@ use crate::link::{Durable, ShardId};
 use crate::shard::{Event, Io, Output, Shard, Transaction};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Value, Write};
+use heronry_xmpp::backoff::Backoff;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random;
 use heronry_xmpp::stanza::{Condition, ErrorType, IqType, Kind, Stanza, StanzaError};
@@ -173,12 +175,7 @@ impl Shard {
             (pending.account, pending.count) = (account.as_str().to_owned(), registration.count);
         }
         count(if pending.attempts == 0 { "sent" } else { "repeated" }, io);
-        let wait = self
-            .config
-            .limits
-            .push
-            .retry_after
-            .saturating_mul(2u32.saturating_pow(pending.attempts));
+        let wait = Backoff::new(self.config.limits.push.retry_after, Duration::MAX).delay_after(pending.attempts);
         pending.deadline = io
             .now
             .0

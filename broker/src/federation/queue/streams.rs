@@ -7,6 +7,7 @@ use crate::federation::{Failure, Report, Step, StreamEvent, StreamInfo};
 use crate::link::{Conn, EdgeId, ToEdge};
 use crate::shard::{Io, Output, Shard};
 use heronry_rows::Timestamp;
+use heronry_xmpp::backoff::{Backoff, jittered};
 
 /// The pause after the first failed attempt; it doubles with each further one.
 const RETRY_FIRST: Duration = Duration::from_millis(250);
@@ -73,10 +74,8 @@ impl Queue {
         }
         let mut jitter = [0];
         io.random.fill(&mut jitter);
-        let pause = RETRY_FIRST
-            .saturating_mul(2_u32.saturating_pow(self.attempts))
-            .min(longest);
-        self.dial_at = io.elapsed + pause - pause / 512 * u32::from(jitter[0]);
+        let pause = Backoff::new(RETRY_FIRST, longest).delay_after(self.attempts);
+        self.dial_at = io.elapsed + jittered(pause, f64::from(jitter[0]) / 256.0);
         // An attempt that did not leave the cluster has cost the remote server nothing.
         if failure.as_ref().is_none_or(|failure| failure.step >= Step::Dns) {
             self.attempts = self.attempts.saturating_add(1);
