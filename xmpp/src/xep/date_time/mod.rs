@@ -1,6 +1,11 @@
 //! XEP-0082: date and time as XMPP writes them.
 
+use chrono::{Datelike as _, NaiveDate};
+
 use crate::spec::Spec;
+
+/// Days in 400 years, after which the calendar repeats itself.
+const ERA_DAYS: u64 = 146_097;
 
 /// The document.
 pub static SPEC: Spec = Spec {
@@ -29,17 +34,10 @@ pub fn date_time_micros(at: u64) -> String {
     format!("{}.{:06}Z", date_time(at).trim_end_matches('Z'), at % 1_000_000)
 }
 
-/// The civil date of a day counted from 1970-01-01 (H. Hinnant's `civil_from_days`, for days that are not negative).
-fn civil(days: u64) -> (u64, u64, u64) {
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (year_of_era + era * 400 + u64::from(month <= 2), month, day)
+/// Year, month and day of a day counted from 1970-01-01. Eras are apart, as chrono ends at the year 262142.
+fn civil(days: u64) -> (u64, u32, u32) {
+    let date = NaiveDate::from_epoch_days((days % ERA_DAYS) as i32).expect("the years 1970 to 2369 exist");
+    (days / ERA_DAYS * 400 + date.year() as u64, date.month(), date.day())
 }
 
 /// Reads a DateTime (XEP-0082 §3.2), with any offset and fraction of a second, as microseconds since the Unix epoch; years from 1970 to 9999.
@@ -47,24 +45,10 @@ pub fn parse_date_time(text: &str) -> Option<u64> {
     let (date, time) = text.split_once('T')?;
     let mut date = date.split('-').map(digits);
     let (year, month, day) = (date.next()??, date.next()??, date.next()??);
-    let month_days = [
-        31,
-        28 + u64::from(is_leap(year)),
-        31,
-        30,
-        31,
-        30,
-        31,
-        31,
-        30,
-        31,
-        30,
-        31,
-    ];
-    let days = *month_days.get(usize::try_from(month.checked_sub(1)?).ok()?)?;
-    if date.next().is_some() || !(1970..=9999).contains(&year) || !(1..=days).contains(&day) {
+    if date.next().is_some() || !(1970..=9999).contains(&year) {
         return None;
     }
+    let days = NaiveDate::from_ymd_opt(year as i32, month.try_into().ok()?, day.try_into().ok()?)?.to_epoch_days();
     let at = time.find(['Z', '+', '-'])?;
     let (time, zone) = time.split_at_checked(at)?;
     let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
@@ -73,7 +57,7 @@ pub fn parse_date_time(text: &str) -> Option<u64> {
     if clock.next().is_some() || hour > 23 || minute > 59 || second > 60 {
         return None;
     }
-    let seconds = days_before(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
+    let seconds = u64::try_from(days).ok()? * 86_400 + hour * 3600 + minute * 60 + second;
     let utc = i64::try_from(seconds).ok()? - offset(zone)?;
     Some(u64::try_from(utc).ok()? * 1_000_000 + micros(fraction)?)
 }
@@ -105,20 +89,6 @@ fn digits(text: &str) -> Option<u64> {
     are.then(|| text.parse().ok()).flatten()
 }
 
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-/// Days from 1970-01-01 (H. Hinnant's `days_from_civil`, for days that are not negative).
-fn days_before(year: u64, month: u64, day: u64) -> u64 {
-    let year = year - u64::from(month <= 2);
-    let shifted = (month + 9) % 12;
-    let year_of_era = year % 400;
-    let day_of_year = (153 * shifted + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    year / 400 * 146_097 + day_of_era - 719_468
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,6 +101,8 @@ mod tests {
             (1_031_669_011, "2002-09-10T14:43:31Z"),
             (4_107_542_399, "2100-02-28T23:59:59Z"),
             (4_107_542_400, "2100-03-01T00:00:00Z"),
+            (253_402_300_799, "9999-12-31T23:59:59Z"),
+            (u64::MAX / 1_000_000, "586524-01-19T08:01:49Z"),
         ] {
             assert_eq!(date_time(seconds * 1_000_000), text);
         }
