@@ -18,27 +18,22 @@
 //! - [`link`]: messages between edges and shards; [`feature`]: what an extension may see and cause;
 //! - `testkit` (a feature): a whole cluster in one thread under virtual time.
 
-pub mod account;
-pub mod archive;
-pub mod component;
+mod config;
 pub mod edge;
+mod engine;
 pub mod extensions;
 pub mod feature;
 pub mod federation;
-mod foreign;
 mod lazy_box;
 pub mod levels;
 pub mod link;
-pub mod mqtt;
-pub mod muc;
-pub mod pubsub;
 pub mod rows;
 mod services;
-mod session;
 pub mod shard;
 pub mod sizes;
 pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
-pub mod things;
-pub mod upload;
+
+pub use engine::{account, component};
+pub use services::*;

@@ -72,7 +72,7 @@ impl Idle for Pending {
 #[cfg(test)]
 mod tests {
     use crate::edge::bound::Bound;
-    use crate::session::{Repeats, Session};
+    use crate::engine::session::{Repeats, Session};
 
     #[test]
     fn the_records_of_an_idle_session_are_small() {

@@ -6,9 +6,9 @@ use super::{Audience, Consequence, Said};
 use crate::account::commands::Gather;
 use crate::account::roster::reading::RosterReading;
 use crate::account::roster::row::state_of;
+use crate::engine::{Act, Audit, Config};
 use crate::pubsub::RosterRelation;
 use crate::rows::EvaluationRows;
-use crate::shard::{Act, Audit, Config};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random::Random;
@@ -132,7 +132,7 @@ impl Context<'_> {
     }
 
     /// Counts acknowledged messages that the account has lost.
-    pub(crate) fn count_loss(&mut self, loss: crate::shard::Loss, messages: u64) {
+    pub(crate) fn count_loss(&mut self, loss: crate::engine::Loss, messages: u64) {
         self.consequences.push(Consequence::Lost(loss, messages));
     }
 

@@ -10,7 +10,7 @@ mod context;
 pub use consequence::{Audience, Consequence, Said};
 pub use context::Context;
 
-use crate::shard::Config;
+use crate::engine::Config;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;

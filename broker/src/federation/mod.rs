@@ -6,7 +6,7 @@
 //! - [`Report`]: what streams tell queues.
 
 mod policy;
-pub(crate) mod queue;
+
 mod report;
 pub mod stream;
 
@@ -15,9 +15,9 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xep::{bidi, dialback};
 
+pub use crate::engine::federation::{PairStatus, QueueLimits};
 pub use crate::levels::FEDERATION as FEATURE_LEVEL;
 pub use policy::{DomainPattern, Policy, Proof, Trust};
-pub use queue::{PairStatus, QueueLimits};
 pub use report::{Failure, Report, Step, StreamEvent, StreamInfo};
 
 static HAPPY_EYEBALLS: Spec = Spec {
@@ -39,7 +39,7 @@ pub struct Pair {
 
 impl Pair {
     /// The pair of an outgoing stanza; `None` when it lacks an address.
-    fn of_outgoing(stanza: &Stanza) -> Option<Self> {
+    pub(crate) fn of_outgoing(stanza: &Stanza) -> Option<Self> {
         Some(Self {
             remote: stanza.to.as_ref()?.to_bare().to_domain(),
             local: stanza.from.as_ref()?.to_bare().to_domain(),

@@ -15,11 +15,11 @@ use super::outgoing::{Outgoing, Progress};
 use super::pending::{Pending, UnacceptedFrame};
 use super::silence::Silence;
 use super::{Config, EdgeLimits, End, Io, Output};
+use crate::engine::session::{GIVEN_MAX, Repeats};
 use crate::lazy_box::LazyBox;
 use crate::link::{
     Addressee, Attachment, Binding, Conn, Delivery, Finding, Origin, SessionFlags, SessionId, ShardId, ToEdge, ToShard,
 };
-use crate::session::{GIVEN_MAX, Repeats};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::sasl::{self, PasswordJob};
 use heronry_xmpp::stanza::{Condition, Kind, Parsed, PresenceType, Stanza};

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::Io;
+use crate::engine::session::Repeats;
 use crate::link::Delivery;
-use crate::session::Repeats;
 use heronry_xmpp::xep::sm::{Counter, HandledCountTooHigh, Nonza};
 
 /// The deliveries of a stream. The queue's window bounds them.

@@ -9,8 +9,8 @@ use prost::Message;
 use crate::account::management::{AccountRow, key as account_row_key};
 use crate::account::roster::row::contact_key;
 use crate::account::stored::{StoredCountRow, StoredRow, stored_count_key, stored_key};
+use crate::engine::session::{Item, QueueRow, queue_key, session_key};
 use crate::link::{Conn, EdgeId, Origin, SessionId, ShardId, ToEdge, ToShard};
-use crate::session::{Item, QueueRow, queue_key, session_key};
 use crate::shard::{
     Account, Administer, Administered, Config, Io, Output, Phase, Restore, RestorePlace, Shard, ShardMap, UnknownRow,
     place_of,

@@ -1,0 +1,113 @@
+//! XEP-0079: what the rules of a message make of it, in its recipient's account.
+
+use std::sync::Arc;
+
+use crate::account::amp::{self, Action, Fate, Moment, Rules};
+use crate::account::delivery::Disposition;
+use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+
+impl Shard {
+    /// What its sender is told when a message goes no further because of its rules; `None`: it goes on.
+    ///
+    /// Whom a notification is for gets it once, or once more when a leader dies between that and the message.
+    pub(crate) fn ruled(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &Jid,
+        stanza: &Stanza,
+        disposition: &Disposition<SessionIndex>,
+        io: &mut Io<'_>,
+    ) -> Option<Vec<Arc<Stanza>>> {
+        let rules = Rules::of(stanza)?;
+        if !self.is_seen_by(&to.to_bare(), stanza.from.as_ref(), io)
+            && let Some(refusal) = amp::refusal_to_strangers(stanza, &rules)
+        {
+            return Some(vec![Arc::new(refusal)]);
+        }
+        let fate = match disposition {
+            Disposition::Deliver(places) => Fate::Direct {
+                exact: places.iter().any(|place| self.is_at(*place, to)),
+            },
+            Disposition::Store => Fate::Stored,
+            Disposition::Bounce(_) | Disposition::Ignore => Fate::Nowhere,
+        };
+        let rule = rules.met(moment(fate, to, io))?;
+        let reply = amp::reply(stanza, rule).map(Arc::new);
+        if rule.action != Action::Notify {
+            return Some(reply.into_iter().collect());
+        }
+        self.say(transaction, reply, io);
+        None
+    }
+
+    /// A stanza that is for nobody here. The rules of a message may have it that its sender hears something else than the error.
+    pub(crate) fn goes_nowhere(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        stanza: &Stanza,
+        error: &StanzaError,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place).map(|session| session.id) else {
+            return;
+        };
+        let rules = Rules::of(stanza);
+        let rule = rules
+            .as_ref()
+            .zip(stanza.to.as_ref())
+            .and_then(|(rules, to)| rules.met(moment(Fate::Nowhere, to, io)));
+        let mut replies: Vec<Stanza> = rule.and_then(|rule| amp::reply(stanza, rule)).into_iter().collect();
+        if rule.is_none_or(|rule| rule.action == Action::Notify) {
+            replies.extend(stanza.error(error));
+        }
+        self.answered(session, frame, replies.into_iter().map(Arc::new).collect(), io);
+    }
+
+    fn is_at(&self, place: SessionIndex, to: &Jid) -> bool {
+        let session = self.sessions.get(place);
+        session.is_some_and(|session| session.full.as_str() == to.as_str())
+    }
+
+    /// A message that a resource was to get, and did not, is about to be stored. Says whether its rules are against that.
+    pub(crate) fn may_not_be_stored(
+        &mut self,
+        transaction: &mut Transaction,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let (Some(rules), Some(to)) = (Rules::of(stanza), stanza.to.as_ref()) else {
+            return false;
+        };
+        let rule = rules.met(moment(Fate::Stored, to, io));
+        rule.is_some_and(|rule| {
+            self.say(transaction, amp::reply(stanza, rule).map(Arc::new), io);
+            rule.action != Action::Notify
+        })
+    }
+
+    /// A message has waited and is about to be delivered. Says whether nobody wants it any more.
+    pub(crate) fn comes_too_late(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+        let Some(rules) = Rules::of(stanza) else { return false };
+        rules.expired(io.now).is_some_and(|rule| {
+            self.say(transaction, amp::reply(stanza, rule).map(Arc::new), io);
+            rule.action != Action::Notify
+        })
+    }
+
+    fn say(&mut self, transaction: &mut Transaction, reply: Option<Arc<Stanza>>, io: &mut Io<'_>) {
+        if let Some(reply) = reply {
+            self.durably(transaction, reply, io);
+        }
+    }
+}
+
+fn moment(fate: Fate, to: &Jid, io: &Io<'_>) -> Moment {
+    Moment {
+        fate,
+        to_resource: to.resource().is_some(),
+        now: io.now,
+    }
+}

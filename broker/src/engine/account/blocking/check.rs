@@ -1,0 +1,61 @@
+//! Block list checks. Whether an account wants to hear of somebody (XEP-0191): nearly always yes, and then without
+//! reading a row.
+
+use crate::account::{avatars, blocking};
+use crate::engine::{Io, SessionIndex, Shard};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::Stanza;
+
+impl Shard {
+    /// Whether `account` blocks `other`, or the whole service does (XEP-0133 §4.11).
+    pub(crate) fn blocks(&self, account: &BareJid, other: &Jid, io: &Io<'_>) -> bool {
+        if self.config.is_barred(other) {
+            return true;
+        }
+        self.blocks_anybody(account, io) && {
+            let matched = blocking::matches(&self.overlay.over(io.rows), account, other);
+            matched.unwrap_or_else(|error| {
+                tracing::error!(%error, "a block list cannot be read");
+                true
+            })
+        }
+    }
+
+    /// XEP-0191 §3.3: whether a message that has waited is of somebody whom the account has blocked since.
+    pub(crate) fn is_of_blocked(&self, account: &BareJid, stanza: &Stanza, io: &Io<'_>) -> bool {
+        let from = stanza.from.as_ref().filter(|_| stanza.kind.is_message());
+        from.is_some_and(|from| self.blocks(account, from, io))
+    }
+
+    /// A term begins: which of the sessions' accounts block anybody, and what else they use.
+    pub(crate) fn read_blocks(&mut self, io: &Io<'_>) {
+        let accounts: Vec<(SessionIndex, BareJid)> = self
+            .sessions
+            .iter()
+            .map(|(place, session)| (place, session.full.bare()))
+            .collect();
+        for (place, account) in accounts {
+            let row = self.account(&account, io).ok().flatten().unwrap_or_default();
+            let uses = self.stored_uses(&account, io).unwrap_or_default();
+            if let Some(session) = self.sessions.get_mut(place) {
+                session.blocks = row.blocks;
+                session.uses = uses;
+                // The edge has attached the presence as the device wrote it.
+                if let Some(hash) = &row.avatar {
+                    session.presence = session
+                        .presence
+                        .take()
+                        .map(|presence| avatars::with_hash(presence, hash));
+                }
+            }
+        }
+    }
+
+    fn blocks_anybody(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        let session = self.sessions.of_account(account.as_str()).first();
+        match session.and_then(|place| self.sessions.get(*place)) {
+            Some(session) => session.blocks,
+            None => self.account_blocks(account, io),
+        }
+    }
+}

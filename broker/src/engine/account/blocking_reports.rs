@@ -1,0 +1,118 @@
+//! XEP-0377: Blocking Command Reports. Whoever blocks an address may say why.
+//!
+//! A report changes nothing about the block. It becomes a line of the audit log, with who reports whom for which reason, and is counted. Its
+//! text and the messages that it names are not kept, and it is passed on only to the domain of the reported address, with `<report-origin/>` (§5).
+
+use crate::engine::foreign::domain_of;
+use crate::engine::{Act, Audit, Config};
+use crate::feature::Context;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{MessageType, Stanza};
+use heronry_xmpp::xep::blocking;
+use heronry_xmpp::xml::Element;
+
+/// The namespace of XEP-0377.
+pub const NS: &str = "urn:xmpp:reporting:1";
+
+/// The namespace of the element that names the reported address in a forwarded report (XEP-0268).
+const NS_JID: &str = "urn:xmpp:jid:0";
+
+/// Bytes of the reports that one command has forwarded. Beyond: the others are only logged.
+const FORWARDED_BYTES_MAX: usize = 64 << 10;
+
+/// Its line among the extensions.
+pub static SPEC: heronry_xmpp::spec::Spec = heronry_xmpp::spec::Spec {
+    document: "XEP-0377",
+    title: "Blocking Command Reports",
+    version: "0.4.1",
+    host_features: &[NS],
+    account_features: &[],
+};
+
+/// Who is reported by a command of XEP-0191, and what for (§4). An item without a report, or with one whose reason is not known, has
+/// none: it is blocked all the same (§6).
+pub(crate) fn reports(command: &Element) -> impl Iterator<Item = (Jid, Act)> {
+    let items = command.children().filter(|item| item.is("item", blocking::NS));
+    items.filter_map(|item| Some((Jid::parse(item.attr("jid")?).ok()?, act(item.child("report", NS)?)?)))
+}
+
+fn act(report: &Element) -> Option<Act> {
+    match report.attr("reason")? {
+        "urn:xmpp:reporting:spam" => Some(Act::ReportSpam),
+        "urn:xmpp:reporting:abuse" => Some(Act::ReportAbuse),
+        _ => None,
+    }
+}
+
+/// Sends the reports that ask for it to the foreign domain that they are about (§5). They come from the host, and do not name the account.
+pub(crate) fn forward(context: &mut Context<'_>, command: &Element) {
+    let mut bytes = 0;
+    for item in command.children() {
+        if let Some(report) = item
+            .child("report", NS)
+            .filter(|report| report.child("report-origin", NS).is_some())
+            && let Some(about) = item.attr("jid").and_then(|jid| Jid::parse(jid).ok())
+            && context.config.reaches(&about)
+        {
+            let forwarded = Element::new("report", NS)
+                .with_attr("reason", report.attr("reason").unwrap_or_default())
+                .with_child(Element::new("jid", NS_JID).with_text(about.as_str()))
+                .with_children(report.child("text", NS).cloned());
+            let message = Stanza::message(MessageType::Normal, [&forwarded]);
+            bytes += message.size();
+            if bytes > FORWARDED_BYTES_MAX {
+                return;
+            }
+            context.send(
+                message
+                    .with_from(context.account.to_domain())
+                    .with_to(domain_of(&about)),
+            );
+        }
+    }
+}
+
+/// The line of the audit log for a message in which a foreign domain reports an address of this broker.
+pub(crate) fn received(config: &Config, message: &Stanza) -> Option<Audit> {
+    if !message.kind.is_message() || message.kind.is_error() {
+        return None;
+    }
+    let root = message.root_element().ok()?;
+    let report = root.child("report", NS)?;
+    let about = Jid::parse(report.child("jid", NS_JID)?.text().trim())
+        .ok()
+        .filter(|about| !config.is_remote(about))?;
+    Some(Audit {
+        actor: message.from.clone()?,
+        act: act(report)?,
+        subject: about.as_str().into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use heronry_xmpp::xml::Limits;
+
+    #[test]
+    fn of_several_that_are_blocked_each_has_its_own_report() {
+        let report =
+            |reason: &str| format!("<report xmlns='{NS}' reason='urn:xmpp:reporting:{reason}'><text>!</text></report>");
+        let command = format!(
+            "<block xmlns='urn:xmpp:blocking'><item jid='a@b'>{}</item><item jid='c@b'>{}</item><item jid='d@b'/>\
+             <item jid='e@b'>{}</item><item jid='f@b'><report xmlns='{NS}'/></item></block>",
+            report("spam"),
+            report("abuse"),
+            report("taste")
+        );
+        let command = Element::parse(command, &Limits::after_auth()).expect("well-formed");
+        let reported: Vec<(String, Act)> = reports(&command).map(|(jid, act)| (jid.to_string(), act)).collect();
+        assert_eq!(
+            reported,
+            [
+                ("a@b".to_owned(), Act::ReportSpam),
+                ("c@b".to_owned(), Act::ReportAbuse)
+            ]
+        );
+    }
+}

@@ -1,0 +1,97 @@
+//! XEP-0280: copies of messages for the account's other resources.
+
+use std::sync::Arc;
+
+use crate::account::delivery::Disposition;
+use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::feature::Audience;
+use crate::link::{Forward, Origin};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{Kind, Stanza};
+use heronry_xmpp::xep::carbons::{self, Direction};
+
+impl Shard {
+    /// §6: what a resource sends, for the others.
+    pub(crate) fn carbons_of_sent(
+        &mut self,
+        transaction: &mut Transaction,
+        sender: SessionIndex,
+        frame: u64,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let (Some(session), Kind::Message(kind)) = (self.sessions.get(sender), stanza.kind) else {
+            return;
+        };
+        if self.sessions.of_account(session.full.bare_str()).len() < 2 {
+            return;
+        }
+        let (account, session) = (session.full.bare(), session.id);
+        let mut but = vec![sender];
+        // Of what is for the account itself, some have the original.
+        let own = stanza.to.as_ref().filter(|to| to.bare_str() == account.as_str());
+        if let Some(Disposition::Deliver(places)) = own.map(|to| self.dispose(kind, to, &account, io)) {
+            but.extend(places);
+        }
+        self.copy(
+            transaction,
+            &account,
+            &but,
+            Direction::Sent,
+            Origin::Frame { session, frame },
+            stanza,
+            io,
+        );
+    }
+
+    /// §7: what the resources at `places` receive, for the others.
+    pub(crate) fn carbons_of_received(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        places: &[SessionIndex],
+        forward: &Forward,
+        io: &mut Io<'_>,
+    ) {
+        let Forward {
+            session, frame, stanza, ..
+        } = forward;
+        // Of what another resource has said to its own account, copies have been made when it said it.
+        let own = stanza
+            .from
+            .as_ref()
+            .is_some_and(|from| from.bare_str() == account.as_str());
+        if !own && self.sessions.of_account(account.as_str()).len() > places.len() {
+            let origin = Origin::Frame {
+                session: *session,
+                frame: *frame,
+            };
+            self.copy(transaction, account, places, Direction::Received, origin, stanza, io);
+        }
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "of what, for whom, and as what it is known")]
+    fn copy(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        but: &[SessionIndex],
+        direction: Direction,
+        origin: Origin,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let places = self.audience(account, Audience::Carbons);
+        let others: Vec<SessionIndex> = places.into_iter().filter(|place| !but.contains(place)).collect();
+        if others.is_empty() || !carbons::is_eligible(stanza, direction) {
+            return;
+        }
+        for place in others {
+            let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+                continue;
+            };
+            let copy = carbons::wrap(stanza, direction, account, &full);
+            self.enqueue(transaction, place, origin, Arc::new(copy), None, io);
+        }
+    }
+}

@@ -1,0 +1,570 @@
+//! Commands of administrators (XEP-0133): the shard of who asks gives an order to the shards that it concerns, and makes one answer of theirs.
+//!
+//! A part that changes something is noted with its answer, which a repeat gets. If a failover has lost the note, the part is done again: what is
+//! done already stays as it is and counts as done.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use prost::Message;
+
+use crate::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::account::commands::administration::{Notice, Order, Outcome, Task, Users};
+use crate::account::commands::{self, Gather};
+use crate::account::management::{Account, AccountListing, Administer, Administered};
+use crate::account::notices::headline;
+use crate::account::roster::long::RosterListing;
+use crate::account::roster::row::{RosterRow, roster_key};
+use crate::engine::endings::Ending;
+use crate::engine::scans::Subject;
+use crate::engine::session::Receipt;
+use crate::engine::{Act, Audit, Effect, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::link::{Forward, Origin, SessionId, ShardId};
+use crate::mqtt::Cause;
+use heronry_rows::Rows;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{Condition, IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::stream::StreamError;
+use heronry_xmpp::xep::commands::{Status, answer};
+use heronry_xmpp::xep::date_time::date_time;
+
+/// Commands that wait for other shards. Beyond: `resource-constraint`.
+const GATHERINGS_MAX: usize = 64;
+
+/// Announcements under way. Beyond: the next fails.
+const ANNOUNCEMENTS_MAX: usize = 4;
+
+/// Sessions that hear of an announcement in one tick.
+const ANNOUNCED: usize = 2048;
+
+/// What is under way.
+#[derive(Debug, Default)]
+pub(crate) struct Commands {
+    gatherings: HashMap<(SessionId, u64), Gathering>,
+    announcements: VecDeque<Announcement>,
+}
+
+/// What is being said to everybody who is available.
+#[derive(Debug)]
+struct Announcement {
+    message: Stanza,
+    /// Of a message of the day: since when it is there. Otherwise 0.
+    since: u64,
+    /// The sessions that have not heard it.
+    left: Vec<SessionId>,
+}
+
+/// What a shard makes of an order.
+enum Part {
+    /// It has done its part.
+    Done(Outcome),
+    /// The answer is in many rows.
+    ToRead(Subject),
+    /// These accounts have many MQTT clients, which end first.
+    AfterClients(Vec<Jid>, Cause),
+}
+
+/// Answers of shards.
+#[derive(Debug)]
+struct Gathering {
+    asked: Gather,
+    request: Arc<Stanza>,
+    /// How many shards have not answered.
+    left: usize,
+    parts: Vec<Outcome>,
+    /// Why a shard has done nothing (XEP-0133 §5).
+    conflict: Option<StanzaError>,
+}
+
+impl Commands {
+    /// Whether the command in this frame waits for shards.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.gatherings.contains_key(&(session, frame))
+    }
+}
+
+impl Shard {
+    /// Gives an order to the shards that it concerns.
+    pub(crate) fn order(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        asked: Gather,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let mut shards: Vec<ShardId> = match asked.order.subjects.is_empty() {
+            true => (0..self.config.map.shards()).map(ShardId).collect(),
+            false => asked
+                .order
+                .subjects
+                .iter()
+                .map(|jid| self.config.shard_of(jid.bare_str()))
+                .collect(),
+        };
+        shards.sort_unstable();
+        shards.dedup();
+        let is_full = self.commands.gatherings.len() >= GATHERINGS_MAX
+            || self.peers.forwards() + shards.len() > self.config.limits.forwards_max;
+        if is_full {
+            io.count_refusal(RefusalReason::CommandsFull);
+            return self.bounce(place, frame, request, StanzaError::resource_constraint(), io);
+        }
+        // To the domain: that is for no account, and the shards know what it is.
+        let Ok(domain) = BareJid::new(None, account.domain()) else {
+            return;
+        };
+        let forward = Forward {
+            session: id,
+            frame,
+            settled,
+            repeat,
+            stanza: Arc::new(request.clone().with_to(domain)),
+            query: None,
+        };
+        let gathering = Gathering {
+            asked,
+            request: Arc::new(request.clone()),
+            left: shards.len(),
+            parts: Vec::new(),
+            conflict: None,
+        };
+        // First: this shard's own answer comes at once.
+        self.commands.gatherings.insert((id, frame), gathering);
+        let mut transaction = Transaction::of(&account);
+        for shard in shards {
+            transaction.effects.push(Effect::Forward(shard, forward.clone()));
+        }
+        self.finish(transaction, io);
+    }
+
+    /// Takes the part of a shard, if the frame is a command that waits for such. The last one completes the command.
+    pub(crate) fn command_answered(
+        &mut self,
+        session: SessionId,
+        frame: u64,
+        replies: &[Arc<Stanza>],
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some(gathering) = self.commands.gatherings.get_mut(&(session, frame)) else {
+            return false;
+        };
+        gathering.left = gathering.left.saturating_sub(1);
+        for reply in replies {
+            match reply
+                .stanza_error()
+                .filter(|error| error.condition == Condition::Conflict)
+            {
+                Some(error) => gathering.conflict = Some(error),
+                None => gathering.parts.push(part_of(reply)),
+            }
+        }
+        if gathering.left > 0 {
+            return true;
+        }
+        let Some(gathering) = self.commands.gatherings.remove(&(session, frame)) else {
+            return true;
+        };
+        if let Some(place) = self.sessions.find(session) {
+            self.complete(place, frame, gathering, io);
+        }
+        true
+    }
+
+    fn complete(&mut self, place: SessionIndex, frame: u64, gathering: Gathering, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let Gathering {
+            asked,
+            request,
+            parts,
+            conflict,
+            ..
+        } = gathering;
+        if let Some(conflict) = conflict {
+            return self.settle(place, frame, commands::refusal(&request, &conflict), io);
+        }
+        self.audit(&asked.order, &session.full.clone().into(), io);
+        let outcome = Outcome::of_all(&asked.order, parts);
+        if let Task::Stop(stop) = asked.order.task
+            && outcome.problems.is_empty()
+        {
+            io.out.push(Output::Stop(stop, asked.order.delay));
+        }
+        let command = answer(&asked.node, &asked.session, Status::Completed);
+        let reply = Arc::new(request.result(Some(&outcome.add_to(command))));
+        let mut transaction = Transaction::of(&account);
+        if let Some(row) = asked.row {
+            transaction.delete(row);
+            self.note_executed(
+                &mut transaction,
+                &account,
+                id,
+                frame,
+                settled,
+                std::slice::from_ref(&reply),
+                io,
+            );
+        }
+        self.answer_to(&mut transaction, place, frame, reply, io);
+        transaction.effects.push(Effect::Done(id, frame));
+        self.finish(transaction, io);
+    }
+
+    /// Who has ordered what, for the audit log.
+    fn audit(&self, order: &Order, actor: &Jid, io: &mut Io<'_>) {
+        let everybody = order.subjects.is_empty().then_some("*");
+        for subject in order.subjects.iter().map(Jid::as_str).chain(everybody) {
+            io.out.push(Output::Audit(Box::new(Audit {
+                actor: actor.clone(),
+                act: act(order.task),
+                subject: subject.into(),
+            })));
+        }
+    }
+
+    /// Does this shard's part of an order.
+    pub(crate) fn ordered(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) {
+        // Whatever it does is in batches of several accounts.
+        let mut transaction = Transaction::of_shard();
+        let task = task_of(&forward.stanza);
+        let replies = match self.executed_part(forward, io) {
+            Some(replies) => replies,
+            None => match self.outcome(task, forward, io) {
+                Ok(Part::ToRead(subject)) => return self.scan(receipt, forward.clone(), subject, io),
+                Ok(Part::AfterClients(accounts, cause)) => {
+                    // It is begun: that an account has no session any more is no failure.
+                    let order = Box::new(Forward {
+                        repeat: true,
+                        ..forward.clone()
+                    });
+                    let accounts: Vec<&str> = accounts.iter().map(Jid::as_str).collect();
+                    return self.end_clients_before(Ending::Order(receipt, order), &accounts, cause, io);
+                }
+                Ok(Part::Done(outcome)) => {
+                    let replies = vec![Arc::new(forward.stanza.result(Some(&outcome.to_element())))];
+                    if !matches!(task.map(act), Some(Act::ReadAccount | Act::ListAccounts)) {
+                        self.note_executed_part(&mut transaction, forward, &replies, io);
+                    }
+                    replies
+                }
+                Err(error) => forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
+            },
+        };
+        if task == Some(Task::DeleteUser) {
+            // Pubsub nodes let in nobody any more because of the account's roster.
+            let answer = || Effect::Answer(receipt, replies.clone());
+            self.answer_when_all_is_heard(&mut transaction, answer(), answer(), io);
+        } else {
+            transaction.answer(receipt, replies);
+        }
+        self.finish(transaction, io);
+    }
+
+    fn outcome(&mut self, task: Option<Task>, forward: &Forward, io: &mut Io<'_>) -> Result<Part, StanzaError> {
+        let stanza = &forward.stanza;
+        if !stanza.from.as_ref().is_some_and(|from| self.config.is_admin(from)) {
+            return Err(StanzaError::forbidden());
+        }
+        let command = stanza.payload_element().map_err(|_| StanzaError::bad_request())?;
+        let task = task
+            .filter(|_| commands::is_command(stanza))
+            .ok_or_else(StanzaError::item_not_found)?;
+        let order =
+            Order::parse(task, &command, &self.config).map_err(|text| StanzaError::bad_request().with_text(text))?;
+        let mut outcome = Outcome::default();
+        match task {
+            Task::Count(users) => match AccountListing::count(users, self.slots()) {
+                Some(listing) => return Ok(Part::ToRead(Subject::Accounts(listing))),
+                None => outcome.says(users.fields().0, self.present(users).len().to_string()),
+            },
+            Task::List(users) => match AccountListing::list(users, self.slots(), order.max) {
+                Some(listing) => return Ok(Part::ToRead(Subject::Accounts(listing))),
+                None => {
+                    let present = self.present(users).into_iter().take(order.max);
+                    let present = present.map(str::to_owned).collect();
+                    outcome.fields.insert(users.fields().1.to_owned(), present);
+                }
+            },
+            Task::Stop(_) if !self.alone => {
+                outcome.conflict = Some("the nodes of a cluster are drained and stopped one at a time".to_owned());
+            }
+            Task::Stop(_) if order.text.is_empty() => {}
+            Task::Announce | Task::Stop(_) => {
+                if !self.announce(stanza.to.as_ref(), &order.text, 0) {
+                    outcome.fails("too many announcements are under way");
+                }
+            }
+            Task::Edit(list) => self.edit_access_list(list, order.entries, io),
+            Task::Delete(notice) => self.delete_notice(notice, io),
+            // It was carried out before.
+            Task::Set(notice) if forward.repeat && self.is_notice(notice, &order.text) => {}
+            Task::Set(Notice::Welcome) => {
+                self.set_notice(Notice::Welcome, &order.text, false, io);
+            }
+            Task::Set(Notice::OfTheDay) | Task::EditOfTheDay => {
+                let corrected = task == Task::EditOfTheDay;
+                let (since, is_new) = self.set_notice(Notice::OfTheDay, &order.text, corrected, io);
+                if is_new && !self.announce(stanza.to.as_ref(), &order.text, since) {
+                    outcome.fails("too many announcements are under way: whoever is there hears of it later");
+                }
+            }
+            _ => {
+                let here = |jid: &&Jid| self.config.shard_of(jid.bare_str()) == self.id;
+                let subjects: Vec<Jid> = order.subjects.iter().filter(here).cloned().collect();
+                if task == Task::GetUserRoster {
+                    let accounts = subjects.iter().map(Jid::to_bare).collect();
+                    let listing = RosterListing::new(accounts, self.config.limits.roster_items_max);
+                    return Ok(Part::ToRead(Subject::Rosters(listing)));
+                }
+                if let Some(cause) = ends_clients(task) {
+                    let is_crowded = |jid: &&Jid| jid.is_bare() && self.has_many_clients(jid.as_str(), cause);
+                    let crowded: Vec<Jid> = subjects.iter().filter(is_crowded).cloned().collect();
+                    if !crowded.is_empty() {
+                        return Ok(Part::AfterClients(crowded, cause));
+                    }
+                }
+                for subject in subjects {
+                    self.deal_with(&order, &subject, forward.repeat, &mut outcome, io);
+                }
+            }
+        }
+        match outcome.conflict.take() {
+            Some(conflict) => Err(StanzaError::conflict().with_text(conflict)),
+            None => Ok(Part::Done(outcome)),
+        }
+    }
+
+    /// Does to one account what the order says.
+    fn deal_with(&mut self, order: &Order, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
+        let account = subject.to_bare();
+        let with_keys = || Account {
+            jid: account.clone(),
+            keys: order.keys.clone(),
+        };
+        let request = match order.task {
+            Task::AddUser => Administer::Add(with_keys()),
+            Task::ChangeUserPassword => Administer::SetKeys(with_keys()),
+            Task::DeleteUser => Administer::Delete(account.clone()),
+            Task::DisableUser => Administer::Disable(account.clone()),
+            Task::ReenableUser => Administer::Enable(account.clone()),
+            Task::EndUserSession => return self.end_sessions(subject, repeat, outcome, io),
+            Task::GetLastLogin => return self.show_last_login(&account, outcome, io),
+            Task::GetStatistics => return self.show_statistics(&account, outcome, io),
+            Task::GetUserRoster
+            | Task::Edit(_)
+            | Task::Stop(_)
+            | Task::Count(_)
+            | Task::List(_)
+            | Task::Announce
+            | Task::Set(_)
+            | Task::EditOfTheDay
+            | Task::Delete(_) => return,
+        };
+        let mut transaction = Transaction::of(&account);
+        let done = self.administer_account(&mut transaction, request, io);
+        self.finish(transaction, io);
+        match done {
+            Administered::Done => {}
+            // It is gone since this was done the first time.
+            Administered::Unknown if repeat && order.task == Task::DeleteUser => {}
+            Administered::Exists => outcome.conflict = Some(format!("{account} exists")),
+            Administered::Unknown => outcome.fails(format!("{account} does not exist")),
+            _ => outcome.fails(format!("{account} cannot be changed now")),
+        }
+    }
+
+    /// §4.5: of a bare JID all sessions, of a full one that.
+    fn end_sessions(&mut self, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
+        let account = subject.to_bare();
+        let places = match subject.resource() {
+            Some(resource) => self
+                .sessions
+                .of_resource(account.as_str(), resource)
+                .into_iter()
+                .collect(),
+            None => self.sessions.of_account(account.as_str()).to_vec(),
+        };
+        let has_clients = self.end_clients(subject, "ended-by-admin", io);
+        if places.is_empty() {
+            if repeat || has_clients {
+                return;
+            }
+            return outcome.fails(format!("{subject} has no session"));
+        }
+        let mut transaction = Transaction::of(&account);
+        for place in places {
+            self.expel(&mut transaction, place, StreamError::reset(), "ended-by-admin", io);
+        }
+        self.finish(transaction, io);
+    }
+
+    /// §4.9.
+    fn show_last_login(&self, account: &BareJid, outcome: &mut Outcome, io: &Io<'_>) {
+        if !self.account_exists(account, io) {
+            return outcome.fails(format!("{account} does not exist"));
+        }
+        let row = self.overlay.over(io.rows).row(&last_login::key(account));
+        match row.map(|row| row.and_then(|row| LastLoginRow::decode(row).ok())) {
+            Ok(Some(row)) => {
+                outcome.says("accountjids", account.as_str());
+                outcome.says("lastlogin", date_time(row.at));
+            }
+            Ok(None) => outcome.fails(format!("{account} has never logged in")),
+            Err(error) => {
+                tracing::error!(%error, "a last login cannot be read");
+                outcome.fails(format!("the last login of {account} cannot be read"));
+            }
+        }
+    }
+
+    /// §4.10: of what the document names, that which the account's shard knows.
+    fn show_statistics(&self, account: &BareJid, outcome: &mut Outcome, io: &Io<'_>) {
+        if !self.account_exists(account, io) {
+            return outcome.fails(format!("{account} does not exist"));
+        }
+        let row = self.overlay.over(io.rows).row(&roster_key(account));
+        let Ok(row) = row.inspect_err(|error| tracing::error!(%error, "a roster cannot be read")) else {
+            return outcome.fails(format!("the roster of {account} cannot be read"));
+        };
+        let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
+        outcome.says("accountjids", account.as_str());
+        outcome.says("rostersize", roster.items.to_string());
+        let places = self.sessions.of_account(account.as_str()).iter();
+        for session in places.filter_map(|place| self.sessions.get(*place)) {
+            outcome.says("onlineresources", session.full.resource());
+        }
+    }
+
+    fn slots(&self) -> Vec<u16> {
+        self.config.map.slots_of(self.id).collect()
+    }
+
+    /// The accounts with sessions such as these.
+    fn present(&self, users: Users) -> HashSet<&str> {
+        let sessions = || {
+            self.sessions
+                .iter()
+                .map(|(_, session)| session)
+                .filter(|session| !session.is_domain())
+        };
+        let clients = || self.mqtt.sessions.connected_accounts();
+        let active = || sessions().filter(|session| session.presence.is_some());
+        let active = || {
+            active()
+                .map(|session| session.full.bare_str())
+                .chain(clients())
+                .collect::<HashSet<_>>()
+        };
+        match users {
+            Users::Active => active(),
+            Users::Idle => {
+                let active = active();
+                let online = sessions().map(|session| session.full.bare_str());
+                online.filter(|account| !active.contains(account)).collect()
+            }
+            _ => sessions()
+                .map(|session| session.full.bare_str())
+                .chain(clients())
+                .collect(),
+        }
+    }
+
+    /// §4.23: to every resource that is available. A message of the day is there `since` then, others since 0. Says whether there is room for it.
+    fn announce(&mut self, from: Option<&Jid>, text: &str, since: u64) -> bool {
+        if self.commands.announcements.len() >= ANNOUNCEMENTS_MAX {
+            return false;
+        }
+        let mut message = headline(text);
+        message.from = from.cloned();
+        let available = self.sessions.iter().filter(|(_, session)| session.presence.is_some());
+        let available = available.map(|(_, session)| session.id).collect();
+        let announcement = Announcement {
+            message,
+            since,
+            left: available,
+        };
+        self.commands.announcements.push_back(announcement);
+        true
+    }
+
+    /// Brings announcements to some more sessions. One that is under way when the shard gets another leader ends there.
+    pub(crate) fn tick_commands(&mut self, io: &mut Io<'_>) {
+        let Some(mut announcement) = self.commands.announcements.pop_front() else {
+            return;
+        };
+        let left = &mut announcement.left;
+        for id in left.split_off(left.len().saturating_sub(ANNOUNCED)) {
+            let Some(place) = self.sessions.find(id) else { continue };
+            let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+                continue;
+            };
+            let mut transaction = Transaction::of(&full.bare());
+            if announcement.since > 0 {
+                self.has_heard(&mut transaction, &full.bare(), announcement.since, io);
+            }
+            let message = Arc::new(announcement.message.clone().with_to(full));
+            self.enqueue(&mut transaction, place, Origin::None, message, None, io);
+            self.finish(transaction, io);
+        }
+        if !announcement.left.is_empty() {
+            self.commands.announcements.push_front(announcement);
+        }
+    }
+}
+
+/// The task that an order names.
+fn task_of(order: &Stanza) -> Option<Task> {
+    let command = order.payload_element().ok()?;
+    Task::all().find(|task| command.attr("node") == Some(&task.node()))
+}
+
+/// Why a task ends the MQTT clients of its accounts, if it does.
+fn ends_clients(task: Task) -> Option<Cause> {
+    match task {
+        Task::DeleteUser => Some(Cause::Removed),
+        Task::DisableUser => Some(Cause::Expelled("account-disabled")),
+        Task::ChangeUserPassword => Some(Cause::Expelled("password-changed")),
+        Task::EndUserSession => Some(Cause::Ended("ended-by-admin")),
+        _ => None,
+    }
+}
+
+fn part_of(reply: &Stanza) -> Outcome {
+    if reply.kind == Kind::Iq(IqType::Result)
+        && let Ok(part) = reply.payload_element()
+    {
+        return Outcome::parse(&part);
+    }
+    let mut outcome = Outcome::default();
+    let error = reply.stanza_error().unwrap_or_else(StanzaError::undefined_condition);
+    outcome.fails(format!(
+        "a part of the server says {}: try again",
+        error.condition.name()
+    ));
+    outcome
+}
+
+fn act(task: Task) -> Act {
+    match task {
+        Task::AddUser => Act::AddAccount,
+        Task::DeleteUser => Act::DeleteAccount,
+        Task::DisableUser => Act::DisableAccount,
+        Task::ReenableUser => Act::EnableAccount,
+        Task::EndUserSession => Act::EndSessions,
+        Task::ChangeUserPassword => Act::SetPassword,
+        Task::GetUserRoster => Act::ReadRoster,
+        Task::Edit(_) => Act::EditList,
+        Task::Stop(_) => Act::Stop,
+        Task::GetLastLogin | Task::GetStatistics => Act::ReadAccount,
+        Task::Announce | Task::Set(_) | Task::EditOfTheDay | Task::Delete(_) => Act::Announce,
+        Task::Count(_) | Task::List(_) => Act::ListAccounts,
+    }
+}

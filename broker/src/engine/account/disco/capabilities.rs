@@ -1,0 +1,32 @@
+//! The broker's own capabilities (XEP-0115 §6.3, XEP-0390 §5.2).
+
+use crate::account::disco;
+use crate::engine::Config;
+use heronry_xmpp::xep::caps;
+
+/// Names this software to whoever keeps capabilities.
+const SOFTWARE: &str = "urn:heronry";
+
+/// The stream features with the capabilities of a broker with these settings, as XML: clients that know them need not ask.
+pub fn stream_features(config: &Config) -> String {
+    let info = disco::host_info(config);
+    let mut features = String::new();
+    for feature in [caps::element(SOFTWARE, &info), caps::element_2(&info)]
+        .into_iter()
+        .flatten()
+    {
+        feature.write_str(&mut features, "");
+    }
+    features
+}
+
+/// Whether a node of the broker's domain is one of those whose disco#info are its capabilities (XEP-0115 §6.2, XEP-0390 §5.5). As long as a
+/// program runs they do not change, so it knows no earlier ones.
+pub(crate) fn own_node(node: &str, config: &Config) -> bool {
+    // Most nodes that are asked for are none: nothing is hashed for them.
+    if !node.starts_with(SOFTWARE) && !node.starts_with(caps::NS_2) {
+        return false;
+    }
+    let info = disco::host_info(config);
+    caps::nodes(SOFTWARE, &info).iter().any(|own| own == node)
+}

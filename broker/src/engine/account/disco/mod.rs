@@ -1,0 +1,210 @@
+//! XEP-0030: Service Discovery, of the broker's domain and of accounts. Features are computed from the
+//! [`Spec`]s of everything that is registered, so they cannot drift.
+
+pub mod capabilities;
+
+use std::collections::BTreeSet;
+
+use crate::account::stored_retrieval::StoredRetrieval;
+use crate::account::{amp, avatars, blocking_reports, commands, multicast};
+use crate::component::delegation;
+use crate::engine::Config;
+use crate::extensions::MESSAGES;
+use crate::feature::{Context, Feature, Payload, Target};
+use crate::pubsub::features;
+use crate::pubsub::{attachments, compare_and_publish, order_by, pep, social_feed};
+use crate::services;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
+pub(crate) use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
+use heronry_xmpp::xep::{caps, data_policy::DataPolicy, offline, signed_forms};
+use heronry_xmpp::xml::Element;
+
+/// Answers disco#info and disco#items.
+#[derive(Debug)]
+pub struct Disco;
+
+impl Feature for Disco {
+    fn spec(&self) -> &'static Spec {
+        &Spec {
+            document: "XEP-0030",
+            title: "Service Discovery",
+            version: "2.5.0",
+            host_features: &[NS_INFO, NS_ITEMS],
+            account_features: &[NS_INFO, NS_ITEMS],
+        }
+    }
+
+    fn payloads(&self) -> &'static [Payload] {
+        &[
+            Payload {
+                name: "query",
+                namespace: NS_INFO,
+            },
+            Payload {
+                name: "query",
+                namespace: NS_ITEMS,
+            },
+        ]
+    }
+
+    fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
+        if request.kind != Kind::Iq(IqType::Get) {
+            return Err(StanzaError::bad_request());
+        }
+        let query = request.payload_element().map_err(|_| StanzaError::bad_request())?;
+        let node = query.attr("node");
+        if node == Some(offline::NS) {
+            return StoredRetrieval.iq(context, target, request);
+        }
+        if target == Target::Other && !context.is_seen_by_origin() {
+            return match no_items(request) {
+                Some(none) => Ok(Some(none)),
+                None => Err(StanzaError::service_unavailable()),
+            };
+        }
+        if target == Target::Host && query.ns() == NS_INFO && node == Some(amp::NS) {
+            return Ok(Some(with_node(info(amp::NODE_FEATURES.iter()), node)));
+        }
+        let own = |node: &str| {
+            target == Target::Host && query.ns() == NS_INFO && capabilities::own_node(node, context.config)
+        };
+        if let Some(node) = node.filter(|node| !node.is_empty() && !own(node)) {
+            return match target {
+                Target::Other => Err(StanzaError::item_not_found()),
+                Target::Host | Target::Own => commands::discovered(context, request, &query, node).map(Some),
+            };
+        }
+        let host = request.to.as_ref().unwrap_or(context.origin).domain();
+        Ok(Some(if query.ns() == NS_ITEMS {
+            items(context, target, request, node)
+        } else if target == Target::Host {
+            with_node(
+                delegation::nested(context, host, target, host_info(context.config)),
+                node,
+            )
+        } else {
+            with_node(delegation::nested(context, host, target, account_info(context)), node)
+        }))
+    }
+}
+
+/// What an account answers to who may not know whether it exists, and what is answered for one that does not: nothing is in it (§8), and
+/// nothing is offered (RFC 6121 §8.5.1). `None` when `request` is an answer itself.
+pub(crate) fn answer_of_nobody(request: &Stanza) -> Option<Stanza> {
+    match no_items(request) {
+        Some(none) => Some(request.result(Some(&none))),
+        None => request.error(&StanzaError::service_unavailable()),
+    }
+}
+
+/// The empty result set for a request for items; `None`: it asks for something else.
+fn no_items(request: &Stanza) -> Option<Element> {
+    let asks = request.kind == Kind::Iq(IqType::Get) && request.is_payload("query", NS_ITEMS);
+    let query = request.payload_element().ok().filter(|_| asks)?;
+    Some(with_node(Element::new("query", NS_ITEMS), query.attr("node")))
+}
+
+/// §4: of a domain, its services.
+fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&str>) -> Element {
+    let query = with_node(Element::new("query", NS_ITEMS), node);
+    let domain = request.to.as_ref().filter(|_| target == Target::Host).map(Jid::domain);
+    let services = domain
+        .into_iter()
+        .flat_map(|domain| services::of_domain(context.config, domain));
+    let components = domain
+        .into_iter()
+        .flat_map(|domain| context.config.components_of(domain));
+    let services = services.chain(components.map(|component| component.domain.as_str().into()));
+    query.with_children(services.map(|service| Element::new("item", NS_ITEMS).with_attr("jid", &*service)))
+}
+
+/// What the broker's domain is: the same for every domain.
+pub(crate) fn host_info(config: &Config) -> Element {
+    info(specs(config, |_| true).flat_map(|spec| spec.host_features))
+        .with_children(config.data_policy.as_ref().map(DataPolicy::form))
+        // Last: slixmpp shows only the last form as `info["form"]`.
+        .with_children(config.contact_addresses.form())
+}
+
+/// The broker with these features.
+fn info(features: impl Iterator<Item = &'static &'static str>) -> Element {
+    let identity = Element::new("identity", NS_INFO)
+        .with_attr("category", "server")
+        .with_attr("type", "im")
+        .with_attr("name", "Heronry");
+    Element::new("query", NS_INFO)
+        .with_child(identity)
+        .with_children(feature_elements(features))
+}
+
+/// What an account is, and what its nodes can do (XEP-0163 §6).
+fn account_info(context: &Context<'_>) -> Element {
+    // XEP-0175 §5.
+    let kind = if is_anonymous(context.account) {
+        "anonymous"
+    } else {
+        "registered"
+    };
+    let identity = Element::new("identity", NS_INFO)
+        .with_attr("category", "account")
+        .with_attr("type", kind);
+    let has_nodes = context.feature_level >= crate::levels::PEP && !is_anonymous(context.account);
+    let pubsub = has_nodes.then(|| {
+        Element::new("identity", NS_INFO)
+            .with_attr("category", "pubsub")
+            .with_attr("type", "pep")
+    });
+    let of_nodes = [
+        features::OF_NODES,
+        pep::SPEC.account_features,
+        compare_and_publish::SERVICE_FEATURES,
+        order_by::SERVICE_FEATURES,
+        attachments::SERVICE_FEATURES,
+        social_feed::SERVICE_FEATURES,
+    ];
+    let of_nodes = of_nodes.into_iter().filter(|_| has_nodes).flatten();
+    let features = specs(context.config, |feature| feature.is_offered(context))
+        .flat_map(|spec| spec.account_features)
+        .chain(of_nodes);
+    Element::new("query", NS_INFO)
+        .with_child(identity)
+        .with_children(pubsub)
+        .with_children(feature_elements(features))
+}
+
+/// What is on, and is not a matter of streams alone.
+fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Iterator<Item = &'static Spec> {
+    let features = config
+        .features
+        .iter()
+        .filter(move |feature| feature.is_on(config) && is_offered(**feature));
+    [
+        &caps::SPEC,
+        &caps::SPEC_2,
+        &blocking_reports::SPEC,
+        &multicast::SPEC,
+        &avatars::SPEC,
+    ]
+    .into_iter()
+    .chain(config.registration_keys.signed.then_some(&signed_forms::SPEC))
+    .chain(MESSAGES.iter().copied())
+    .chain(features.map(|feature| feature.spec()))
+}
+
+/// Each once, in their order.
+fn feature_elements(features: impl Iterator<Item = &'static &'static str>) -> impl Iterator<Item = Element> {
+    let features: BTreeSet<&str> = features.copied().collect();
+    features
+        .into_iter()
+        .map(|feature| Element::new("feature", NS_INFO).with_attr("var", feature))
+}
+
+fn with_node(query: Element, node: Option<&str>) -> Element {
+    match node {
+        Some(node) => query.with_attr("node", node),
+        None => query,
+    }
+}

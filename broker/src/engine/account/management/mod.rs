@@ -1,0 +1,377 @@
+//! Account management: what an operator does with accounts.
+
+mod import;
+mod listing;
+mod removal;
+mod row;
+mod sessions;
+
+use std::sync::Arc;
+
+use prost::Message;
+
+pub use self::import::{Existing, Imported};
+pub(crate) use self::listing::AccountListing;
+use self::row::disabled_key;
+pub(crate) use self::row::{AccountRow, key};
+pub use self::row::{Listed, accounts_beginning, accounts_of};
+pub use self::sessions::SessionInfo;
+use crate::account::registration::keys::{KeyCommand, RegistrationKey};
+use crate::engine::endings::Ending;
+use crate::engine::{Effect, Findings, HeldToken, Inspect, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
+use crate::mqtt::Cause;
+use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::sasl::ScramKeys;
+use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::stream::StreamError;
+use heronry_xmpp::xep::sasl2::UserAgent;
+
+/// An account as an operator hands it over.
+#[derive(Clone, Debug)]
+pub struct Account {
+    /// Its address; has a localpart.
+    pub jid: BareJid,
+    /// Its keys, one for each hash it may log in with.
+    pub keys: Vec<ScramKeys>,
+}
+
+/// What an operator asks for.
+#[derive(Clone, Debug)]
+pub enum Administer {
+    /// Creates an account.
+    Add(Account),
+    /// Replaces an account's keys and ends its sessions.
+    SetKeys(Account),
+    /// Removes an account, its rows and its sessions.
+    Delete(BareJid),
+    /// Ends an account's sessions and lets nobody log in to it until it is enabled. What it has stays.
+    Disable(BareJid),
+    /// Ends that.
+    Enable(BareJid),
+    /// Changes nothing, and is done if the account is enabled. An account that was created later than `since` is unknown.
+    IsActive {
+        /// Which account.
+        account: BareJid,
+        /// A time of its shard.
+        since: Timestamp,
+    },
+    /// Manages registration keys.
+    Keys(KeyCommand),
+    /// Tells which clients can log in with a token (XEP-0484).
+    Tokens(BareJid),
+    /// Makes tokens void. Sessions go on.
+    Revoke {
+        /// Whose tokens.
+        account: BareJid,
+        /// Of this client; `None`: of all.
+        client: Option<UserAgent>,
+    },
+    /// Tells of streams and queues for other servers.
+    Federation,
+    /// Tells of sessions.
+    Sessions {
+        /// Of this account; `None`: of all accounts of the shard, a page of them.
+        account: Option<BareJid>,
+        /// Where the page begins: what the page before has said, or 0.
+        from: u32,
+    },
+    /// Ends a session.
+    EndSession {
+        /// Whose.
+        account: BareJid,
+        /// Which.
+        resource: String,
+    },
+    /// Tells how many messages are stored for an account.
+    Messages {
+        /// Which account.
+        account: BareJid,
+        /// Some thousand of them are dropped, and those are told.
+        drop: bool,
+    },
+    /// Routes a message to the account in its `to`.
+    Send(Arc<Stanza>),
+    /// Has a pubsub service answer a request, for the nodes of this shard.
+    Pubsub(Arc<Stanza>),
+    /// Begins or continues a live trace.
+    Trace {
+        /// Names the trace; random.
+        id: u64,
+        /// The address whose stanzas are traced.
+        jid: Jid,
+    },
+    /// Creates many accounts at once: what they write is one batch.
+    Import {
+        /// All of this shard. Their rows must fit into an entry together.
+        accounts: Arc<[Account]>,
+        /// What happens to those that exist.
+        existing: Existing,
+    },
+    /// A step of the restore of a backup.
+    Restore(Restore),
+    /// A question about a session, an account, a topic or the backlog.
+    Inspect(Inspect),
+}
+
+/// What came of an operator's request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Administered {
+    /// It is committed.
+    Done,
+    /// An import is committed: what became of each account, in their order.
+    Imported(Vec<Imported>),
+    /// The tokens there are, or those that have been made void.
+    Tokens(Vec<HeldToken>),
+    /// The domain pairs of the shard.
+    Federation(Vec<crate::federation::PairStatus>),
+    /// Registration keys, as [`KeyCommand`] says.
+    Keys(Vec<RegistrationKey>),
+    /// Sessions.
+    Sessions {
+        /// In no particular order.
+        sessions: Vec<SessionInfo>,
+        /// Where the next page begins; `None`: there are no more.
+        next: Option<u32>,
+    },
+    /// Messages that are stored, or that have been dropped.
+    Messages {
+        /// How many.
+        messages: u32,
+        /// Their bytes.
+        bytes: u64,
+    },
+    /// The account stores no more messages, or the shard takes no more traces.
+    Full,
+    /// The result of a request, or its error.
+    Reply(Arc<Stanza>),
+    /// What a live trace has seen after the request before.
+    Traced {
+        /// In order.
+        steps: Vec<TraceStep>,
+        /// How many more there were.
+        dropped: u32,
+    },
+    /// The answer to [`Administer::Inspect`].
+    Findings(Box<Findings>),
+    /// There is such an account already.
+    Exists,
+    /// There is no such account.
+    Unknown,
+    /// The shard has no leader here, restores a backup, or its rows cannot be read: try again.
+    Unavailable,
+    /// A step of a restore is committed, or changes nothing: how far the shard is.
+    Restoring(Phase),
+    /// A backup is restored only where there are no accounts, and here are some.
+    HasAccounts,
+    /// Another backup is being restored, or none.
+    OtherRestore,
+    /// What is to be restored are no rows, or not of this shard.
+    NotRows,
+}
+
+impl Administer {
+    /// The account whose MQTT clients it ends, and why.
+    fn ends_clients(&self) -> Option<(BareJid, Cause)> {
+        match self {
+            Self::Delete(jid) => Some((jid.clone(), Cause::Removed)),
+            Self::Disable(jid) => Some((jid.clone(), Cause::Expelled("account-disabled"))),
+            Self::SetKeys(account) => Some((account.jid.clone(), Cause::Expelled("password-changed"))),
+            _ => None,
+        }
+    }
+
+    /// The one account it is about; `None` of a request about many.
+    fn account(&self) -> Option<&BareJid> {
+        match self {
+            Self::Add(Account { jid, .. })
+            | Self::SetKeys(Account { jid, .. })
+            | Self::Delete(jid)
+            | Self::Disable(jid)
+            | Self::Enable(jid)
+            | Self::IsActive { account: jid, .. }
+            | Self::Tokens(jid)
+            | Self::Revoke { account: jid, .. }
+            | Self::EndSession { account: jid, .. }
+            | Self::Messages { account: jid, .. } => Some(jid),
+            Self::Federation => None,
+            Self::Sessions { account, .. } => account.as_ref(),
+            Self::Import { .. }
+            | Self::Keys(_)
+            | Self::Restore(_)
+            | Self::Inspect(_)
+            | Self::Send(_)
+            | Self::Pubsub(_)
+            | Self::Trace { .. } => None,
+        }
+    }
+}
+
+impl Shard {
+    /// Carries out an operator's request; [`Output::Administered`] says what came of it, once it is committed.
+    pub fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
+        if !self.is_leading() || self.restoring && !matches!(request, Administer::Restore(_)) {
+            let result = Administered::Unavailable;
+            return io.out.push(Output::Administered { ticket, result });
+        }
+        if let Some((account, cause)) = request.ends_clients()
+            && self.has_many_clients(account.as_str(), cause)
+        {
+            let request = Ending::Administer(ticket, Box::new(request));
+            return self.end_clients_before(request, &[account.as_str()], cause, io);
+        }
+        match request {
+            Administer::Restore(step) => self.restore(ticket, step, io),
+            Administer::Inspect(question) => self.inspect(ticket, question, io),
+            Administer::Send(message) => self.operator_sends(ticket, &message, io),
+            Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
+            Administer::Trace { id, jid } => {
+                let result = self.poll_trace(id, jid, io);
+                io.out.push(Output::Administered { ticket, result });
+            }
+            Administer::Keys(command) => self.manage_keys(ticket, command, io),
+            Administer::Sessions { account, from } => {
+                let result = self.list_sessions(account.as_ref(), from);
+                io.out.push(Output::Administered { ticket, result });
+            }
+            Administer::Federation => {
+                let result = Administered::Federation(self.federation.status());
+                io.out.push(Output::Administered { ticket, result });
+            }
+            // Accounts without a row (XEP-0175) have sessions, too.
+            Administer::EndSession { account, resource } => {
+                let mut transaction = Transaction::of(&account);
+                let result = self.end_session(&mut transaction, &account, &resource, io);
+                transaction.effects.push(Effect::Administered(ticket, result));
+                self.finish(transaction, io);
+            }
+            Administer::Import { accounts, existing } => self.import(ticket, &accounts, existing, io),
+            request => {
+                let mut transaction = request.account().map_or_else(Transaction::of_shard, Transaction::of);
+                let result = self.administer_account(&mut transaction, request, io);
+                let late = Effect::Administered(ticket, Administered::Unavailable);
+                self.answer_when_heard(&mut transaction, Effect::Administered(ticket, result), late);
+                self.finish(transaction, io);
+            }
+        }
+    }
+
+    /// Does to the account of this turn what is asked for.
+    pub(super) fn administer_account(
+        &mut self,
+        transaction: &mut Transaction,
+        request: Administer,
+        io: &mut Io<'_>,
+    ) -> Administered {
+        // Requests about many accounts never come here: see `administer`.
+        let Some(account) = request.account().filter(|_| !self.restoring) else {
+            return Administered::Unavailable;
+        };
+        match (self.account(account, io), request) {
+            (Err(error), _) => {
+                tracing::error!(%error, "an account cannot be read");
+                Administered::Unavailable
+            }
+            // Salts are random: it is this very request, which was carried out before.
+            (Ok(Some(row)), Administer::Add(account) | Administer::SetKeys(account)) if row.has(&account.keys) => {
+                Administered::Done
+            }
+            (Ok(Some(_)), Administer::Add(_)) => Administered::Exists,
+            (Ok(None), Administer::Add(account)) => {
+                let at = self.stamp(io);
+                // Later than the version of any account that had this address before.
+                transaction.put(key(&account.jid), &AccountRow::new(at.0, at.0, &account.keys));
+                Administered::Done
+            }
+            (Ok(Some(row)), Administer::SetKeys(account)) => {
+                let at = self.stamp(io);
+                transaction.put(key(&account.jid), &row.with_keys(at.0, &account.keys));
+                self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);
+                Administered::Done
+            }
+            (Ok(Some(_)), Administer::Delete(jid)) => self.remove(transaction, &jid, io),
+            (Ok(Some(row)), Administer::Disable(jid)) => {
+                if !row.disabled {
+                    let version = self.stamp(io).0;
+                    transaction.put(key(&jid), &row.disable(version));
+                    transaction.writes.push(Write::Put(disabled_key(&jid), Value::new()));
+                    self.end_all(transaction, &jid, StreamError::not_authorized(), "account-disabled", io);
+                }
+                Administered::Done
+            }
+            (Ok(Some(row)), Administer::Enable(jid)) => {
+                if row.disabled {
+                    transaction.put(key(&jid), &row.enable());
+                    transaction.delete(disabled_key(&jid));
+                }
+                Administered::Done
+            }
+            (Ok(Some(row)), Administer::IsActive { since, .. }) if !row.disabled && row.created <= since.0 => {
+                Administered::Done
+            }
+            (Ok(Some(_)), Administer::IsActive { .. }) => Administered::Unknown,
+            (Ok(Some(row)), Administer::Tokens(jid)) => self.tokens_held(&jid, row.version, io),
+            (Ok(Some(row)), Administer::Revoke { account, client }) => {
+                self.revoke_tokens(transaction, &account, client, row.version, io)
+            }
+            (Ok(Some(_)), Administer::Messages { account, drop }) => {
+                let stored = self.stored_messages(transaction, &account, drop, io);
+                stored.unwrap_or(Administered::Unavailable)
+            }
+            (Ok(None), _) => Administered::Unknown,
+            // See `administer`: they need no account.
+            (
+                Ok(_),
+                Administer::Import { .. }
+                | Administer::Keys(_)
+                | Administer::Restore(_)
+                | Administer::Inspect(_)
+                | Administer::Federation
+                | Administer::Send(_)
+                | Administer::Pubsub(_)
+                | Administer::Trace { .. }
+                | Administer::Sessions { .. }
+                | Administer::EndSession { .. },
+            ) => Administered::Unavailable,
+        }
+    }
+
+    pub(crate) fn end_all(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        error: StreamError,
+        reason: &'static str,
+        io: &mut Io<'_>,
+    ) {
+        self.expel_clients(transaction, account, reason, io);
+        for place in self.sessions.of_account(account.as_str()).to_vec() {
+            self.expel(transaction, place, error.clone(), reason, io);
+        }
+    }
+
+    /// Notes whether the account blocks anybody, where every login and every stanza for it looks.
+    pub(crate) fn note_blocks(&self, transaction: &mut Transaction, account: &BareJid, any: bool, io: &Io<'_>) {
+        match self.account(account, io) {
+            Ok(Some(row)) if row.blocks != any => transaction.put(key(account), &row.with_blocks(any)),
+            Ok(_) => {}
+            Err(error) => tracing::error!(%error, "an account cannot be read"),
+        }
+    }
+
+    /// Whether the account blocks anybody, from its row.
+    pub(super) fn account_blocks(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        // What cannot be read is looked for.
+        self.account(account, io)
+            .is_ok_and(|row| row.is_some_and(|row| row.blocks))
+    }
+
+    pub(crate) fn account(&self, account: &BareJid, io: &Io<'_>) -> Result<Option<AccountRow>, RowsError> {
+        let Some(row) = self.overlay.over(io.rows).row(&key(account))? else {
+            return Ok(None);
+        };
+        AccountRow::decode(row)
+            .map(Some)
+            .map_err(|_| RowsError(format!("the row of {account} is not one of ours")))
+    }
+}

@@ -1,0 +1,75 @@
+//! An account goes, with all it has and all it had with others.
+
+use std::sync::Arc;
+
+use super::Administered;
+use crate::archive::Archive;
+use crate::engine::{Io, Shard, Transaction};
+use crate::tables::{OnRemoval, Table, account_key};
+use heronry_rows::{Rows, Write};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::stream::StreamError;
+
+/// Rows of one table that are deleted one by one; more are deleted as a range.
+const FEW_ROWS: usize = 64;
+
+/// Rows of one table that are deleted below that level; the account's limits keep them fewer.
+const ROWS: usize = 65_536;
+
+impl Shard {
+    /// Removes the account of this turn.
+    pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
+        self.remove_clients(&account.into(), io);
+        self.end_all(
+            transaction,
+            account,
+            StreamError::not_authorized(),
+            "account-removed",
+            io,
+        );
+        self.revoke_grants(transaction, account, io);
+        self.forget_directed_presences(transaction, account);
+        let view = self.overlay.over(io.rows);
+        if Archive::new(account, &view, &self.config, io.now)
+            .delete(&mut transaction.writes)
+            .is_err()
+        {
+            return Administered::Unavailable;
+        }
+        let deleted = |table: &&Table| table.on_removal() == OnRemoval::Deleted;
+        let has_ranges = self.feature_level >= crate::levels::RANGE_DELETIONS;
+        for table in Table::ALL.iter().filter(deleted) {
+            let prefix = account_key(*table, account.as_str(), &[]);
+            let Ok(rows) = view.scan(&prefix, &prefix, if has_ranges { FEW_ROWS } else { ROWS }) else {
+                return Administered::Unavailable;
+            };
+            if has_ranges && rows.len() == FEW_ROWS {
+                // The prefix ends with a zero byte.
+                let end = [&prefix[..prefix.len() - 1], &[1]].concat().into();
+                transaction.writes.push(Write::DeleteRange(prefix, end));
+            } else {
+                rows.into_iter().for_each(|(key, _)| transaction.delete(key));
+            }
+        }
+        self.part_from_contacts(transaction, account, io);
+        self.part_from_nodes(transaction, account, io);
+        // What the ended sessions left to the store goes too.
+        let stored = account_key(Table::Stored, account.as_str(), &[]);
+        transaction.take_back(&stored);
+        transaction.delete(account_key(Table::StoredCount, account.as_str(), &[]));
+        Administered::Done
+    }
+
+    /// Both subscriptions with every contact end (RFC 6121 §2.5.2), so that nobody waits for somebody who is gone.
+    fn part_from_contacts(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
+        for (contact, row) in self.contacts_of(account, io) {
+            for verb in row.state().removal() {
+                let stanza = Stanza::presence(verb.presence_type(), [])
+                    .with_from(account)
+                    .with_to(contact.clone());
+                self.durably(transaction, Arc::new(stanza), io);
+            }
+        }
+    }
+}

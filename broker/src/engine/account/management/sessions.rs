@@ -1,0 +1,164 @@
+//! Sessions and stored messages of accounts, as operators see and end them.
+
+use super::Administered;
+use crate::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
+use crate::engine::session::Session;
+use crate::engine::{Io, Loss, Shard, Transaction};
+use crate::link::NodeId;
+use heronry_rows::{Rows, RowsError};
+use heronry_xmpp::jid::{BareJid, FullJid};
+use heronry_xmpp::stream::StreamError;
+use prost::Message;
+
+/// Sessions that one page of a list looks at.
+const PAGE: u32 = 2048;
+
+/// The numbers of MQTT sessions in a list begin here.
+const FIRST_CLIENT: u32 = 1 << 31;
+
+/// Stored messages that are dropped at a time.
+const DROPPED: usize = 4096;
+
+/// A session, as operators are told of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionInfo {
+    /// Its address.
+    pub full: FullJid,
+    /// The cluster node that has its connection, or had it last.
+    pub edge: NodeId,
+    /// When it was bound, in seconds since the Unix epoch; 0: not known.
+    pub bound_at: u32,
+    /// Since when it has no connection, in the shard's microseconds; `None`: it has one.
+    pub detached_since: Option<u64>,
+    /// Whether its device can go on with it after its connection is lost (XEP-0198).
+    pub resumable: bool,
+    /// RFC 6121 §4.7.2.3; `None`: it is not available.
+    pub priority: Option<i8>,
+    /// Stanzas that are on their way to its device and not confirmed. What waits in rows does not count.
+    pub unconfirmed: u32,
+    /// Bytes of stanzas that this leader has queued in rows for it.
+    pub queued_bytes: u64,
+    /// Whether it is the session of an MQTT client.
+    pub is_mqtt: bool,
+}
+
+impl From<&Session> for SessionInfo {
+    fn from(session: &Session) -> Self {
+        Self {
+            full: session.full.clone(),
+            is_mqtt: false,
+            edge: session.edge.node,
+            bound_at: session.bound_at,
+            queued_bytes: session.drain.as_ref().map_or(0, |drain| drain.queued_bytes as u64),
+            detached_since: session.detached_since(),
+            resumable: session.is_resumable(),
+            priority: session.priority,
+            unconfirmed: u32::try_from(session.outbound.unreleased().count()).unwrap_or(u32::MAX),
+        }
+    }
+}
+
+impl Shard {
+    /// [`SessionInfo::bound_at`] of a session that is bound in this step.
+    pub(crate) fn bound_at(&self, io: &Io<'_>) -> u32 {
+        let seconds = u32::try_from(io.now.0 / 1_000_000).ok();
+        seconds
+            .filter(|_| self.feature_level >= crate::levels::BOUND_AT)
+            .unwrap_or_default()
+    }
+
+    /// A page of the sessions of one account, or of all, from that number on.
+    pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32) -> Administered {
+        let Some(account) = account else {
+            if let Some(skipped) = from.checked_sub(FIRST_CLIENT) {
+                let sessions: Vec<_> = self
+                    .mqtt
+                    .sessions
+                    .listed(skipped as usize)
+                    .take(PAGE as usize)
+                    .collect();
+                let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
+                return Administered::Sessions { sessions, next };
+            }
+            let clients = self.mqtt.sessions.listed(0).next().map(|_| FIRST_CLIENT);
+            let sessions = self.sessions.numbered(from..from.saturating_add(PAGE));
+            return Administered::Sessions {
+                sessions: sessions.map(SessionInfo::from).collect(),
+                next: self
+                    .sessions
+                    .is_beyond(from.saturating_add(PAGE))
+                    .then_some(from + PAGE)
+                    .or(clients),
+            };
+        };
+        // The first page has all XMPP sessions, of which an account has few.
+        let places = self.sessions.of_account(account.as_str()).iter().filter(|_| from == 0);
+        let clients = self.mqtt.sessions.listed_of(account, from as usize);
+        let mut sessions: Vec<_> = clients.take(PAGE as usize).collect();
+        let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
+        sessions.splice(
+            ..0,
+            places.filter_map(|place| self.sessions.get(*place).map(SessionInfo::from)),
+        );
+        Administered::Sessions { sessions, next }
+    }
+
+    /// Ends a session as if its device had to log in again: what it has not confirmed waits for the account. An MQTT
+    /// session ends with its subscriptions and its queue.
+    pub(super) fn end_session(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        resource: &str,
+        io: &mut Io<'_>,
+    ) -> Administered {
+        let client = account.with_resource(resource);
+        let is_client = client.is_ok_and(|client| self.end_clients(&client.into(), "ended-by-operator", io));
+        let Some(place) = self.sessions.of_resource(account.as_str(), resource) else {
+            return if is_client {
+                Administered::Done
+            } else {
+                Administered::Unknown
+            };
+        };
+        self.expel(transaction, place, StreamError::reset(), "ended-by-operator", io);
+        Administered::Done
+    }
+
+    /// How many messages are stored for an account, and their bytes; with `drop` those that were, the oldest of them first.
+    pub(super) fn stored_messages(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        drop: bool,
+        io: &mut Io<'_>,
+    ) -> Result<Administered, RowsError> {
+        let view = self.overlay.over(io.rows);
+        let count = view.row(&stored_count_key(account))?;
+        let count = count
+            .and_then(|row| StoredCountRow::decode(row).ok())
+            .unwrap_or_default();
+        if !drop {
+            return Ok(Administered::Messages {
+                messages: count.messages,
+                bytes: count.bytes,
+            });
+        }
+        let prefix = stored_prefix(account);
+        let rows = view.scan(&prefix, &prefix, DROPPED)?;
+        let messages = rows.len() as u32;
+        let bytes = rows.iter().map(|(_, value)| value.len() as u64).sum::<u64>();
+        rows.into_iter().for_each(|(key, _)| transaction.delete(key));
+        self.count_loss(Loss::Dropped, account.as_str(), messages.into(), io);
+        if (messages as usize) < DROPPED {
+            transaction.delete(stored_count_key(account));
+        } else {
+            let left = StoredCountRow {
+                messages: count.messages.saturating_sub(messages),
+                bytes: count.bytes.saturating_sub(bytes),
+            };
+            transaction.put(stored_count_key(account), &left);
+        }
+        Ok(Administered::Messages { messages, bytes })
+    }
+}

@@ -1,0 +1,187 @@
+//! XEP-0033: multicast. The sender's account makes a copy for each recipient, and accepts the frame when all copies are answered.
+//!
+//! Shards and edges recognize a repeated stanza by (session, frame). So copy number *n* travels under an alias of the sender's session, and is
+//! delivered once and in order like any other stanza, without a write.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use crate::account::blocking;
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::link::{Forward, SessionId};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
+use heronry_xmpp::xep::addressing::{Addresses, NS};
+
+/// XEP-0033.
+pub(crate) static SPEC: Spec = Spec {
+    document: "XEP-0033",
+    title: "Extended Stanza Addressing",
+    version: "1.2.1",
+    host_features: &[NS],
+    account_features: &[],
+};
+
+/// An alias has the number of its copy in the highest byte of the session's term, which no real term reaches.
+const ALIAS_SHIFT: u32 = 56;
+
+type Replies = Vec<Arc<Stanza>>;
+
+/// Multicast frames that wait for answers. The frames that a stream may have under way bound them.
+#[derive(Debug, Default)]
+pub(crate) struct Multicasts(HashMap<(SessionId, u64), Pending>);
+
+#[derive(Debug)]
+struct Pending {
+    copies: usize,
+    /// By alias.
+    answers: BTreeMap<SessionId, Replies>,
+}
+
+/// Whether a stanza to the domain is to be multicast (§3).
+pub(crate) fn is_request(stanza: &Stanza) -> bool {
+    let fits = match stanza.kind {
+        Kind::Message(_) => !stanza.kind.is_error(),
+        Kind::Presence(type_) => matches!(type_, PresenceType::Available | PresenceType::Unavailable),
+        Kind::Iq(_) => false,
+    };
+    fits && stanza
+        .root_element()
+        .is_ok_and(|root| root.child("addresses", NS).is_some())
+}
+
+impl Multicasts {
+    /// Whether copies of this frame are not answered.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.0.contains_key(&(session, frame))
+    }
+
+    /// Takes an answer. Returns the real session and all replies when its frame is done: at once, unless the answer is for a copy.
+    pub(crate) fn gather(&mut self, alias: SessionId, frame: u64, replies: Replies) -> Option<(SessionId, Replies)> {
+        let session = SessionId {
+            term: alias.term & ((1 << ALIAS_SHIFT) - 1),
+            ..alias
+        };
+        if session == alias {
+            return Some((session, replies));
+        }
+        let pending = self.0.get_mut(&(session, frame))?;
+        pending.answers.insert(alias, replies);
+        if pending.answers.len() < pending.copies {
+            return None;
+        }
+        let answers = self.0.remove(&(session, frame))?.answers;
+        Some((session, answers.into_values().flatten().collect()))
+    }
+}
+
+impl Shard {
+    /// §6.
+    pub(crate) fn multicast(
+        &mut self,
+        sender: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(sender) else {
+            return;
+        };
+        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let is_account = !session.is_domain();
+        let copies = match self.multicast_copies(&account, stanza) {
+            Ok(copies) if copies.is_empty() => return self.settle(sender, frame, None, io),
+            Ok(copies) => copies,
+            Err(error) => {
+                io.count_refusal(RefusalReason::Multicast);
+                return self.bounce(sender, frame, stanza, error, io);
+            }
+        };
+        self.multicasts.0.insert(
+            (id, frame),
+            Pending {
+                copies: copies.len(),
+                answers: BTreeMap::new(),
+            },
+        );
+        let mut transaction = Transaction::of(&account);
+        if is_account {
+            let archived = self.archive_sent(&mut transaction, sender, (frame, repeat), stanza, io);
+            self.carbons_of_sent(&mut transaction, sender, frame, archived.as_ref().unwrap_or(stanza), io);
+        }
+        for (number, (to, copy)) in (1_u64..).zip(copies) {
+            let session = SessionId {
+                term: id.term | number << ALIAS_SHIFT,
+                ..id
+            };
+            // §5.1: presence is directed presence, so its recipients see the sender leave.
+            let admitted = match self.blocks(&account, &to, io) {
+                true => Err(blocking::blocked()),
+                false => self.directed(&mut transaction, sender, &copy, io),
+            };
+            transaction.effects.push(match admitted {
+                Ok(_) => {
+                    let forward = Forward {
+                        session,
+                        frame,
+                        settled,
+                        repeat,
+                        stanza: Arc::new(copy),
+                        query: None,
+                    };
+                    Effect::Forward(self.config.shard_of_jid(&to), forward)
+                }
+                Err(error) => {
+                    let receipt = Receipt {
+                        shard: self.id,
+                        session,
+                        frame,
+                    };
+                    Effect::Answer(receipt, copy.error(&error).map(Arc::new).into_iter().collect())
+                }
+            });
+        }
+        io.out.push(Output::Count(Event::Service("multicast")));
+        self.finish(transaction, io);
+    }
+
+    /// All copies with their recipients, or the error that refuses them all (§6 step 5, §9).
+    fn multicast_copies(&self, sender: &BareJid, stanza: &Stanza) -> Result<Vec<(Jid, Stanza)>, StanzaError> {
+        if is_anonymous(sender) {
+            return Err(StanzaError::forbidden());
+        }
+        let limits = &self.config.limits;
+        let root = stanza.root_element().map_err(|_| StanzaError::bad_request())?;
+        let addresses = Addresses::parse(&root, limits.multicast_addresses_max.min(u8::MAX.into()))?;
+        let recipients = addresses.recipients();
+        // §2.2: nothing is relayed for another server.
+        let relays = !self.config.is_remote(&sender.into());
+        if let Some(other) = recipients
+            .iter()
+            .find(|to| !(self.config.is_account(to) || (relays && self.reaches(to))))
+        {
+            return Err(StanzaError::forbidden().with_text(format!("{other} cannot be reached by multicast")));
+        }
+        let max = limits.multicast_bytes_max;
+        if stanza.size() * recipients.len() > max {
+            return Err(
+                StanzaError::not_acceptable().with_text(format!("all copies together have at most {max} bytes"))
+            );
+        }
+        if self.peers.forwards() + recipients.len() > limits.forwards_max {
+            return Err(StanzaError::resource_constraint());
+        }
+        let content = stanza.without(|child| child.is("addresses", NS));
+        let copy = |to: &Jid| {
+            (
+                to.clone(),
+                content.with_appended(&addresses.header_for(to)).with_to(to.clone()),
+            )
+        };
+        Ok(recipients.into_iter().map(copy).collect())
+    }
+}

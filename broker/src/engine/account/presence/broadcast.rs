@@ -1,0 +1,489 @@
+//! RFC 6121 §4: what a resource shows, and who sees it.
+//!
+//! Presence is ephemeral: a resource says it once to its shard, which tells every shard where somebody may see it ([`PresenceBroadcast`]).
+//! A session's last presence is kept by its edge, so a new leader goes on with it and says nothing (`shard::attach`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::account::last_activity;
+use crate::account::roster::row::{ContactRow, contacts, state_of};
+use crate::account::{delivery, presence};
+use crate::component::privilege::PresenceAccess;
+use crate::engine::foreign::Outgoing;
+use crate::engine::session::Session;
+use crate::engine::{Effect, Io, PendingBroadcast, SessionIndex, Shard, Transaction};
+use crate::feature::Audience;
+use crate::link::{Origin, PresenceBroadcast, ShardId, ToPeer};
+use heronry_rows::RowsError;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
+use heronry_xmpp::xep::delay::delayed;
+
+impl Shard {
+    /// Presence without a `to` (§4.2, §4.4, §4.5): the resource becomes available, changes, or becomes unavailable.
+    pub(crate) fn own_presence(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        kind: PresenceType,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        match kind {
+            PresenceType::Available => self.becomes_available(place, frame, repeat, &presence::shown(stanza), io),
+            PresenceType::Unavailable => {
+                let Some(session) = self.sessions.get(place) else {
+                    return;
+                };
+                let (id, account) = (session.id, session.full.bare());
+                let before = self.most_available(&account).filter(|_| !repeat);
+                let mut transaction = Transaction::of(&account);
+                let broadcast = PendingBroadcast::Frame(id, frame);
+                if repeat {
+                    // The attachment came without the presence that this ends, and the former leader may have told nobody.
+                    if let Some(session) = self.sessions.get_mut(place) {
+                        session.presence.get_or_insert_with(|| Arc::clone(stanza));
+                    }
+                }
+                self.exit_rooms(&mut transaction, place, Some(frame), io);
+                if !self.becomes_unavailable(&mut transaction, place, Some(stanza), Some(&broadcast), io) {
+                    transaction.effects.push(Effect::Done(id, frame));
+                }
+                self.hand_over_unconfirmed(&mut transaction, &account, before, io);
+                self.finish(transaction, io);
+            }
+            // §3: subscriptions are always to somebody.
+            _ => self.bounce(place, frame, stanza, StanzaError::bad_request(), io),
+        }
+    }
+
+    fn becomes_available(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+            return;
+        };
+        let before = self.most_available(&account).filter(|_| !repeat);
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let was_taking = session.takes_bare();
+        // A repeat may be the first that this leader hears of it.
+        let initial = session.priority.is_none() || repeat;
+        session.priority = Some(presence::priority(stanza));
+        let former = session.presence.replace(Arc::clone(stanza)).filter(|_| !initial);
+        let (id, takes) = (session.id, session.takes_bare());
+        let mut transaction = Transaction::of(&account);
+        let contacts = self.contacts_of(&account, io);
+        let broadcast = PendingBroadcast::Frame(id, frame);
+        if !self.broadcast(&mut transaction, place, stanza, &contacts, initial, &broadcast, io) {
+            transaction.effects.push(Effect::Done(id, frame));
+        }
+        if initial {
+            self.meet_the_others(&mut transaction, &account, place, io);
+            self.deliver_requests(&mut transaction, &account, place, &contacts, io);
+            self.subscriber_available(&mut transaction, place, io);
+            self.greet(&mut transaction, place, io);
+        }
+        self.capabilities_said(&mut transaction, place, former.as_deref(), repeat, io);
+        let reads_store = self.hand_over_unconfirmed(&mut transaction, &account, before, io);
+        self.finish(transaction, io);
+        if takes && (!was_taking || repeat) && reads_store != Some(place) {
+            self.drain_stored(&account, place, io);
+        }
+        if initial {
+            self.thing_wakes(&account, io);
+        }
+    }
+
+    /// The resource shows itself no more: it says so, or has nothing left to say it with (§4.5.2). Says whether anybody is told, for
+    /// which `teller` waits.
+    pub(super) fn becomes_unavailable(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        said: Option<&Arc<Stanza>>,
+        broadcast: Option<&PendingBroadcast>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some(session) = self.sessions.get_mut(place) else {
+            return false;
+        };
+        let was_available = session.presence.take().is_some();
+        session.priority = None;
+        let account = session.full.bare();
+        self.subscriber_unavailable(transaction, place, io);
+        let Some(session) = self.sessions.get(place) else {
+            return false;
+        };
+        let directed = session
+            .flags
+            .as_ref()
+            .map_or_else(Vec::new, |flags| flags.directed.clone());
+        if !was_available && directed.is_empty() {
+            return false;
+        }
+        self.remember(transaction, place, |flags| {
+            flags.directed.clear();
+            flags.interests = None;
+        });
+        let Some(unavailable) = said.cloned().or_else(|| self.unavailable(place)) else {
+            return false;
+        };
+        let to = self.those_to_leave(&account, was_available, directed, io);
+        self.to_own_resources(transaction, &account, &unavailable, said.map(|_| place), io);
+        self.tell(transaction, unavailable, to, Vec::new(), broadcast, io)
+    }
+
+    /// Who has seen a resource that leaves: those with a subscription, if it was available, and those it has shown itself to.
+    pub(super) fn those_to_leave(
+        &self,
+        account: &BareJid,
+        was_available: bool,
+        directed: Vec<Jid>,
+        io: &Io<'_>,
+    ) -> Vec<Jid> {
+        let contacts = if was_available {
+            self.contacts_of(account, io)
+        } else {
+            Vec::new()
+        };
+        let mut to = if was_available {
+            self.those_who_see(account, &contacts, io)
+        } else {
+            Vec::new()
+        };
+        to.extend(directed.into_iter().filter(|jid| {
+            !contacts
+                .iter()
+                .any(|(contact, row)| row.state().discloses() && contact.as_str() == jid.bare_str())
+        }));
+        to
+    }
+
+    /// §4.2.2, §4.4.2: to everybody with a subscription to it and to the account's own resources; at first it also asks for the presence of
+    /// everybody the account has a subscription to (§4.3.1). Says whether anybody is told, for which `teller` waits.
+    #[expect(clippy::too_many_arguments, reason = "who says what to whom, and who waits for it")]
+    fn broadcast(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        stanza: &Arc<Stanza>,
+        contacts: &[(Jid, ContactRow)],
+        initial: bool,
+        broadcast: &PendingBroadcast,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+            return false;
+        };
+        let to = self.those_who_see(&account, contacts, io);
+        let probes = contacts
+            .iter()
+            .filter(|(_, row)| initial && row.state().receives())
+            .filter(|(contact, _)| !self.blocks(&account, contact, io))
+            .map(|(contact, _)| contact.to_bare());
+        let probes = probes.collect();
+        self.to_own_resources(transaction, &account, stanza, Some(place), io);
+        self.tell(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
+    }
+
+    /// The contacts with a subscription to the account, and the components that need none (XEP-0356 §7.1).
+    fn those_who_see(&self, account: &BareJid, contacts: &[(Jid, ContactRow)], io: &Io<'_>) -> Vec<Jid> {
+        let sees = contacts
+            .iter()
+            .filter(|(_, row)| row.state().discloses())
+            .filter(|(contact, _)| !self.blocks(account, contact, io));
+        let mut to: Vec<Jid> = sees.map(|(contact, _)| contact.clone()).collect();
+        let mut watchers = self.config.presence_watchers(account, PresenceAccess::ManagedEntity);
+        watchers.retain(|watcher| !to.contains(watcher));
+        to.extend(watchers);
+        to
+    }
+
+    /// An account sees its own resources (§4.2.2); `also` gets it whether it is available or not.
+    fn to_own_resources(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        stanza: &Arc<Stanza>,
+        also: Option<SessionIndex>,
+        io: &mut Io<'_>,
+    ) {
+        let mut places = self.audience(account, Audience::Available);
+        places.extend(also.filter(|place| !places.contains(place)));
+        for place in places {
+            self.show(transaction, place, None, stanza, io);
+        }
+    }
+
+    /// A new resource sees the account's other ones.
+    fn meet_the_others(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        place: SessionIndex,
+        io: &mut Io<'_>,
+    ) {
+        for presence in self.available_clients(account.as_str()) {
+            self.show(transaction, place, None, &presence, io);
+        }
+        for (other, presence) in self.shown_by(account) {
+            if other != place {
+                self.show(transaction, place, None, &presence, io);
+            }
+        }
+    }
+
+    /// §3.1.3, rule 4: requests that wait are delivered to every resource that becomes available. Those of somebody who has been blocked
+    /// since go on waiting (XEP-0191 §3.3).
+    fn deliver_requests(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        place: SessionIndex,
+        contacts: &[(Jid, ContactRow)],
+        io: &mut Io<'_>,
+    ) {
+        let requests = contacts
+            .iter()
+            .filter_map(|(contact, row)| Some((contact, row.request.clone()?)));
+        for (contact, request) in requests {
+            if let Ok(request) = Stanza::decode(request)
+                && !self.blocks(account, contact, io)
+            {
+                self.enqueue(transaction, place, Origin::None, Arc::new(request), None, io);
+            }
+        }
+    }
+
+    /// Gives a presence to a session, for `to` or for its full JID.
+    fn show(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        to: Option<&Jid>,
+        presence: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let Some(full) = self.sessions.get(place).map(|session| Jid::from(&session.full)) else {
+            return;
+        };
+        let presence = presence.clone().with_to(to.cloned().unwrap_or(full));
+        self.enqueue(transaction, place, Origin::None, Arc::new(presence), None, io);
+    }
+
+    /// Has a presence told to these addresses, and these accounts asked for theirs. Says whether there are any; then `teller` waits
+    /// until they have been told.
+    pub(crate) fn tell(
+        &mut self,
+        transaction: &mut Transaction,
+        presence: Arc<Stanza>,
+        to: Vec<Jid>,
+        probes: Vec<BareJid>,
+        broadcast: Option<&PendingBroadcast>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let mut by_shard: BTreeMap<ShardId, (Vec<Jid>, Vec<BareJid>)> = BTreeMap::new();
+        let is_routable = |jid: &Jid| self.config.is_account(jid) || self.reaches(jid);
+        for jid in to.into_iter().filter(is_routable) {
+            by_shard.entry(self.config.shard_of_jid(&jid)).or_default().0.push(jid);
+        }
+        for account in probes.into_iter().filter(|account| is_routable(&Jid::from(account))) {
+            by_shard
+                .entry(self.config.shard_of_jid(&Jid::from(&account)))
+                .or_default()
+                .1
+                .push(account);
+        }
+        let shards = by_shard.len();
+        if let Some(broadcast) = broadcast.filter(|_| shards > 0) {
+            *self.telling.entry(broadcast.clone()).or_default() += shards;
+        }
+        for (shard, (to, probes)) in by_shard {
+            let number = self.stamp(io).0;
+            let presence = Arc::clone(&presence);
+            transaction.effects.push(Effect::PresenceBroadcast(
+                shard,
+                PresenceBroadcast {
+                    number,
+                    presence,
+                    to,
+                    probes,
+                },
+                broadcast.cloned(),
+            ));
+        }
+        shards > 0
+    }
+
+    /// A presence for accounts of this shard.
+    pub(crate) fn tell_arrives(&mut self, from: ShardId, tell: PresenceBroadcast, io: &mut Io<'_>) {
+        let PresenceBroadcast {
+            number,
+            presence,
+            to,
+            probes,
+        } = tell;
+        let Some(sender) = presence.from.clone() else { return };
+        for to in to {
+            if self.config.is_foreign(&to) {
+                self.send_foreign_now(Outgoing::ephemeral(Stanza::clone(&presence).with_to(to)), io);
+                continue;
+            }
+            let account = to.to_bare();
+            self.copy_contact_presence(&account, &presence, io);
+            if presence.kind == Kind::Presence(PresenceType::Unavailable) {
+                self.stops_sharing(&account, &sender, io);
+                self.forget_who_leaves(&to, &sender, io);
+            }
+            let places = self.shown_to(&to);
+            // Most are for somebody who is away: no row is read for them.
+            if places.is_empty() || self.blocks(&account, &sender, io) {
+                continue;
+            }
+            let mut transaction = Transaction::of(&account);
+            for place in places {
+                self.show(&mut transaction, place, Some(&to), &presence, io);
+            }
+            self.finish(transaction, io);
+        }
+        for account in probes {
+            if !self.config.serves(account.domain()) {
+                // §4.3.1: from bare JID to bare JID.
+                let probe = Stanza::presence(PresenceType::Probe, []).with_from(sender.to_bare());
+                self.send_foreign_now(Outgoing::ephemeral(probe.with_to(account)), io);
+                continue;
+            }
+            let mut transaction = Transaction::of(&account);
+            self.probed(&mut transaction, &account, &sender, io);
+            self.finish(transaction, io);
+        }
+        if from != self.id {
+            let message = ToPeer::Acknowledged { number };
+            self.to_peer(from, message, io);
+        }
+    }
+
+    /// §8.5.2.1.2, §8.5.3: every available resource of a bare JID; the resource of a full JID.
+    pub(crate) fn shown_to(&self, to: &Jid) -> Vec<SessionIndex> {
+        match to.resource() {
+            Some(resource) => self.sessions.of_resource(to.bare_str(), resource).into_iter().collect(),
+            None => delivery::presence(&self.resources(&to.to_bare())),
+        }
+    }
+
+    /// §4.3.2: a server asks on behalf of somebody who has a subscription, as it believes. To silence the prober has an answer already: it
+    /// saw nobody.
+    fn probed(&mut self, transaction: &mut Transaction, account: &BareJid, prober: &Jid, io: &mut Io<'_>) {
+        if self.blocks(account, prober, io) {
+            return;
+        }
+        match self.state_between(account, prober, io) {
+            Ok(state) if state.discloses() => {
+                self.show_clients(transaction, account, PresenceType::Available, prober, io);
+                for (_, presence) in self.shown_by(account) {
+                    self.tell(transaction, presence, vec![prober.clone()], Vec::new(), None, io);
+                }
+            }
+            Ok(_) => {
+                // The two rosters do not agree: the prober's is put right.
+                let unsubscribed = Stanza::presence(PresenceType::Unsubscribed, [])
+                    .with_from(account)
+                    .with_to(prober.to_bare());
+                self.durably(transaction, Arc::new(unsubscribed), io);
+            }
+            Err(error) => tracing::error!(%error, "a probe cannot be answered"),
+        }
+    }
+
+    /// §4.3.2, §4.6.6: what is answered to a probe that a device sends itself.
+    pub(crate) fn probe(&self, to: &Jid, probe: &Stanza, io: &Io<'_>) -> Vec<Arc<Stanza>> {
+        let (account, Some(prober)) = (to.to_bare(), probe.from.as_ref()) else {
+            return Vec::new();
+        };
+        let own = prober.bare_str() == account.as_str();
+        let sees = own
+            || self
+                .state_between(&account, prober, io)
+                .is_ok_and(|state| state.discloses());
+        let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
+        let places = match self.blocks(&account, prober, io) {
+            true => &[][..],
+            false => self.sessions.of_account(account.as_str()),
+        };
+        let sessions = places.iter().filter_map(|place| self.sessions.get(*place));
+        let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
+            sessions
+                .filter_map(|session| session.presence.as_deref().cloned())
+                .collect()
+        } else {
+            // Mere availability, of that very resource.
+            let shown = sessions
+                .filter(asked)
+                .filter(|session| (sees && session.presence.is_some()) || session.shows_itself_to(prober));
+            shown
+                .map(|session| Stanza::presence(PresenceType::Available, []).with_from(&session.full))
+                .collect()
+        };
+        if sees && !self.blocks(&account, prober, io) {
+            answers.extend(
+                self.available_clients(to.as_str())
+                    .into_iter()
+                    .map(Arc::unwrap_or_clone),
+            );
+        }
+        let answers = if !answers.is_empty() {
+            answers
+        } else if sees {
+            let unavailable = echo(probe, PresenceType::Unavailable, to);
+            // Rule 3: since when, if nobody is connected at all.
+            let left = match places {
+                [] => last_activity::left_at(&self.overlay.over(io.rows), &account),
+                _ => None,
+            };
+            vec![match left {
+                Some(left) => delayed(unavailable, left.0, account.domain()),
+                None => unavailable,
+            }]
+        } else {
+            vec![echo(probe, PresenceType::Unsubscribed, &Jid::from(&account))]
+        };
+        answers
+            .into_iter()
+            .map(|answer| Arc::new(answer.with_to(prober.clone())))
+            .collect()
+    }
+
+    pub(crate) fn state_between(
+        &self,
+        account: &BareJid,
+        other: &Jid,
+        io: &Io<'_>,
+    ) -> Result<crate::account::subscription::states::State, RowsError> {
+        state_of(&self.overlay.over(io.rows), account, other.bare_str())
+    }
+
+    pub(crate) fn contacts_of(&self, account: &BareJid, io: &Io<'_>) -> Vec<(Jid, ContactRow)> {
+        let limits = &self.config.limits;
+        let max = limits.roster_items_max + limits.subscription_requests_max;
+        contacts(&self.overlay.over(io.rows), account, max).unwrap_or_else(|error| {
+            tracing::error!(%error, "a roster cannot be read");
+            Vec::new()
+        })
+    }
+}
+
+/// An answer that has no stanza of a device to repeat carries the id of the probe (§4.3.2.1).
+fn echo(probe: &Stanza, kind: PresenceType, from: &Jid) -> Stanza {
+    let mut answer = Stanza::presence(kind, []).with_from(from.clone());
+    answer.id.clone_from(&probe.id);
+    answer
+}

@@ -1,0 +1,186 @@
+//! Push notifications (XEP-0357): an app server is told when something waits for a client that sleeps (`docs/decisions/0020-archives-and-push.md`).
+//!
+//! - this file: settings, and the requests that enable and disable; `rows`: registrations and pending notifications;
+//! - `reason`: which stanzas are worth a notification; `waking`: which registrations get one;
+//! - `publishing`: notifications, their answers, and retries.
+
+mod publishing;
+mod reason;
+mod rows;
+mod waking;
+
+use std::time::Duration;
+
+use prost::Message;
+
+use self::rows::{RegistrationRow, RegistrationsRow, registrations_key};
+use crate::engine::Config;
+use crate::feature::{Consequence, Context, Feature, Payload, Target};
+use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::xep::push::{Detail, NS, NS_DETAIL, Registration};
+use heronry_xmpp::xml::Element;
+
+/// What an operator decides about push notifications.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Whether there are any.
+    pub enabled: bool,
+    /// The domains of the push services that may be used; empty: all.
+    pub services: Vec<String>,
+    /// The summary for clients that choose none.
+    pub summary: Detail,
+    /// The most that a summary tells, whatever a client has chosen.
+    pub summary_max: Detail,
+    /// What stands for the body in summaries that have none.
+    pub placeholder: Option<String>,
+}
+
+/// Bounds of push notifications.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// Registrations of one account. Beyond: the one that was enabled longest ago is removed.
+    pub registrations_max: usize,
+    /// Bytes of one registration. Beyond: `not-acceptable`.
+    pub registration_bytes_max: usize,
+    /// Bytes of a body in a summary. Beyond: it is cut.
+    pub body_bytes_max: usize,
+    /// How long the first attempt to publish a notification waits for its result; each further one waits twice as long.
+    pub retry_after: Duration,
+    /// Attempts for one notification. Beyond: it has failed.
+    pub attempts_max: u32,
+    /// Failed notifications in a row with which a registration is removed (§7.1).
+    pub failures_max: u32,
+}
+
+/// Answers the requests that enable and disable notifications.
+#[derive(Debug)]
+pub struct Push;
+
+impl Feature for Push {
+    fn spec(&self) -> &'static Spec {
+        &Spec {
+            document: "XEP-0357",
+            title: "Push Notifications",
+            version: "0.4.1",
+            host_features: &[],
+            account_features: &[NS, NS_DETAIL],
+        }
+    }
+
+    fn is_on(&self, config: &Config) -> bool {
+        config.push.enabled
+    }
+
+    fn is_offered(&self, context: &Context<'_>) -> bool {
+        context.feature_level >= crate::levels::PUSH && !is_anonymous(context.account)
+    }
+
+    fn payloads(&self) -> &'static [Payload] {
+        &[
+            Payload {
+                name: "enable",
+                namespace: NS,
+            },
+            Payload {
+                name: "disable",
+                namespace: NS,
+            },
+        ]
+    }
+
+    fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
+        target.own_only()?;
+        if !self.is_offered(context) {
+            return Err(StanzaError::service_unavailable());
+        }
+        let payload = request
+            .payload_element()
+            .ok()
+            .filter(|_| request.kind == Kind::Iq(IqType::Set));
+        let asked = Registration::parse(&payload.ok_or_else(StanzaError::bad_request)?)?;
+        let key = registrations_key(context.account);
+        let mut row = RegistrationsRow::decode(context.row(&key)?.unwrap_or_default()).unwrap_or_default();
+        let enables = request.is_payload("enable", NS);
+        // §5: the last request for a node counts. §6: without a node, all of the service are disabled.
+        let is_for_all = !enables && asked.node.is_none();
+        row.all
+            .retain(|known| known.service != asked.service.as_str() || !(is_for_all || known.node == asked.node));
+        if enables {
+            row.all.push(registration(context, asked)?);
+            let surplus = row
+                .all
+                .len()
+                .saturating_sub(context.config.limits.push.registrations_max.max(1));
+            row.all.drain(..surplus);
+        }
+        context.consequences.push(Consequence::UsesPush(!row.all.is_empty()));
+        context.rows.write(row.write(key));
+        Ok(None)
+    }
+}
+
+/// The row for what the asking resource enables.
+fn registration(context: &Context<'_>, asked: Registration) -> Result<RegistrationRow, StanzaError> {
+    if !context.config.push.allows(asked.service.domain()) {
+        return Err(StanzaError::not_allowed().with_text("this server does not publish to that push service"));
+    }
+    let (config, service) = (context.config, &asked.service);
+    let is_client = config.is_account(service) && !service.is_bare();
+    if !is_client && !config.is_foreign(service) && config.own_node(service, asked.node.as_deref()).is_none() {
+        let text = "a push service is a component, another domain, a pubsub node, or the full address of a client";
+        return Err(StanzaError::not_acceptable().with_text(text));
+    }
+    let row = RegistrationRow {
+        service: asked.service.as_str().to_owned(),
+        node: asked.node,
+        options: asked.options,
+        detail: asked.detail.map(|detail| detail as u32),
+        resource: context.origin.resource().unwrap_or_default().to_owned(),
+        notified_at: context.now.0,
+        ..RegistrationRow::default()
+    };
+    let max = context.config.limits.push.registration_bytes_max;
+    if row.encoded_len() > max {
+        return Err(StanzaError::not_acceptable().with_text(format!("a registration may have {max} bytes")));
+    }
+    Ok(row)
+}
+
+impl Settings {
+    /// Whether notifications may go to a push service of this domain.
+    fn allows(&self, domain: &str) -> bool {
+        self.enabled && (self.services.is_empty() || self.services.iter().any(|allowed| allowed == domain))
+    }
+
+    /// Whether the summaries of a registration have this detail.
+    fn tells(&self, registration: &RegistrationRow, detail: Detail) -> bool {
+        detail <= self.summary_max && detail as u32 <= registration.detail.unwrap_or(self.summary as u32)
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            services: Vec::new(),
+            summary: Detail::Count,
+            summary_max: Detail::Body,
+            placeholder: None,
+        }
+    }
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            registrations_max: 16,
+            registration_bytes_max: 4 << 10,
+            body_bytes_max: 512,
+            retry_after: Duration::from_secs(20),
+            attempts_max: 4,
+            failures_max: 16,
+        }
+    }
+}

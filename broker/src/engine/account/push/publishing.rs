@@ -1,0 +1,268 @@
+//! Publishing of push notifications (XEP-0357 §7), their results and retries.
+//!
+//! A notification is a durable effect in the batch of the stanza that causes it, so it leaves once, whatever dies. A registration has one under way;
+//! messages that come meanwhile share the next. It is from the domain, and its random id names only the shard: the push service learns no address.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::reason::Reason;
+use super::rows::{PendingRow, RegistrationRow};
+use crate::engine::{Event, Io, Output, Shard, Transaction};
+use crate::link::{Durable, ShardId};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Value, Write};
+use heronry_xmpp::backoff::Backoff;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::random;
+use heronry_xmpp::stanza::{Condition, ErrorType, IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::xep::push::{self, Detail, Summary};
+
+/// What the ids of notifications begin with. The number of the shard and a dot follow.
+const ID_PREFIX: &str = "wake.";
+
+/// Deadlines that one tick looks at.
+const DEADLINES_PER_TICK: usize = 128;
+
+/// How an attempt has ended.
+#[derive(Clone, Copy)]
+enum Outcome {
+    Accepted,
+    /// The push service does not want notifications for this registration.
+    Refused,
+    /// Its deadline has come: there was no answer, or an error that may pass.
+    Late,
+}
+
+impl Shard {
+    /// Notifies a registration of these stanzas, oldest first.
+    pub(super) fn notify_registration(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        registration: &mut RegistrationRow,
+        reasons: &[&Reason],
+        io: &mut Io<'_>,
+    ) {
+        let mut messages = reasons.iter().filter(|reason| reason.body.is_some());
+        let count = messages.clone().count().max(1);
+        let is_first = registration.notification.is_empty();
+        let Some(last) = messages.next_back().or_else(|| reasons.last().filter(|_| is_first)) else {
+            return;
+        };
+        registration.count = registration.count.saturating_add(count as u32);
+        registration.notified_at = self.stamp(io).0;
+
+        let (settings, body_max) = (&self.config.push, self.config.limits.push.body_bytes_max);
+        let sender = settings
+            .tells(registration, Detail::Sender)
+            .then(|| last.sender.clone());
+        let body = match last.body.as_deref() {
+            Some(body) if !body.is_empty() && settings.tells(registration, Detail::Body) => {
+                Some(body[..body.floor_char_boundary(body_max)].to_owned())
+            }
+            Some(_) if settings.tells(registration, Detail::Count) => settings.placeholder.clone(),
+            _ => None,
+        };
+        match self.pending_push(transaction, &registration.notification, io) {
+            Some(pending) => transaction.replace(
+                self.pending_push_key(&registration.notification),
+                &PendingRow {
+                    sender,
+                    body,
+                    ..pending
+                },
+            ),
+            None => self.publish_push(
+                transaction,
+                account,
+                registration,
+                PendingRow {
+                    sender,
+                    body,
+                    ..PendingRow::default()
+                },
+                io,
+            ),
+        }
+    }
+
+    /// Sends an answer to a notification on to the shard that waits for it. Says whether the stanza is one.
+    pub(crate) fn route_push_answer(
+        &mut self,
+        transaction: &mut Transaction,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some(shard) = self.shard_of_push_answer(stanza) else {
+            return false;
+        };
+        self.enqueue_durable(
+            transaction,
+            shard,
+            Durable::Stanza(Arc::new(stanza.clone())),
+            stanza.encode(),
+            io,
+        );
+        true
+    }
+
+    /// Takes a notification for a pubsub node of this shard, or the answer to one of this shard. Says whether the stanza is either.
+    pub(crate) fn take_push(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+        if stanza.kind.is_request()
+            && stanza.id.as_ref().is_some_and(|id| id.starts_with(ID_PREFIX))
+            && let Some(mut answer) = self.pushed_to_node(transaction, stanza, io)
+        {
+            answer.to = answer.to.map(|account| account.to_bare().to_domain().into());
+            return self.route_push_answer(transaction, &answer, io);
+        }
+        let Some((_, id)) = self.shard_of_push_answer(stanza).zip(stanza.id.as_deref()) else {
+            return false;
+        };
+        match stanza.stanza_error() {
+            None => self.end_push_attempt(transaction, id, Outcome::Accepted, io),
+            Some(error) if may_pass(&error) => {}
+            Some(_) => self.end_push_attempt(transaction, id, Outcome::Refused, io),
+        }
+        true
+    }
+
+    /// Repeats or gives up the notifications whose deadline has come.
+    pub(crate) fn tick_push(&mut self, io: &mut Io<'_>) {
+        let (prefix, rows) = (
+            shard_key(Table::PushDeadline, self.id.0, &[]),
+            self.overlay.over(io.rows),
+        );
+        for due in self.push_deadlines.due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK) {
+            let mut transaction = Transaction::of_shard();
+            self.end_push_attempt(&mut transaction, &String::from_utf8_lossy(&due.name), Outcome::Late, io);
+            if transaction.writes.is_empty() {
+                // A deadline without a notification would be due for ever.
+                transaction.delete(due.key);
+            }
+            self.finish(transaction, io);
+        }
+    }
+
+    fn shard_of_push_answer(&self, stanza: &Stanza) -> Option<ShardId> {
+        let (shard, _) = stanza.id.as_deref()?.strip_prefix(ID_PREFIX)?.split_once('.')?;
+        let is_answer = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error))
+            && self.config.serves(stanza.to.as_ref()?.as_str());
+        shard
+            .parse()
+            .ok()
+            .filter(|shard| is_answer && *shard < self.config.map.shards())
+            .map(ShardId)
+    }
+
+    /// Makes the next attempt of a notification. All its attempts have one id.
+    fn publish_push(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        registration: &mut RegistrationRow,
+        mut pending: PendingRow,
+        io: &mut Io<'_>,
+    ) {
+        let Some(service) = Jid::parse(&registration.service)
+            .ok()
+            .filter(|service| self.config.push.allows(service.domain()))
+        else {
+            return;
+        };
+        if pending.attempts == 0 {
+            registration.notification = format!("{ID_PREFIX}{}.{}", self.id.0, random::token(io.random));
+            (pending.account, pending.count) = (account.as_str().to_owned(), registration.count);
+        }
+        count(if pending.attempts == 0 { "sent" } else { "repeated" }, io);
+        let wait = Backoff::new(self.config.limits.push.retry_after, Duration::MAX).delay_after(pending.attempts);
+        pending.deadline = io
+            .now
+            .0
+            .saturating_add(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX));
+        pending.attempts += 1;
+        let id = &*registration.notification;
+        transaction.put(self.pending_push_key(id), &pending);
+        transaction
+            .writes
+            .push(Write::Put(self.push_deadline_key(pending.deadline, id), Value::new()));
+        self.push_deadlines.note(pending.deadline);
+
+        let summary = Summary {
+            count: self
+                .config
+                .push
+                .tells(registration, Detail::Count)
+                .then_some(registration.count),
+            sender: pending.sender.as_deref(),
+            body: pending.body.as_deref(),
+        };
+        let publish = push::publish(registration.node.as_deref(), registration.options.as_deref(), &summary);
+        let iq = Stanza::iq(IqType::Set, id, Some(&publish)).with_to(service.clone());
+        match self.config.own_node(&service, registration.node.as_deref()) {
+            Some(node) => self.push_to_node(transaction, &node, iq.with_from(account), io),
+            None => self.durably(transaction, Arc::new(iq.with_from(account.to_domain())), io),
+        }
+    }
+
+    fn end_push_attempt(&mut self, transaction: &mut Transaction, id: &str, outcome: Outcome, io: &mut Io<'_>) {
+        let Some(pending) = self.pending_push(transaction, id, io) else {
+            return;
+        };
+        transaction.delete(self.pending_push_key(id));
+        transaction.delete(self.push_deadline_key(pending.deadline, id));
+        let Ok(account) = BareJid::parse(&pending.account) else {
+            return;
+        };
+        self.change_registrations(transaction, &account, io, |shard, transaction, registrations, io| {
+            let Some(index) = registrations
+                .iter()
+                .position(|registration| registration.notification == id)
+            else {
+                return;
+            };
+            let (registration, limits) = (&mut registrations[index], &shard.config.limits.push);
+            match outcome {
+                Outcome::Accepted => {
+                    count("accepted", io);
+                    registration.failures = 0;
+                    if registration.count > pending.count {
+                        shard.publish_push(
+                            transaction,
+                            &account,
+                            registration,
+                            PendingRow { attempts: 0, ..pending },
+                            io,
+                        );
+                    }
+                }
+                Outcome::Late if pending.attempts < limits.attempts_max => {
+                    shard.publish_push(transaction, &account, registration, pending, io);
+                }
+                Outcome::Late if registration.failures + 1 < limits.failures_max => {
+                    count("failed", io);
+                    registration.failures += 1;
+                    registration.notification.clear();
+                }
+                Outcome::Late | Outcome::Refused => {
+                    count("disabled", io);
+                    registrations.remove(index);
+                }
+            }
+        });
+    }
+}
+
+/// §7.1: whether an error is about the push service being out of order, and not about the registration.
+fn may_pass(error: &StanzaError) -> bool {
+    use Condition::{InternalServerError, RemoteServerNotFound, RemoteServerTimeout, ServiceUnavailable};
+    error.type_ == ErrorType::Wait
+        || matches!(
+            error.condition,
+            InternalServerError | RemoteServerNotFound | RemoteServerTimeout | ServiceUnavailable
+        )
+}
+
+fn count(event: &'static str, io: &mut Io<'_>) {
+    io.out.push(Output::Count(Event::Push(event)));
+}

@@ -1,0 +1,118 @@
+//! Long rosters, which are read beside the shard's thread: those that clients ask for, and those that administrators do.
+
+use crate::account::commands::administration::Outcome;
+use crate::account::roster::payload::{self, Item};
+use crate::account::roster::reading::RosterReading;
+use crate::account::roster::row::contacts;
+use crate::engine::scans::Subject;
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
+use crate::feature::{Audience, Consequence, Said};
+use crate::link::Forward;
+use crate::tables::{Table, account_key};
+use heronry_rows::Rows;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::xml::Element;
+
+/// Rosters of accounts for an administrator (XEP-0133 §4.8), one after the other.
+#[derive(Debug)]
+pub(crate) struct RosterListing {
+    /// Those that are left; the next is the last.
+    accounts: Vec<BareJid>,
+    /// Contacts of one at most.
+    max: usize,
+    outcome: Outcome,
+}
+
+impl RosterListing {
+    pub(crate) fn new(accounts: Vec<BareJid>, max: usize) -> Self {
+        Self {
+            accounts: accounts.into_iter().rev().collect(),
+            max,
+            outcome: Outcome::default(),
+        }
+    }
+
+    /// Reads the next roster. Says whether that was the last.
+    pub(crate) fn read(&mut self, rows: &dyn Rows) -> bool {
+        let Some(account) = self.accounts.pop() else {
+            return true;
+        };
+        let exists = rows.row(&account_key(Table::Account, account.as_str(), &[]));
+        let read = exists.and_then(|row| Ok((row.is_some(), contacts(rows, &account, self.max)?)));
+        match read {
+            Ok((false, _)) => self.outcome.fails(format!("{account} does not exist")),
+            Ok((true, contacts)) => {
+                let listed = contacts.into_iter().filter(|(_, row)| row.listed);
+                let items = listed.map(|(jid, row)| {
+                    let state = row.state();
+                    Item::listed(jid, row.name, row.groups, state).to_element()
+                });
+                self.outcome.says("accountjids", account.as_str());
+                let query = Element::new("query", payload::NS).with_children(items);
+                self.outcome.elements.push(query);
+            }
+            Err(error) => {
+                tracing::error!(%error, "a roster cannot be read");
+                self.outcome.fails(format!("the roster of {account} cannot be read"));
+            }
+        }
+        self.accounts.is_empty()
+    }
+
+    /// What has been read.
+    pub(crate) fn outcome(self) -> Outcome {
+        self.outcome
+    }
+}
+
+impl Shard {
+    /// A client asks for a long roster.
+    pub(crate) fn read_roster(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        reading: RosterReading,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let forward = Forward {
+            session: session.id,
+            frame,
+            settled: session.inbound.settled,
+            repeat: false,
+            stanza: request.clone().into(),
+            query: None,
+        };
+        self.scan(Self::receipt(self.id, &forward), forward, Subject::Roster(reading), io);
+    }
+
+    /// It has been read. A change that came meanwhile has not been pushed to who does not have the roster: then it is read again.
+    pub(crate) fn roster_read(&mut self, receipt: Receipt, request: Forward, reading: RosterReading, io: &mut Io<'_>) {
+        let (session, frame) = (request.session, request.frame);
+        let Some(place) = self.sessions.find(session) else {
+            return;
+        };
+        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+            return;
+        };
+        let answer = match reading.answer(&self.overlay.over(io.rows)) {
+            Ok(Some(answer)) => answer,
+            Ok(None) => return self.scan(receipt, request, Subject::Roster(reading), io),
+            Err(error) => return self.bounce(place, frame, &request.stanza, error, io),
+        };
+        let mut transaction = Transaction::of(&account);
+        let reply = request.stanza.result(answer.content.as_ref());
+        self.answer_to(&mut transaction, place, frame, reply.into(), io);
+        let changes = answer.changes.into_iter();
+        let pushes = changes.map(|change| Consequence::Push(Audience::Origin, change));
+        let consequences = std::iter::once(Consequence::Remember(Said::Roster)).chain(pushes);
+        self.carry_out(&mut transaction, &account, Some(place), consequences.collect(), io);
+        transaction.effects.push(Effect::Done(session, frame));
+        self.finish(transaction, io);
+    }
+}

@@ -1,0 +1,131 @@
+//! Subscription stanzas (RFC 6121 §3) on their way: the sender's half, a durable effect, the recipient's half.
+
+use std::sync::Arc;
+
+use crate::account::subscription;
+use crate::account::subscription::states::Verb;
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::feature::{Consequence, Context};
+use crate::rows::EvaluationRows;
+use heronry_rows::Write;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+
+impl Shard {
+    /// A device says `verb` to another account.
+    #[expect(clippy::too_many_arguments, reason = "which frame, and what is in it")]
+    pub(crate) fn subscription_sent(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        verb: Verb,
+        other: &BareJid,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let mut transaction = Transaction::of(&account);
+        let receipt = Receipt {
+            shard: self.id,
+            session: id,
+            frame,
+        };
+        let done = || Effect::Answer(receipt, Vec::new());
+        if repeat && account != *other && self.executed(&account, id, frame, io).is_some() {
+            // Whoever led before may not have heard that all nodes know of it.
+            self.answer_when_all_is_heard(&mut transaction, done(), done(), io);
+            return self.finish(transaction, io);
+        }
+        if account == *other {
+            transaction.effects.push(Effect::Done(id, frame));
+            return self.finish(transaction, io);
+        }
+        let origin = Jid::from(&session.full);
+        let result = self.in_account(&account, &origin, io, |context| {
+            subscription::sent(context, verb, other, stanza)
+        });
+        match result {
+            Ok((writes, consequences)) => {
+                if !writes.is_empty() {
+                    transaction.writes = writes;
+                    self.note_executed(&mut transaction, &account, id, frame, settled, &[], io);
+                }
+                let waits = self.takes_from_nodes(&account, &consequences, io);
+                self.carry_out(&mut transaction, &account, Some(place), consequences, io);
+                if waits {
+                    self.answer_when_heard(&mut transaction, done(), done());
+                } else {
+                    transaction.effects.push(Effect::Done(id, frame));
+                }
+                self.finish(transaction, io);
+            }
+            Err(error) => {
+                io.count_refusal(RefusalReason::Subscription);
+                self.bounce(place, frame, stanza, error, io);
+            }
+        }
+    }
+
+    /// An account says `verb` to one of ours. Part of the turn that notes the durable effect.
+    pub(crate) fn subscription_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        verb: Verb,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(from) = stanza.from.clone() else { return };
+        let is_blocked = self.blocks(account, &from, io);
+        // A subscription that somebody gives up or takes back is over, whatever she thinks of him (§3).
+        let ends = matches!(verb, Verb::Unsubscribe | Verb::Unsubscribed);
+        // §8.5.1, XEP-0191 §3.3: to an unknown account and to one that blocks the sender alike, nothing happens.
+        if !self.account_exists(account, io) || (is_blocked && !ends) {
+            return;
+        }
+        let other = from.to_bare();
+        let result = self.in_account(account, &from, io, |context| {
+            subscription::received(context, verb, &other, stanza)
+        });
+        match result {
+            Ok((writes, mut consequences)) => {
+                if is_blocked {
+                    consequences.retain(|consequence| !matches!(consequence, Consequence::Deliver(..)));
+                }
+                transaction.writes.extend(writes);
+                self.carry_out(transaction, account, None, consequences, io);
+            }
+            Err(_) => io.count_refusal(RefusalReason::SubscriptionRequests),
+        }
+    }
+
+    /// Evaluates something in an account: what it writes, and what it causes.
+    pub(crate) fn in_account(
+        &mut self,
+        account: &BareJid,
+        origin: &Jid,
+        io: &mut Io<'_>,
+        evaluate: impl FnOnce(&mut Context<'_>) -> Result<(), StanzaError>,
+    ) -> Result<(Vec<Write>, Vec<Consequence>), StanzaError> {
+        let now = self.stamp(io);
+        let config = Arc::clone(&self.config);
+        let rows = self.overlay.over(io.rows);
+        let mut context = Context {
+            origin,
+            account,
+            now,
+            config: &config,
+            feature_level: self.feature_level,
+            rows: EvaluationRows::new(&rows),
+            random: &mut *io.random,
+            consequences: Vec::new(),
+        };
+        evaluate(&mut context)?;
+        Ok((context.rows.into_writes(), context.consequences))
+    }
+}

@@ -1,0 +1,526 @@
+//! Session attachment. How a term begins (docs/design.md §4.5): session rows say which edges held sessions; each of
+//! them attaches what it still holds or counts as dead. Until then nothing is evaluated, so nobody is told that a
+//! device is gone that is not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, BytesMut};
+use prost::Message;
+
+use super::endings::Subject;
+use super::former_leader::FormerLeaders;
+use super::{Effect, Io, Output, Role, SessionIndex, Shard, Transaction};
+use crate::account::presence;
+use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
+use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
+use crate::tables::Table;
+use heronry_rows::{Key, Rows, RowsError};
+use heronry_xmpp::jid::{BareJid, FullJid};
+use heronry_xmpp::stanza::{PresenceType, Stanza};
+use heronry_xmpp::stream::StreamError;
+
+/// How many rows are read at a time when a term begins.
+const PAGE: usize = 1024;
+
+/// What is known while the edges attach.
+#[derive(Debug)]
+pub(super) struct CatchingUp {
+    /// When the edges that have not attached count as dead.
+    deadline: Duration,
+    /// Up to when edges that live move the deadline.
+    deadline_max: Duration,
+    /// Edges that session rows name and that have not attached yet.
+    waiting: BTreeSet<EdgeId>,
+    /// The rows, until an attachment is found for them.
+    rows: BTreeMap<SessionId, Found>,
+    /// Sessions that have rows in their queue.
+    queued: BTreeSet<SessionId>,
+    /// Sessions that ended, and of which not everybody may have heard that.
+    unavailables: Vec<(BareJid, SessionId)>,
+    /// Connections that will ask for their bind or resume again.
+    asking: BTreeSet<(EdgeId, Conn)>,
+    /// What edges hold for sessions that have ended.
+    left: Vec<(FullJid, Vec<Delivery>)>,
+    /// Former leaders that have said what they had under way, and keep it until they hear that it is safe.
+    pub(super) former: Vec<EdgeId>,
+    /// What they say of sessions whose edge does not attach them.
+    pub(super) former_leaders: FormerLeaders,
+    /// Sessions that had been lost to an earlier term, and whose edge is back.
+    regained: Vec<SessionIndex>,
+}
+
+#[derive(Debug)]
+struct Found {
+    full: FullJid,
+    row: SessionRow,
+}
+
+impl Found {
+    fn edge(&self) -> EdgeId {
+        EdgeId {
+            node: NodeId(self.row.edge_node),
+            start: self.row.edge_start,
+        }
+    }
+
+    fn conn(&self) -> Conn {
+        Conn(self.row.conn)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.row.managed.as_ref().is_some_and(|managed| managed.lost)
+    }
+}
+
+impl CatchingUp {
+    /// Whether the edges that have not attached by now count as dead.
+    pub(super) fn is_late(&self, elapsed: Duration) -> bool {
+        elapsed >= self.deadline
+    }
+
+    /// Sessions that could be resumed and that no edge has attached, with the edge that had them.
+    pub(super) fn missing(&self) -> impl Iterator<Item = (EdgeId, SessionId)> {
+        let is_missing = |found: &Found| {
+            let resumable = found.row.managed.as_ref().is_some_and(|managed| managed.resumable);
+            resumable && found.row.detached_until == 0 && !self.asking.contains(&(found.edge(), found.conn()))
+        };
+        let missing = self.rows.iter().filter(move |(_, found)| is_missing(found));
+        missing.map(|(session, found)| (found.edge(), *session))
+    }
+
+    /// Waits no longer.
+    pub(super) fn give_up(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// That replica has said what it had under way when it led.
+    pub(super) fn told_by(&mut self, former: EdgeId) {
+        self.former.push(former);
+    }
+
+    /// That edge will not attach.
+    pub(super) fn edge_died(&mut self, edge: EdgeId) {
+        self.waiting.remove(&edge);
+    }
+}
+
+impl Shard {
+    /// Starts over in `term`.
+    pub(super) fn begin(&mut self, term: Term, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.forget();
+        self.overload = super::Overload::after_failover(io.elapsed);
+        if self.kept.is_succeeded(self.term) {
+            self.kept.forget_sessions();
+        }
+        self.restoring = self.is_restoring(io)?;
+        self.read_federation_queues(io)?;
+        self.load_mqtt(io)?;
+        let mut rows = BTreeMap::new();
+        let mut queued = BTreeSet::new();
+        let mut unavailables = Vec::new();
+        for slot in self.config.map.slots_of(self.id) {
+            for_each_session(io.rows, slot, |session, found| {
+                rows.insert(session, found);
+            })?;
+            for_each_queue(io.rows, slot, |session| {
+                queued.insert(session);
+            })?;
+            for_each_unavailable(io.rows, slot, |account, session| unavailables.push((account, session)))?;
+        }
+        let attached = rows.values().filter(|found| found.row.detached_until == 0);
+        let waiting: BTreeSet<EdgeId> = attached.map(Found::edge).chain(self.mqtt.sessions.edges()).collect();
+        let deadline = io.elapsed + self.config.limits.attach_timeout;
+        self.term = term;
+        self.sessions_bound = 0;
+        self.role = Role::CatchingUp(Box::new(CatchingUp {
+            deadline,
+            deadline_max: io.elapsed + self.config.limits.forward_timeout,
+            waiting: waiting.clone(),
+            rows,
+            queued,
+            unavailables,
+            asking: BTreeSet::new(),
+            left: Vec::new(),
+            former: Vec::new(),
+            former_leaders: FormerLeaders::at(io.elapsed),
+            regained: Vec::new(),
+        }));
+        io.out.push(Output::AllEdges {
+            term,
+            message: ToEdge::Lead,
+        });
+        if self.feature_level >= crate::levels::SUCCESSION {
+            io.out.push(Output::Replica {
+                to: None,
+                term,
+                message: ToReplica::NewLeader,
+            });
+        }
+        if !waiting.is_empty() {
+            io.out.push(Output::Await(waiting.into_iter().collect()));
+        }
+        self.try_to_lead(io);
+        Ok(())
+    }
+
+    /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
+    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, when other
+    /// shards wait no longer either. To be called before each [`tick`](Self::tick).
+    pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
+        if let Role::CatchingUp(catching_up) = &mut self.role
+            && catching_up.waiting.iter().copied().any(lives)
+        {
+            let later = catching_up
+                .deadline_max
+                .min(elapsed + self.config.limits.attach_timeout);
+            catching_up.deadline = catching_up.deadline.max(later);
+        }
+    }
+
+    /// An edge says what it holds.
+    pub(super) fn attach(
+        &mut self,
+        edge: EdgeId,
+        sessions: Vec<Attachment>,
+        asking: &[Conn],
+        last: bool,
+        io: &mut Io<'_>,
+    ) {
+        let Role::CatchingUp(catching_up) = &mut self.role else {
+            return;
+        };
+        catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
+        for attachment in sessions {
+            let id = attachment.session;
+            let held = catching_up.rows.get(&id).is_some_and(|found| {
+                let may_attach = found.row.detached_until == 0 || found.is_lost();
+                found.edge() == edge && found.conn() == attachment.conn && may_attach
+            });
+            if !held {
+                // The edge has not heard of what became of it. One that has another socket stays there; the device of any
+                // other may come again.
+                let row = catching_up.rows.get(&id).map(|found| &found.row);
+                let elsewhere = row.is_some_and(|row| row.detached_until == 0);
+                if row.is_none() {
+                    catching_up.left.push((attachment.full, attachment.unreleased));
+                }
+                let error = if elsewhere { StreamError::conflict() } else { given_up() };
+                let message = ToEdge::Close {
+                    conn: attachment.conn,
+                    error,
+                };
+                io.out.push(Output::Edge {
+                    to: edge,
+                    term: self.term,
+                    message,
+                });
+                continue;
+            }
+            let Some(found) = catching_up.rows.remove(&id) else {
+                continue;
+            };
+            let was_lost = found.is_lost();
+            let queued = catching_up.queued.contains(&id);
+            for delivery in &attachment.unreleased {
+                // Whatever is accepted from now on comes later.
+                self.clock = self.clock.max(delivery.at.0);
+            }
+            let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
+            let mut session = Session::attached(edge, attachment, managed, io.elapsed);
+            session.handed_over = found.row.handed_over;
+            session.bound_at = found.row.bound_at;
+            session.drain = queued.then(|| Box::new(Drain::inherited()));
+            let place = self.sessions.insert(session, io.elapsed);
+            catching_up.regained.extend(was_lost.then_some(place));
+        }
+        if last {
+            catching_up.edge_died(edge);
+        }
+        self.try_to_lead(io);
+    }
+
+    /// An edge attaches that was not waited for any longer. Sessions that are not its own any more have ended, or are elsewhere: their
+    /// devices have to come again.
+    pub(super) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
+        for attachment in sessions {
+            let (session, conn) = (attachment.session, attachment.conn);
+            self.end_now(&Subject::Session(session), io);
+            if self.sessions.at(session, edge, conn).is_some() {
+                continue;
+            }
+            let message = ToEdge::Close {
+                conn: attachment.conn,
+                error: given_up(),
+            };
+            io.out.push(Output::Edge {
+                to: edge,
+                term: self.term,
+                message,
+            });
+            match self.lost_at(session, edge, conn) {
+                // The device can go on with it.
+                Some(place) => self.recover(place, attachment, io),
+                None if self.sessions.find(session).is_none() => {
+                    self.left_at_edge(&attachment.full, attachment.unreleased, io);
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Leads, once nobody is waited for.
+    pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
+        let Role::CatchingUp(catching_up) = &mut self.role else {
+            return;
+        };
+        if !catching_up.waiting.is_empty() || self.waits_for_former_leaders(io) {
+            return;
+        }
+        let Role::CatchingUp(catching_up) = &mut self.role else {
+            return;
+        };
+        let CatchingUp {
+            rows,
+            asking,
+            unavailables,
+            left,
+            former,
+            mut former_leaders,
+            regained,
+            ..
+        } = std::mem::replace(
+            &mut **catching_up,
+            CatchingUp {
+                deadline: Duration::MAX,
+                deadline_max: Duration::MAX,
+                waiting: BTreeSet::new(),
+                rows: BTreeMap::new(),
+                queued: BTreeSet::new(),
+                unavailables: Vec::new(),
+                asking: BTreeSet::new(),
+                left: Vec::new(),
+                former: Vec::new(),
+                former_leaders: FormerLeaders::at(Duration::ZERO),
+                regained: Vec::new(),
+            },
+        );
+        self.role = Role::Leading;
+        let mut lost = Vec::new();
+        let grace = io.now.0 + u64::try_from(self.config.limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
+        for (id, mut found) in rows {
+            let asking = found.row.detached_until == 0 && asking.contains(&(found.edge(), found.conn()));
+            if asking {
+                // Its connection does not know of it yet: until it asks again, nothing can be delivered there.
+                found.row.detached_until = grace;
+            }
+            let place = self.sessions.insert(unattached(id, found, io.elapsed), io.elapsed);
+            match self.sessions.get(place).and_then(Session::detached_until) {
+                Some(until) => self.sessions.ends_at(place, until),
+                None => lost.push(place),
+            }
+        }
+        if self.sessions.len() > 0 {
+            self.heard.begin(io.elapsed + self.config.limits.forward_timeout);
+        }
+        if !self.alone {
+            self.federation.await_reports(io.elapsed);
+        }
+        self.read_blocks(io);
+        self.read_notices(io);
+        self.read_access_lists(io);
+        io.out.push(Output::AllEdges {
+            term: self.term,
+            message: ToEdge::Leading,
+        });
+        io.out.push(Output::AllPeers { term: self.term });
+        for place in lost {
+            let Some(session) = self.sessions.get(place) else {
+                continue;
+            };
+            if session.is_resumable() {
+                let (id, edge, conn) = (session.id, session.edge, session.conn);
+                let here = self.kept.attachment(id, edge).filter(|known| known.conn == conn);
+                if let Some(attachment) = here.or_else(|| former_leaders.attachment(id, conn)) {
+                    self.recover(place, attachment, io);
+                    continue;
+                }
+            }
+            self.end_unattached(place, io);
+        }
+        for place in regained {
+            let Some(session) = self.sessions.get(place) else {
+                continue;
+            };
+            let account = session.full.bare();
+            let mut transaction = Transaction::of(&account);
+            transaction.put(session_key(&account, session.id), &session.row());
+            self.finish(transaction, io);
+        }
+        for (full, unreleased) in left {
+            self.left_at_edge(&full, unreleased, io);
+        }
+        self.keep_until_committed();
+        for replica in former {
+            self.say_safe(replica, io);
+        }
+        for (account, session) in unavailables {
+            self.repeat_unavailable(&account, session, io);
+        }
+        self.attach_mqtt_clients(&asking, io);
+        self.capabilities.begin(io.elapsed);
+        self.resume_rooms(io);
+        self.go_on_forgetting(io);
+        self.go_on_notifying(io);
+        self.send_outboxes(io);
+        self.go_on_draining(io);
+    }
+
+    /// Drains again what a former leader was draining.
+    fn go_on_draining(&mut self, io: &mut Io<'_>) {
+        let places: Vec<_> = self
+            .sessions
+            .iter()
+            .filter(|(_, session)| session.is_attached())
+            .map(|(p, _)| p)
+            .collect();
+        for place in places {
+            let Some(session) = self.sessions.get(place) else {
+                continue;
+            };
+            let (id, drains, takes) = (session.id, session.drain.is_some(), session.takes_bare());
+            let account = session.full.bare();
+            if takes {
+                self.drain_stored(&account, place, io);
+            }
+            if drains {
+                let mut transaction = Transaction::of(&account);
+                transaction.effects.push(Effect::Read(id));
+                self.finish(transaction, io);
+            }
+        }
+    }
+}
+
+/// RFC 6120 §4.9.3.16: everything is to be negotiated again, from which a `conflict` would keep some devices.
+fn given_up() -> StreamError {
+    StreamError::reset().with_text("the session was given up")
+}
+
+/// A session no edge holds: detached, or bound by a connection that will ask again, or lost.
+fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
+    let (edge, conn) = (found.edge(), found.conn());
+    let Found { full, row } = found;
+    let base = row.managed.as_ref().map_or(0, |managed| managed.delivery_base);
+    let detached = (row.detached_until != 0).then_some(row.detached_until);
+    let presence = row.presence.and_then(|presence| Stanza::decode(presence).ok());
+    // Whether it was available died with its edge: whoever may have seen it is told that it is not.
+    let lost = || Stanza::presence(PresenceType::Available, []).with_from(&full);
+    let presence = presence.or_else(|| detached.is_none().then(lost)).map(Arc::new);
+    let mut outbound = Outbound::after(row.released, base, row.acknowledged);
+    outbound.resume_after(row.last);
+    let given = Repeats::of(row.given.iter().map(OriginRow::origin), elapsed);
+    Session {
+        id,
+        full,
+        edge,
+        conn,
+        inbound: Inbound::inherited(row.accepted),
+        outbound,
+        managed: row.managed.map(Box::new),
+        priority: presence.as_deref().map(presence::priority),
+        presence,
+        flags: row.flags.map(|flags| Arc::new(flags.into())),
+        blocks: false,
+        uses: Default::default(),
+        handed_over: row.handed_over,
+        bound_at: row.bound_at,
+        given,
+        drain: Some(Box::new(Drain {
+            detached_until: detached,
+            ..Drain::inherited()
+        })),
+    }
+}
+
+fn for_each_session(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId, Found)) -> Result<(), RowsError> {
+    let prefix = table_prefix(slot, Table::Session);
+    let mut from = prefix.clone();
+    loop {
+        let page = rows.scan(&prefix, &from, PAGE)?;
+        for (key, value) in &page {
+            let (account, id) = split_session_key(key).ok_or_else(|| broken(key))?;
+            let row = SessionRow::decode(value.as_ref()).map_err(|_| broken(key))?;
+            let full = BareJid::parse(account)
+                .ok()
+                .and_then(|bare| bare.with_resource(&row.resource).ok());
+            let full = full.ok_or_else(|| broken(key))?;
+            each(id, Found { full, row });
+        }
+        match page.last() {
+            Some((key, _)) if page.len() == PAGE => from = after(key),
+            _ => return Ok(()),
+        }
+    }
+}
+
+fn for_each_unavailable(rows: &dyn Rows, slot: u16, mut each: impl FnMut(BareJid, SessionId)) -> Result<(), RowsError> {
+    let prefix = table_prefix(slot, Table::Unavailable);
+    let mut from = prefix.clone();
+    loop {
+        let page = rows.scan(&prefix, &from, PAGE)?;
+        for (key, _) in &page {
+            let (account, session) = split_session_key(key).ok_or_else(|| broken(key))?;
+            each(BareJid::parse(account).map_err(|_| broken(key))?, session);
+        }
+        match page.last() {
+            Some((key, _)) if page.len() == PAGE => from = after(key),
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Names each session that has rows in its queue, reading one row of each.
+fn for_each_queue(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId)) -> Result<(), RowsError> {
+    let prefix = table_prefix(slot, Table::Queue);
+    let mut from = prefix.clone();
+    while let Some((key, _)) = rows.scan(&prefix, &from, 1)?.pop() {
+        let queue = key
+            .len()
+            .checked_sub(8)
+            .and_then(|end| key.get(..end))
+            .ok_or_else(|| broken(&key))?;
+        let (_, id) = split_session_key(queue).ok_or_else(|| broken(&key))?;
+        each(id);
+        // No order reaches this: on to the next session's queue.
+        let mut next = BytesMut::from(queue);
+        next.put_slice(&[0xff; 9]);
+        from = next.freeze();
+    }
+    Ok(())
+}
+
+fn table_prefix(slot: u16, table: Table) -> Key {
+    let mut prefix = BytesMut::with_capacity(3);
+    prefix.put_u16(slot);
+    prefix.put_u8(table as u8);
+    prefix.freeze()
+}
+
+fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
+    let rest = key.get(3..)?;
+    let end = rest.iter().position(|byte| *byte == 0)?;
+    let account = std::str::from_utf8(rest.get(..end)?).ok()?;
+    Some((account, SessionId::from_bytes(rest.get(end + 1..)?)?))
+}
+
+fn after(key: &Key) -> Key {
+    let mut next = BytesMut::from(key.as_ref());
+    next.put_u8(0);
+    next.freeze()
+}
+
+fn broken(key: &[u8]) -> RowsError {
+    RowsError(format!("a row cannot be read, its key is {}", key.escape_ascii()))
+}

@@ -1,0 +1,309 @@
+//! Deliveries in flight across terms: what was under way to devices when a shard starts over, here or elsewhere.
+//!
+//! A message that an edge on another node has confirmed is safe with two: that edge, and the shard (docs/design.md §4.2). Neither may
+//! forget it alone. So a shard that begins another round of its term keeps what was under way until each edge has attached, and one that
+//! follows keeps it until whoever leads next says that it is safe: that one is told it while it catches up, in time for the sessions whose edge
+//! does not attach. What an edge, or a former leader, still holds of a session that has ended meanwhile is treated as undelivered.
+//!
+//! Sessions themselves are kept as long: rows do not say how far their devices had come, and an edge that dies before it has attached cannot
+//! ([`former_leader`](super::former_leader)).
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::endings::Subject;
+use super::{BatchNo, Effect, Io, Output, Role, SessionIndex, Sessions, Shard, Transaction};
+use crate::engine::session::{Queued, Session};
+use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
+use heronry_xmpp::jid::FullJid;
+
+/// Bytes of stanzas in one part of what a successor is told, about.
+const PART_BYTES: usize = 128 << 10;
+
+/// What was under way in earlier rounds and terms, by session.
+#[derive(Debug, Default)]
+pub(super) struct CarriedOver {
+    under_way: BTreeMap<SessionId, Vec<Delivery>>,
+    /// Once this batch is committed, rows have what nobody attached.
+    until: Option<BatchNo>,
+    /// Who leads next, as far as it is known here, and in which term.
+    successor: Option<(EdgeId, Term)>,
+    /// Sessions that ended or were lost as this term began because their edge did not attach: a former leader may know more of them.
+    lost: HashMap<SessionId, FullJid>,
+    /// The sessions of the last round in which this replica led, as they were at its end.
+    sessions: Sessions,
+    /// What had been under way to those of them that had lost their socket when that was not committed yet.
+    detaching: HashMap<SessionId, Vec<Queued>>,
+}
+
+impl CarriedOver {
+    /// Keeps what is under way in a round that is over, and its sessions if this replica `led` in it. What an earlier one kept of sessions that
+    /// no edge has attached since stays. `uncommitted` is what was to be in rows when a session lost its socket, or ended, and is not.
+    pub(super) fn keep<'s>(
+        &mut self,
+        sessions: Sessions,
+        led: bool,
+        uncommitted: impl DoubleEndedIterator<Item = (SessionId, &'s [Queued])>,
+    ) {
+        self.until = None;
+        self.lost.clear();
+        for (_, session) in sessions.iter() {
+            let under_way = safe_without_row(session.outbound.unreleased());
+            if under_way.is_empty() {
+                self.under_way.remove(&session.id);
+            } else {
+                self.under_way.insert(session.id, under_way);
+            }
+        }
+        if led {
+            self.sessions = sessions;
+            self.detaching.clear();
+        }
+        for (session, earlier) in uncommitted.rev() {
+            let safe = safe_without_row(earlier.iter());
+            if !safe.is_empty() {
+                self.under_way.entry(session).or_default().splice(0..0, safe);
+            }
+            self.detaching
+                .entry(session)
+                .or_default()
+                .splice(0..0, earlier.iter().cloned());
+        }
+    }
+
+    /// What this replica knew, when it led, of a session that could be resumed and was at that edge.
+    pub(super) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<Attachment> {
+        let session = self.sessions.get(self.sessions.find(session)?)?;
+        if session.edge != edge || !session.is_resumable() {
+            return None;
+        }
+        let unreleased: Vec<&Queued> = match self.detaching.get(&session.id) {
+            Some(detaching) if !session.is_attached() => detaching.iter().collect(),
+            _ => session.outbound.unreleased().collect(),
+        };
+        Some(session.attachment(unreleased))
+    }
+
+    /// Whether stanzas were under way to a session that are in no row.
+    pub(super) fn has_under_way(&self, session: SessionId) -> bool {
+        self.under_way.contains_key(&session)
+    }
+
+    /// Whether another replica is known to have begun to lead after that term.
+    pub(super) fn is_succeeded(&self, term: Term) -> bool {
+        self.successor.is_some_and(|(_, successor)| successor > term)
+    }
+
+    /// Another replica has led since this one did.
+    pub(super) fn forget_sessions(&mut self) {
+        self.sessions = Sessions::default();
+        self.detaching = HashMap::new();
+    }
+
+    /// Adds what a former leader had under way to a session.
+    fn add(&mut self, UnderWay { session, deliveries }: UnderWay) {
+        let under_way = self.under_way.entry(session).or_default();
+        under_way.extend(deliveries);
+        under_way.sort_by_key(|delivery| delivery.at);
+        under_way.dedup_by_key(|delivery| delivery.at);
+    }
+
+    /// Batches up to this one are committed.
+    pub(super) fn committed(&mut self, no: BatchNo) {
+        if self.until.is_some_and(|until| until <= no) {
+            self.forget();
+        }
+    }
+
+    /// Everything that was under way is safe elsewhere.
+    pub(super) fn forget(&mut self) {
+        self.until = None;
+        self.under_way = BTreeMap::new();
+        self.forget_sessions();
+    }
+}
+
+/// What of this is at an edge and here, and nowhere else.
+fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Delivery> {
+    let safe = under_way.filter(|queued| queued.is_safe_without_row());
+    safe.map(|queued| queued.delivery.clone()).collect()
+}
+
+impl Shard {
+    /// The session's edge is gone: what was under way to it in an earlier round is so again, and ends with it.
+    pub(super) fn restore_kept(&mut self, place: SessionIndex) {
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        for delivery in self.kept.under_way.get(&session.id).into_iter().flatten() {
+            session.outbound.restore(delivery.clone());
+        }
+        if !self.alone {
+            self.kept.lost.insert(session.id, session.full.clone());
+        }
+    }
+
+    /// Every session without an edge has been dealt with: when that is committed, nothing needs to be kept.
+    pub(super) fn keep_until_committed(&mut self) {
+        let until = self.pipeline.waits_for(None);
+        self.kept.until = Some(until);
+        if self.pipeline.is_committed(until) {
+            self.kept.committed(until);
+        }
+    }
+
+    /// Another replica begins to lead in `term`.
+    pub(super) fn succeeded_by(&mut self, replica: EdgeId, term: Term, io: &mut Io<'_>) {
+        if term > self.term && self.kept.successor.is_none_or(|(_, known)| known < term) {
+            let former = self.kept.successor.replace((replica, term));
+            if former.is_some_and(|(_, former)| former > self.term && former.term < term.term) {
+                // That one may have led, and knows better.
+                self.kept.forget_sessions();
+            }
+            self.tell_successor(io);
+        }
+    }
+
+    /// Tells whoever leads next what was under way here, once it is over here.
+    pub(super) fn tell_successor(&mut self, io: &mut Io<'_>) {
+        let successor = self.kept.successor.filter(|(_, term)| *term > self.term);
+        let has_kept = !self.kept.under_way.is_empty() || self.kept.sessions.len() > 0;
+        let Some((to, term)) = successor.filter(|_| self.is_following() && has_kept) else {
+            return;
+        };
+        let mut say = |sessions, last| {
+            io.out.push(Output::Replica {
+                to: Some(to),
+                term,
+                message: ToReplica::UnderWay { sessions, last },
+            });
+        };
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        for (session, deliveries) in &self.kept.under_way {
+            bytes += deliveries.iter().map(|delivery| delivery.stanza.size()).sum::<usize>();
+            part.push(UnderWay {
+                session: *session,
+                deliveries: deliveries.clone(),
+            });
+            if bytes >= PART_BYTES {
+                bytes = 0;
+                say(std::mem::take(&mut part), false);
+            }
+        }
+        say(part, true);
+    }
+
+    /// A former leader of the shard says what it had under way. As long as edges attach it is kept for the sessions of those that do not;
+    /// afterwards it is for those that ended without it.
+    pub(super) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
+        match &mut self.role {
+            Role::Following => return,
+            Role::CatchingUp(catching_up) => {
+                sessions.into_iter().for_each(|under_way| self.kept.add(under_way));
+                if last {
+                    catching_up.told_by(former);
+                }
+                return;
+            }
+            Role::Leading => {}
+        }
+        for UnderWay { session, deliveries } in sessions {
+            self.end_now(&Subject::Session(session), io);
+            let Some(full) = self.kept.lost.remove(&session) else {
+                continue;
+            };
+            match self.sessions.find(session) {
+                Some(place) if self.sessions.get(place).is_some_and(Session::is_lost) => {
+                    self.add_under_way(place, &deliveries, io);
+                }
+                // Whoever has said since what the session had, had this, too.
+                Some(_) => {}
+                None => self.left_at_edge(&full, deliveries, io),
+            }
+        }
+        if last {
+            self.say_safe(former, io);
+        }
+    }
+
+    /// Lets a former leader forget what it had under way, once everything that came of it is committed.
+    pub(super) fn say_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        transaction.effects.push(Effect::Safe(former));
+        self.finish(transaction, io);
+    }
+
+    /// An edge still holds these stanzas for a session that has ended without it: what nobody has taken care of is undelivered.
+    pub(super) fn left_at_edge(&mut self, full: &FullJid, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
+        let account = full.bare();
+        let unattended: Vec<Delivery> = unreleased
+            .into_iter()
+            .filter(|delivery| match delivery.origin {
+                Origin::Frame { session, frame } => self.executed(&account, session, frame, io).is_none(),
+                // Answers are for who asked and is gone; what has a row comes from it; what has a serial is never stored.
+                Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
+            })
+            .collect();
+        if unattended.is_empty() {
+            return;
+        }
+        let mut transaction = Transaction::of(&account);
+        let origins = unattended.iter().map(|delivery| delivery.origin);
+        self.note_delivered(&mut transaction, &account, origins, io);
+        let mut stored = false;
+        for delivery in &unattended {
+            stored |= self.undelivered(&mut transaction, &account, &delivery.stanza, delivery.at, io);
+        }
+        if stored {
+            self.offer_stored(&mut transaction, &account);
+        }
+        self.finish(transaction, io);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::engine::Config;
+    use crate::link::{Addressee, NodeId, ShardId};
+    use crate::shard::tests::terms::step;
+    use heronry_rows::Timestamp;
+    use heronry_xmpp::stanza::{MessageType, Stanza};
+
+    /// docs/design.md §4.6: that an earlier leader has everything safe says nothing of what came to be under way since.
+    #[test]
+    fn only_who_leads_later_lets_a_leader_forget_what_was_under_way() {
+        let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));
+        step(&mut shard, |shard, io| shard.lead(3, io).expect("readable"));
+        step(&mut shard, Shard::follow);
+        let delivery = Delivery {
+            seq: 1,
+            origin: Origin::None,
+            at: Timestamp(1),
+            stanza: Arc::new(Stanza::message(MessageType::Chat, [])),
+            to: Addressee::Named,
+        };
+        let session = SessionId {
+            term: 3,
+            counter: 1,
+            shard: 0,
+        };
+        shard.kept.add(UnderWay {
+            session,
+            deliveries: vec![delivery],
+        });
+        let mut is_in = |term, message| {
+            let replica = EdgeId {
+                node: NodeId(term),
+                start: 1,
+            };
+            let term = Term { term, round: 0 };
+            step(&mut shard, |shard, io| shard.from_replica(replica, term, message, io)).len()
+        };
+        is_in(2, ToReplica::Safe);
+        assert_eq!(is_in(4, ToReplica::NewLeader), 1, "it is told");
+        is_in(4, ToReplica::Safe);
+        assert_eq!(is_in(5, ToReplica::NewLeader), 0, "nothing is left");
+    }
+}

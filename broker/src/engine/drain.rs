@@ -1,0 +1,276 @@
+//! Draining. What waits in rows for a session, in its queue and in its account's store, is read in pages and delivered.
+
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::{Effect, Io, Output, Read, Reader, SessionIndex, Shard, Transaction};
+use crate::account::stored::{StoredRow, stamp_of, stored_prefix};
+use crate::engine::session::{Drain, Item, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix};
+use crate::link::{Origin, SessionId};
+use heronry_rows::{Key, Timestamp, Value, Write};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::xep::payload::message_has_expired;
+
+impl Shard {
+    /// Has the account's stored messages brought to this resource.
+    pub(crate) fn drain_stored(&mut self, account: &BareJid, place: SessionIndex, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of(account);
+        if self.stored_count(&mut transaction, account, io).messages == 0 {
+            return;
+        }
+        self.expect_stored(&mut transaction, place);
+        self.finish(transaction, io);
+    }
+
+    /// From now on the session's stanzas come after what is stored.
+    pub(super) fn expect_stored(&mut self, transaction: &mut Transaction, place: SessionIndex) {
+        if let Some(session) = self.sessions.get(place).filter(|session| session.has_inbox()) {
+            return transaction.effects.push(Effect::BringStored(session.id));
+        }
+        if self.retrieves_stored(place) {
+            return;
+        }
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let id = session.id;
+        let drain = session.drain.get_or_insert_with(|| {
+            Box::new(Drain {
+                stage: Stage::Stored,
+                ..Drain::default()
+            })
+        });
+        drain.stored_soon += 1;
+        transaction.effects.push(Effect::BringStored(id));
+    }
+
+    /// What was stored is committed.
+    pub(super) fn bring_stored(&mut self, id: SessionId, io: &mut Io<'_>) {
+        let Some(place) = self.sessions.find(id) else { return };
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let has_inbox = session.has_inbox();
+        let Some(drain) = session
+            .drain
+            .as_mut()
+            .filter(|drain| !has_inbox || drain.stored_soon > 0)
+        else {
+            if has_inbox {
+                self.notify_inbox(place, io);
+            }
+            return;
+        };
+        drain.stored_soon = drain.stored_soon.saturating_sub(1);
+        drain.stored = true;
+        self.read(id, io);
+    }
+
+    /// A row of the session's queue is committed: it can be read.
+    pub(super) fn row_waits(&mut self, id: SessionId, io: &mut Io<'_>) {
+        let session = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place));
+        let Some(drain) = session.and_then(|session| session.drain.as_mut()) else {
+            return;
+        };
+        drain.uncommitted = drain.uncommitted.saturating_sub(1);
+        // A page that is being read now may have missed it.
+        drain.written = true;
+        self.read(id, io);
+    }
+
+    /// Asks for the next page, if there is room for it.
+    pub(super) fn read(&mut self, id: SessionId, io: &mut Io<'_>) {
+        if self.is_queue_paused(id) {
+            return;
+        }
+        let limits = &self.config.limits;
+        let Some(session) = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place)) else {
+            return;
+        };
+        let room = session.has_credit(limits);
+        if !session.is_attached() || !room {
+            return;
+        }
+        let Some(drain) = &mut session.drain else { return };
+        let not_yet = drain.stage == Stage::Stored && drain.read.is_none() && !drain.stored;
+        if drain.reading.is_some() || not_yet {
+            return;
+        }
+        let ticket = self.clock + 1;
+        self.clock = ticket;
+        drain.reading = Some(ticket);
+        drain.written = false;
+        let (prefix, first) = match drain.stage {
+            Stage::UnderWay => (queue_prefix(&session.full, id), queue_key(&session.full, id, 0)),
+            Stage::Stored => {
+                drain.stored = false;
+                let prefix = stored_prefix(&session.full.bare());
+                (prefix.clone(), prefix)
+            }
+            Stage::Waiting => (queue_prefix(&session.full, id), queue_key(&session.full, id, WAITING)),
+        };
+        let from = drain.read.as_ref().map_or(first, successor);
+        io.out.push(Output::Read(Read {
+            reader: Reader::Session(id),
+            ticket,
+            prefix,
+            from,
+            limit: limits.drain_rows,
+        }));
+    }
+
+    /// A page has been read.
+    pub(super) fn drained(&mut self, id: SessionId, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
+        let config = Arc::clone(&self.config);
+        let Some(place) = self.sessions.find(id) else { return };
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let account = session.full.bare();
+        let attached = session.is_attached();
+        let Some(drain) = &mut session.drain else { return };
+        // The session may have lost its socket and found another since the page was asked for.
+        if drain.reading.take_if(|awaited| *awaited == ticket).is_none() || !attached {
+            return;
+        }
+        let stage = drain.stage;
+        let short = rows.len() < config.limits.drain_rows;
+        let mut transaction = Transaction::of(&account);
+        let mut held_up = false;
+        let mut stage_over = short;
+        for (key, value) in rows {
+            if stage == Stage::UnderWay && stamp_of(&key) >= WAITING {
+                stage_over = true;
+                break;
+            }
+            let Some(session) = self.sessions.get_mut(place) else {
+                return;
+            };
+            if !session.has_credit(&config.limits) {
+                held_up = true;
+                break;
+            }
+            if let Some(drain) = &mut session.drain {
+                drain.read = Some(key.clone());
+            }
+            self.deliver_row(&mut transaction, place, stage, key, &value, io);
+        }
+        if !held_up {
+            let Some(session) = self.sessions.get_mut(place) else {
+                return;
+            };
+            match if stage_over { next_stage(session) } else { Next::Read } {
+                Next::Read => transaction.effects.push(Effect::Read(id)),
+                Next::Wait => {}
+                Next::Over => session.drain = None,
+            }
+        }
+        self.finish(transaction, io);
+    }
+
+    fn deliver_row(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        stage: Stage,
+        key: Key,
+        value: &Value,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let read = match stage {
+            Stage::Stored => StoredRow::decode(value.as_ref()).ok().and_then(|row| {
+                let stamp = stamp_of(&key);
+                Some(Item {
+                    origin: Origin::Stored { stamp },
+                    at: Timestamp(stamp),
+                    stanza: row.delivered(&session.full.bare())?,
+                })
+            }),
+            Stage::UnderWay | Stage::Waiting => QueueRow::decode(value.as_ref()).ok().and_then(|row| {
+                let stanza = Arc::new(row.stanza()?);
+                Some(Item {
+                    origin: row.origin(),
+                    at: Timestamp(row.at),
+                    stanza,
+                })
+            }),
+        };
+        let Some(item) = read else {
+            tracing::error!(key = %key.escape_ascii(), "a queued stanza cannot be read; it is dropped");
+            return transaction.delete(key);
+        };
+        if session.outbound.is_under_way(&key, item.origin) {
+            return;
+        }
+        let account = session.full.bare();
+        let given = session.given.as_ref().is_some_and(|given| given.contains(item.origin));
+        let released = stage == Stage::UnderWay && stamp_of(&key) <= session.outbound.released();
+        if given || released {
+            // A former leader gave it to the device and had no time to remove the row.
+            return self.remove_keys(transaction, &account, &[key], io);
+        }
+        let is_unwanted = stage != Stage::UnderWay
+            && (self.is_of_blocked(&account, &item.stanza, io)
+                || message_has_expired(&item.stanza, io.now.0.saturating_sub(item.at.0))
+                || self.comes_too_late(transaction, &item.stanza, io));
+        if is_unwanted {
+            return self.remove_keys(transaction, &account, &[key], io);
+        }
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        if session.is_domain()
+            && let Some(drain) = &mut session.drain
+        {
+            // The queue of a busy component may never be empty.
+            drain.queued_bytes = drain.queued_bytes.saturating_sub(item.stanza.size());
+        }
+        let seq = session.outbound.last() + 1;
+        if stage == Stage::UnderWay && stamp_of(&key) != seq {
+            // The row of what is under way has its delivery's number.
+            let moved = queue_key(&session.full, session.id, seq);
+            transaction.delete(key);
+            transaction.writes.push(Write::Put(moved.clone(), value.clone()));
+            return self.deliver(transaction, place, item, Some(moved), None);
+        }
+        self.deliver(transaction, place, item, Some(key), None);
+    }
+}
+
+/// What comes after a stage has been read to its end.
+enum Next {
+    /// There may be more rows.
+    Read,
+    /// Rows are on their way to the disk.
+    Wait,
+    /// That was all.
+    Over,
+}
+
+fn next_stage(session: &mut Session) -> Next {
+    let Some(drain) = &mut session.drain else {
+        return Next::Over;
+    };
+    drain.stage = match drain.stage {
+        Stage::UnderWay if drain.stored => Stage::Stored,
+        Stage::UnderWay if drain.stored_soon > 0 => return Next::Wait,
+        Stage::UnderWay | Stage::Stored => Stage::Waiting,
+        // Read on from where the page ended.
+        Stage::Waiting if drain.written => return Next::Read,
+        Stage::Waiting if drain.stored => Stage::Stored,
+        Stage::Waiting if drain.uncommitted > 0 || drain.stored_soon > 0 => return Next::Wait,
+        Stage::Waiting => return Next::Over,
+    };
+    drain.read = None;
+    Next::Read
+}
+
+fn successor(key: &Key) -> Key {
+    let mut next = key.to_vec();
+    next.push(0);
+    next.into()
+}

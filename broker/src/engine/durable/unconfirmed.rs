@@ -1,0 +1,123 @@
+//! Notifications that were delivered without a row in a cluster, until their edges confirm them (docs/decisions/0030-stanza-path.md).
+//!
+//! Until then their shard does not hear that they are done, so it would send them to the next leader. When waiting would hold up
+//! other effects, they get their rows after all.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::super::{Io, Shard, Transaction};
+use super::LastRow;
+use crate::engine::session::Receipt;
+use crate::link::{SessionId, ShardId};
+use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::shard::Notified;
+use heronry_rows::Timestamp;
+
+/// The sender in a receipt for a notification. No session has this id; the receipt's frame is the number of the effect.
+pub(in super::super) const SESSION: SessionId = SessionId {
+    term: 0,
+    counter: 1,
+    shard: u16::MAX,
+};
+
+/// An edge that takes longer than this is not waited for beyond the next tick.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// A notification that is on its way to edges.
+#[derive(Debug)]
+pub(super) struct Unconfirmed {
+    number: u64,
+    stamp: u64,
+    notification: Arc<PubsubEffect>,
+    /// Sessions whose edges have not confirmed it.
+    sessions: usize,
+    since: Duration,
+}
+
+impl Shard {
+    /// The effect `number` of a shard is done when each notified session has it at its edge or in a row, or has ended.
+    pub(super) fn await_edges(
+        &mut self,
+        from: ShardId,
+        number: u64,
+        notification: &Arc<PubsubEffect>,
+        notified: Notified,
+        io: &mut Io<'_>,
+    ) {
+        let receipt = Receipt {
+            shard: from,
+            session: SESSION,
+            frame: number,
+        };
+        let Notified { stamp, mut sessions } = notified;
+        sessions.retain(|place| {
+            let session = self.sessions.get_mut(*place);
+            session.is_some_and(|session| session.outbound.owe_for_last(Timestamp(stamp), receipt))
+        });
+        let inbox = &mut self.peers.known.entry(from).or_default().inbox;
+        inbox.unconfirmed.push_back(Unconfirmed {
+            number,
+            stamp,
+            notification: Arc::clone(notification),
+            sessions: sessions.len(),
+            since: io.elapsed,
+        });
+        self.retire_confirmed(from, io);
+    }
+
+    /// The number of the oldest effect of a shard that waits for an edge.
+    pub(super) fn first_unconfirmed(&self, from: ShardId) -> Option<u64> {
+        Some(self.peers.known.get(&from)?.inbox.unconfirmed.front()?.number)
+    }
+
+    /// The effect `number` of a shard is safe with one more session.
+    pub(in super::super) fn confirmed(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
+        let unconfirmed = &mut self.peers.known.entry(from).or_default().inbox.unconfirmed;
+        let Ok(position) = unconfirmed.binary_search_by_key(&number, |waiting| waiting.number) else {
+            return;
+        };
+        unconfirmed[position].sessions -= 1;
+        self.retire_confirmed(from, io);
+    }
+
+    /// Notifications are done in their order, so that what a next leader delivers again has no gap.
+    fn retire_confirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
+        let unconfirmed = &mut self.peers.known.entry(from).or_default().inbox.unconfirmed;
+        let count = unconfirmed.iter().take_while(|waiting| waiting.sessions == 0).count();
+        for confirmed in unconfirmed.drain(..count).collect::<Vec<_>>() {
+            self.forget_earlier(&confirmed.notification, io);
+        }
+        if count > 0 {
+            self.done_up_to_unconfirmed(from, io);
+        }
+    }
+
+    /// Writes the rows of a shard's notifications that wait for edges, and waits for those no longer.
+    pub(super) fn commit_unconfirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
+        while let Some(waiting) = self.peers.known.entry(from).or_default().inbox.unconfirmed.pop_front() {
+            let mut transaction = Transaction::of_shard();
+            self.keep_delivered(&mut transaction, waiting.stamp, &waiting.notification, io);
+            transaction.put(self.inbox_last_key(from), &LastRow { number: waiting.number });
+            self.finish(transaction, io);
+        }
+    }
+
+    /// An edge that hangs must not keep another shard's window shut.
+    pub(in super::super) fn commit_overdue_notifications(&mut self, io: &mut Io<'_>) {
+        let overdue = self.peers.known.iter().filter_map(|(from, peer)| {
+            (peer.inbox.unconfirmed.front()?.since + PATIENCE < io.elapsed).then_some(*from)
+        });
+        for from in overdue.collect::<Vec<_>>() {
+            self.commit_unconfirmed(from, io);
+            self.done_up_to_unconfirmed(from, io);
+        }
+    }
+
+    fn done_up_to_unconfirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
+        let last = self.peers.known.get(&from).and_then(|peer| peer.inbox.last);
+        if let Some(number) = self.first_unconfirmed(from).map(|first| first - 1).or(last) {
+            self.done_through(from, number, io);
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Endings: connections and sessions that end take turns with the shard's other work, however many end at once.
+//!
+//! An ending is carried out when it comes, until a *slice* of work is done. Those that follow wait until the slice is committed, so another
+//! client's request has at most one slice before it, in the shard and in the log. Sessions whose time is over are ended in the same slices.
+//!
+//! Meanwhile a session is as it was before the shard heard of its end. Whatever its client does next first carries out what waits for it. A new
+//! leader learns all of it again: from edges, from rows, and from requests that got no answer.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use super::{Administer, BatchNo, Io, Output, SessionIndex, Shard};
+use crate::engine::session::Receipt;
+use crate::link::{Conn, EdgeId, Forward, SessionId};
+use crate::mqtt::{self, link::Action};
+use crate::rows::Counted;
+use heronry_xmpp::jid::BareJid;
+
+/// Rows read, rows written and messages sent in one slice; its last ending may go beyond.
+const SLICE: usize = 512;
+
+/// What ends.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Subject {
+    /// A session of XMPP.
+    Session(SessionId),
+    /// An MQTT client, by its full JID.
+    Client(Arc<str>),
+    /// All clients of an account, by its bare JID.
+    Account(Arc<str>),
+}
+
+/// What is to be done.
+#[derive(Debug)]
+pub(crate) enum Ending {
+    /// The edge says that the session's socket is gone.
+    Detach(Box<Detach>),
+    /// The edge of this connection of the session has died.
+    EdgeLost(SessionId, EdgeId, Conn),
+    /// No edge has attached the session to this term.
+    Unattached(SessionId),
+    /// A step that ends an MQTT connection or session.
+    Mqtt(mqtt::Task),
+    /// An operator's request with its ticket, behind the clients that it ends.
+    Administer(u64, Box<Administer>),
+    /// An administrator's order (XEP-0133), likewise.
+    Order(Receipt, Box<Forward>),
+    /// Clients of a further account of an order may connect again.
+    Admit,
+}
+
+/// The fields of [`ToShard::Detach`](crate::link::ToShard::Detach), and the edge that has sent it.
+#[derive(Debug)]
+pub(crate) struct Detach {
+    pub(super) edge: EdgeId,
+    pub(super) conn: Conn,
+    pub(super) session: SessionId,
+    pub(super) released: u64,
+    pub(super) voided: Vec<u64>,
+    pub(super) clean: bool,
+}
+
+/// The endings that wait: a few for each connection at most.
+#[derive(Debug, Default)]
+pub(super) struct Endings {
+    /// The subject of each, oldest first. One that was carried out before its turn leaves its entry.
+    order: VecDeque<Subject>,
+    waiting: HashMap<Subject, Vec<Ending>>,
+    /// The work done in this slice.
+    work: usize,
+    /// The last batch of the slice.
+    batch: BatchNo,
+    /// Since the last tick, not all sessions whose time is over have been ended.
+    may_be_overdue: bool,
+}
+
+impl Endings {
+    fn pop(&mut self) -> Option<Ending> {
+        loop {
+            let subject = self.order.pop_front()?;
+            let Some(mut endings) = self.waiting.remove(&subject) else {
+                continue;
+            };
+            let first = endings.remove(0);
+            if !endings.is_empty() {
+                self.waiting.insert(subject, endings);
+            }
+            return Some(first);
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.work >= SLICE
+    }
+}
+
+impl Shard {
+    /// Carries out endings in their turn.
+    pub(crate) fn end_in_turn(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
+        for (subject, ending) in endings {
+            self.endings.order.push_back(subject.clone());
+            let waiting = self.endings.waiting.entry(subject).or_default();
+            waiting.reserve_exact(1);
+            waiting.push(ending);
+        }
+        self.go_on_ending(io);
+    }
+
+    /// Carries out at once what waits for a subject.
+    pub(super) fn end_now(&mut self, subject: &Subject, io: &mut Io<'_>) {
+        for ending in self.endings.waiting.remove(subject).unwrap_or_default() {
+            self.carry_out_ending(ending, io);
+        }
+    }
+
+    /// A device of the account binds or resumes: its former connections end first.
+    pub(super) fn end_before_login(&mut self, account: &BareJid, io: &mut Io<'_>) {
+        if self.endings.waiting.is_empty() {
+            return;
+        }
+        for place in self.sessions.of_account(account.as_str()).to_vec() {
+            if let Some(session) = self.sessions.get(place) {
+                self.end_now(&Subject::Session(session.id), io);
+            }
+        }
+    }
+
+    /// An MQTT connection wants something. Its end takes its turn; a new one follows what waits for its client.
+    pub(super) fn mqtt_request(
+        &mut self,
+        edge: EdgeId,
+        conn: Conn,
+        request: Box<mqtt::link::Request>,
+        io: &mut Io<'_>,
+    ) {
+        if matches!(request.action, Some(Action::Disconnect(_))) {
+            let client = Subject::Client(request.client.as_str().into());
+            return self.end_in_turn([(client, Ending::Mqtt(mqtt::Task::Request(edge, conn, request)))], io);
+        }
+        if !self.endings.waiting.is_empty() && matches!(request.action, Some(Action::Connect(_) | Action::Resume(_))) {
+            self.end_now(&Subject::Client(request.client.as_str().into()), io);
+        }
+        self.run_mqtt(mqtt::Task::Request(edge, conn, request), io);
+    }
+
+    /// Whether a request waits for the end of the account's clients. No client of it connects meanwhile.
+    pub(crate) fn is_closing(&self, account: &str) -> bool {
+        !self.endings.waiting.is_empty() && self.endings.waiting.contains_key(&Subject::Account(account.into()))
+    }
+
+    /// A term begins, and no edge has attached a session. If it must wait for its turn, it has no socket meanwhile.
+    pub(super) fn end_unattached(&mut self, place: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let id = session.id;
+        if self.kept.has_under_way(id) {
+            // Former leaders are about to hear that this is safe.
+            return self.carry_out_ending(Ending::Unattached(id), io);
+        }
+        session.drain.get_or_insert_default().detached_until = Some(u64::MAX);
+        self.end_in_turn([(Subject::Session(id), Ending::Unattached(id))], io);
+    }
+
+    /// Batches have been committed: the next slice may begin.
+    pub(super) fn endings_committed(&mut self, io: &mut Io<'_>) {
+        if self.pipeline.is_committed(self.endings.batch) && std::mem::take(&mut self.endings.work) >= SLICE {
+            self.go_on_ending(io);
+        }
+    }
+
+    /// Time has passed: sessions may be overdue, and a slice that wrote nothing hears of no commit.
+    pub(super) fn tick_endings(&mut self, io: &mut Io<'_>) {
+        if self.pipeline.is_committed(self.endings.batch) {
+            self.endings.work = 0;
+        }
+        self.endings.may_be_overdue = true;
+        self.go_on_ending(io);
+    }
+
+    /// Does a slice. Within an effect the work of an ending would be done later and not be counted: it waits for the tick.
+    fn go_on_ending(&mut self, io: &mut Io<'_>) {
+        while !self.performing && !self.endings.is_full() {
+            let (rows, outputs) = (Counted::new(io.rows), io.out.len());
+            let mut counted = Io {
+                rows: &rows,
+                now: io.now,
+                elapsed: io.elapsed,
+                random: &mut *io.random,
+                out: &mut *io.out,
+            };
+            match self.endings.pop() {
+                Some(ending) => self.carry_out_ending(ending, &mut counted),
+                None if self.endings.may_be_overdue
+                    && (self.end_overdue(&mut counted) || self.expire_client(&mut counted)) => {}
+                None => return self.release_endings(),
+            }
+            let sizes = io.out[outputs..].iter().map(|output| match output {
+                Output::Propose { batch, .. } => batch.writes.len(),
+                _ => 1,
+            });
+            self.endings.work += 1 + rows.read() + sizes.sum::<usize>();
+            self.endings.batch = self.pipeline.waits_for(None);
+        }
+        if self.endings.is_full() {
+            // Logouts may share the commit of a later batch, but not while others wait for it.
+            self.pipeline.urgent = self.pipeline.urgent.max(self.endings.batch);
+        }
+    }
+
+    /// Nothing waits: the memory of a crowd is given back.
+    fn release_endings(&mut self) {
+        self.endings.may_be_overdue = false;
+        self.endings.order.shrink_to(16);
+        self.endings.waiting.shrink_to(16);
+    }
+
+    fn carry_out_ending(&mut self, ending: Ending, io: &mut Io<'_>) {
+        match ending {
+            Ending::Detach(detach) => self.socket_gone(&detach, io),
+            Ending::EdgeLost(session, edge, conn) => {
+                if let Some(place) = self.sessions.at(session, edge, conn) {
+                    self.socket_lost(place, io);
+                }
+            }
+            Ending::Unattached(session) => {
+                if let Some(place) = self.sessions.find(session) {
+                    self.give_up_session(place, io);
+                }
+            }
+            Ending::Mqtt(task) => self.run_mqtt(task, io),
+            Ending::Administer(ticket, request) => self.administer(ticket, *request, io),
+            Ending::Order(receipt, order) => self.ordered(receipt, &order, io),
+            Ending::Admit => {}
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Idempotent frames. What was executed stays executed: a frame whose evaluation wrote something is noted in the same
+//! batch, with its answer. A repeat of the frame after a failover finds the note and gets that answer, so no request is
+//! carried out twice.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::{Io, Shard, Transaction};
+use crate::engine::session::FRAMES_MAX;
+use crate::link::{Forward, Origin, SessionId};
+use crate::rows::Deadlines;
+use crate::tables::{Table, account_key, shard_key};
+use heronry_rows::{Key, Rows, Timestamp, Write};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Stanza;
+
+/// Deadlines looked at in one tick.
+const DEADLINES: usize = 256;
+
+/// The frames of one session that this account has executed and that may still be repeated.
+#[derive(Clone, PartialEq, prost::Message)]
+struct ExecutedRow {
+    #[prost(message, repeated, tag = "1")]
+    frames: Vec<ExecutedFrame>,
+    /// When the last one was added, in the shard's microseconds.
+    #[prost(uint64, tag = "2")]
+    at: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ExecutedFrame {
+    #[prost(uint64, tag = "1")]
+    frame: u64,
+    /// [`Stanza::encode`]; in a note of archived frames, the id of the message.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    replies: Vec<Bytes>,
+}
+
+/// The key of the note.
+pub(super) fn executed_key(entity: impl AsRef<str>, session: SessionId) -> Key {
+    account_key(Table::Executed, entity.as_ref(), &session.to_bytes())
+}
+
+/// The key of the note of frames that are archived. They are not executed by that: a repeat is still delivered.
+fn archived_key(account: &BareJid, session: SessionId) -> Key {
+    [&executed_key(account, session)[..], b"a"].concat().into()
+}
+
+impl Shard {
+    /// What the entity of that name answered to that frame, if its evaluation wrote something.
+    pub(crate) fn executed(
+        &self,
+        entity: impl AsRef<str>,
+        session: SessionId,
+        frame: u64,
+        io: &Io<'_>,
+    ) -> Option<Vec<Arc<Stanza>>> {
+        self.noted_replies(&executed_key(entity, session), frame, io)
+    }
+
+    /// What this shard answered to its part of a request that changes several shards, if the request is a repeat and the part was done.
+    pub(crate) fn executed_part(&self, request: &Forward, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
+        let key = request.repeat.then(|| self.part_key(request.session))?;
+        self.noted_replies(&key, request.frame, io)
+    }
+
+    /// Notes that this shard has done its part of a request.
+    pub(crate) fn note_executed_part(
+        &mut self,
+        transaction: &mut Transaction,
+        request: &Forward,
+        replies: &[Arc<Stanza>],
+        io: &mut Io<'_>,
+    ) {
+        let part = ExecutedFrame {
+            frame: request.frame,
+            replies: replies.iter().map(|reply| reply.encode()).collect(),
+        };
+        self.note(transaction, self.part_key(request.session), part, request.settled, io);
+    }
+
+    /// The key of the note of parts. They belong to no entity.
+    fn part_key(&self, session: SessionId) -> Key {
+        shard_key(Table::Executed, self.id.0, &session.to_bytes())
+    }
+
+    fn noted_replies(&self, key: &Key, frame: u64, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
+        let row = self.executed_row(key, io)?;
+        let executed = row.frames.into_iter().find(|executed| executed.frame == frame)?;
+        let replies = executed
+            .replies
+            .into_iter()
+            .filter_map(|reply| Stanza::decode(reply).ok());
+        Some(replies.map(Arc::new).collect())
+    }
+
+    /// Notes that `turn` executes that frame. Frames up to `settled` cannot be repeated any more.
+    #[expect(clippy::too_many_arguments, reason = "who, whose, which, until when, what")]
+    pub(crate) fn note_executed(
+        &mut self,
+        transaction: &mut Transaction,
+        entity: impl AsRef<str>,
+        session: SessionId,
+        frame: u64,
+        settled: u64,
+        replies: &[Arc<Stanza>],
+        io: &mut Io<'_>,
+    ) {
+        let replies = replies.iter().map(|reply| reply.encode()).collect();
+        self.note(
+            transaction,
+            executed_key(entity, session),
+            ExecutedFrame { frame, replies },
+            settled,
+            io,
+        );
+    }
+
+    /// The id under which an account has archived the message of that frame. It may not have been delivered.
+    pub(crate) fn archived_as(&self, account: &BareJid, forward: &Forward, io: &Io<'_>) -> Option<String> {
+        let row = self.executed_row(&archived_key(account, forward.session), io)?;
+        let archived = row.frames.iter().find(|archived| archived.frame == forward.frame)?;
+        String::from_utf8(archived.replies.first()?.to_vec()).ok()
+    }
+
+    /// Notes that the transaction archives the message of that frame.
+    pub(crate) fn note_archived(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        forward: &Forward,
+        id: &str,
+        io: &mut Io<'_>,
+    ) {
+        let archived = ExecutedFrame {
+            frame: forward.frame,
+            replies: vec![Bytes::copy_from_slice(id.as_bytes())],
+        };
+        self.note(
+            transaction,
+            archived_key(account, forward.session),
+            archived,
+            forward.settled,
+            io,
+        );
+    }
+
+    fn note(&mut self, transaction: &mut Transaction, key: Key, frame: ExecutedFrame, settled: u64, io: &mut Io<'_>) {
+        let at = self.stamp(io);
+        let row = self.executed_row(&key, io);
+        if row.is_none() {
+            self.look_again(transaction, at, &key);
+        }
+        let mut row = row.unwrap_or_default();
+        row.frames.retain(|executed| executed.frame > settled);
+        row.frames.push(frame);
+        row.at = at.0;
+        transaction.put(key, &row);
+    }
+
+    /// Notes that `turn` takes care of these frames, which gave their stanzas to a session of `account`: whoever sends them again gets the
+    /// answer that they are safe. The session is losing its socket, and with it the edge's memory of repeats.
+    pub(super) fn note_delivered(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        origins: impl Iterator<Item = Origin>,
+        io: &mut Io<'_>,
+    ) {
+        let mut senders: BTreeMap<SessionId, Vec<u64>> = BTreeMap::new();
+        for origin in origins {
+            if let Origin::Frame { session, frame } = origin {
+                senders.entry(session).or_default().push(frame);
+            }
+        }
+        for (session, frames) in senders {
+            let key = executed_key(account, session);
+            let at = self.stamp(io);
+            let row = self.executed_row(&key, io);
+            if row.is_none() {
+                self.look_again(transaction, at, &key);
+            }
+            let mut row = row.unwrap_or_default();
+            for frame in frames {
+                if !row.frames.iter().any(|executed| executed.frame == frame) {
+                    row.frames.push(ExecutedFrame {
+                        frame,
+                        replies: Vec::new(),
+                    });
+                }
+            }
+            // Of one stream, no more than these can be repeated.
+            let last = row.frames.iter().map(|executed| executed.frame).max();
+            row.frames
+                .retain(|executed| executed.frame + FRAMES_MAX > last.unwrap_or_default());
+            row.at = at.0;
+            transaction.put(key, &row);
+        }
+    }
+
+    fn executed_row(&self, key: &Key, io: &Io<'_>) -> Option<ExecutedRow> {
+        let row = self.overlay.over(io.rows).row(key).unwrap_or_else(|error| {
+            tracing::error!(%error, "a note of executed frames cannot be read");
+            None
+        })?;
+        ExecutedRow::decode(row).ok()
+    }
+
+    fn look_again(&self, transaction: &mut Transaction, at: Timestamp, key: &Key) {
+        let due = at.0 + u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
+        transaction
+            .writes
+            .push(Write::Put(self.deadline_key(due, key), Bytes::new()));
+    }
+
+    fn deadline_key(&self, due: u64, key: &[u8]) -> Key {
+        Deadlines::key(Table::Deadline, self.id.0, due, key)
+    }
+
+    /// Removes notes whose time has come and that have not been added to since.
+    pub(super) fn forget_executed(&mut self, io: &mut Io<'_>) {
+        let prefix = shard_key(Table::Deadline, self.id.0, &[]);
+        let (rows, now) = (self.overlay.over(io.rows), io.now.0);
+        let deadlines = Deadlines::default().due(&prefix, &rows, now, DEADLINES);
+        if deadlines.is_empty() {
+            return;
+        }
+        let mut transaction = Transaction::of_shard();
+        for due in deadlines {
+            let key = due.name;
+            let keep = u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
+            match self.executed_row(&key, io) {
+                Some(row) if row.at.saturating_add(keep) > now => {
+                    transaction
+                        .writes
+                        .push(Write::Put(self.deadline_key(row.at + keep, &key), Bytes::new()));
+                }
+                Some(_) => transaction.delete(key),
+                None => {}
+            }
+            transaction.delete(due.key);
+        }
+        self.finish(transaction, io);
+    }
+}

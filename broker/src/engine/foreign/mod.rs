@@ -1,0 +1,82 @@
+//! Foreign addresses: those of [components](crate::component) and of remote domains, which are neither accounts nor services of this cluster.
+//!
+//! All addresses of a foreign domain belong to one shard, that of the domain's name, and to one entity in it. A stream that speaks for the domain
+//! is a *domain session* there: a session whose address has no localpart. Its frames are numbered, accepted and submitted again like those of a
+//! device.
+//!
+//! ```text
+//! incoming  Submit ► the domain's shard ► Forward to an account, a service or another foreign domain
+//! outgoing  Forward, presence, durable effect, notification ► the domain's shard ► a component's session, or a remote server
+//! ```
+
+mod incoming;
+mod outgoing;
+
+pub(crate) use outgoing::{Outgoing, hash};
+
+use crate::engine::{Config, Shard};
+use crate::link::ShardId;
+use crate::services;
+use heronry_xmpp::jid::{BareJid, Jid};
+
+/// The entity that evaluates for a foreign address.
+pub(crate) fn domain_of(jid: &Jid) -> BareJid {
+    jid.to_bare().to_domain()
+}
+
+impl Config {
+    /// Whether the address is at none of the domains that are served here, and at none of their services.
+    pub fn is_foreign(&self, jid: &Jid) -> bool {
+        !self.serves(jid.domain())
+            && services::at(self, jid).is_none()
+            && services::at(self, &domain_of(jid).into()).is_none()
+    }
+
+    /// Whether the address is one of another server: foreign, and not a component's.
+    pub fn is_remote(&self, jid: &Jid) -> bool {
+        self.is_foreign(jid) && self.component(jid.domain()).is_none()
+    }
+
+    /// Whether the address is foreign and there is a way to it.
+    pub fn reaches(&self, jid: &Jid) -> bool {
+        self.component(jid.domain()).is_some() || (self.federation && self.is_foreign(jid))
+    }
+
+    /// The domains that this cluster speaks for towards other servers: those served, and those of services and components.
+    pub fn local_domains(&self) -> Vec<BareJid> {
+        let components = self
+            .components
+            .iter()
+            .map(|component| component.domain.to_string().into());
+        let all = self
+            .domains
+            .iter()
+            .cloned()
+            .chain(services::domains(self))
+            .chain(components);
+        all.filter_map(|domain| BareJid::new(None, &domain).ok()).collect()
+    }
+
+    /// The shard that delivers to an address: that of its domain if it is foreign, else that of its bare JID.
+    pub fn shard_of_jid(&self, jid: &Jid) -> ShardId {
+        match self.is_foreign(jid) {
+            true => self.shard_of(jid.domain()),
+            false => self.shard_of(jid.bare_str()),
+        }
+    }
+
+    /// The entity that delivers to an address: its domain if it is foreign, else its bare JID.
+    pub(crate) fn entity_of(&self, jid: &Jid) -> BareJid {
+        match self.is_foreign(jid) {
+            true => domain_of(jid),
+            false => jid.to_bare(),
+        }
+    }
+}
+
+impl Shard {
+    /// As [`Config::reaches`], once the cluster's feature level allows it.
+    pub(crate) fn reaches(&self, jid: &Jid) -> bool {
+        self.feature_level >= crate::levels::FOREIGN && self.config.reaches(jid)
+    }
+}

@@ -1,0 +1,533 @@
+//! The sender's side of a stanza: numbered, given to its own account or forwarded, answered, accepted.
+
+use std::sync::Arc;
+
+use super::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::account::anonymous;
+use crate::account::registration::by_owner;
+use crate::account::roster;
+use crate::account::subscription::states::Verb;
+use crate::account::{amp, blocking, commands, multicast};
+use crate::component::relay;
+use crate::engine::session::{Numbered, Receipt};
+use crate::feature::{self, Consequence, Target};
+use crate::link::{Forward, Origin, SessionId, ShardId};
+use crate::services::{self, Service};
+use heronry_rows::Write;
+use heronry_xmpp::jid::{BareJid, FullJid, Jid};
+use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
+use heronry_xmpp::stream::StreamError;
+
+/// Who deals with a stanza (RFC 6120 §10).
+enum Route {
+    /// The sender's own account.
+    Own,
+    /// The broker, in the sender's account.
+    Host,
+    /// An account of this cluster, or a foreign address.
+    Account(BareJid),
+    /// Another kind of entity of this cluster.
+    Service(&'static dyn Service),
+    /// A domain that cannot be reached.
+    Remote,
+}
+
+impl Shard {
+    /// Takes a frame's number; says whether the frame is to be evaluated.
+    pub(super) fn number(&mut self, place: SessionIndex, frame: u64, settled: u64, io: &mut Io<'_>) -> bool {
+        let Some(session) = self.sessions.get_mut(place) else {
+            return false;
+        };
+        session.inbound.settled = session.inbound.settled.max(settled);
+        match session.inbound.number(frame) {
+            Numbered::Next => true,
+            Numbered::Known => {
+                self.accepted.push(place);
+                false
+            }
+            Numbered::Wrong => {
+                let mut transaction = Transaction::of(&session.full.bare());
+                self.expel(
+                    &mut transaction,
+                    place,
+                    StreamError::internal_server_error(),
+                    "frames-out-of-order",
+                    io,
+                );
+                self.finish(transaction, io);
+                false
+            }
+        }
+    }
+
+    /// Evaluates the session's next frame.
+    pub(super) fn submit(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        // Presence that the former leader heard all of is said once.
+        let said_before = repeat || session.inbound.is_resent(frame);
+        let repeat = repeat || session.inbound.is_repeat(frame);
+        if repeat && self.visits_shards(session.id, frame) {
+            // Answers of shards name no more than the frame: a second run would take those of the first.
+            return;
+        }
+        if session.is_domain() {
+            return self.domain_sent(place, frame, repeat, stanza, io);
+        }
+        let stanza = stamped(stanza, &session.full);
+        if let Some(error) = anonymous::refusal(&self.config, &session.full, &stanza) {
+            return self.bounce(place, frame, &stanza, error, io);
+        }
+        if self.config.bars(&stanza) {
+            io.count_refusal(RefusalReason::AccessList);
+            return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+        }
+        if session.blocks
+            && let Some(to) = &stanza.to
+            && self.blocks(&session.full.bare(), to, io)
+        {
+            return self.bounce(place, frame, &stanza, blocking::blocked(), io);
+        }
+        if let Some(relayed) = self.relayed(&stanza) {
+            return self.forward_to_address(place, frame, repeat, relayed, io);
+        }
+        let stanza = match amp::accepted(stanza) {
+            Ok(stanza) => self.with_avatar(stanza, io),
+            Err(refusal) => return self.settle(place, frame, Some(*refusal), io),
+        };
+        match self.route(&stanza) {
+            Route::Own => match stanza.kind {
+                Kind::Presence(kind) => self.own_presence(place, frame, said_before, kind, &stanza, io),
+                _ => self.own(place, frame, repeat, Target::Own, &stanza, io),
+            },
+            Route::Host if multicast::is_request(&stanza) => self.multicast(place, frame, repeat, &stanza, io),
+            Route::Host => self.own(place, frame, repeat, Target::Host, &stanza, io),
+            Route::Account(account) => match Verb::of(stanza.kind) {
+                // RFC 6121 §3.1.2: a request to a resource is one to its account. So are the other three, which §8.5.3.2.2 would have ignored where
+                // there is no such resource: then the two rosters would not agree.
+                Some(verb) => self.subscription_sent(place, frame, repeat, verb, &account, &stanza, io),
+                None => self.send(place, frame, repeat, &account, stanza, io),
+            },
+            Route::Service(service) => service.sent(self, place, frame, repeat, stanza, io),
+            Route::Remote => self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io),
+        }
+    }
+
+    fn route(&self, stanza: &Stanza) -> Route {
+        let Some(to) = stanza.to.as_ref() else {
+            return match (stanza.kind, stanza.from.as_ref()) {
+                // RFC 6120 §10.3.1: as if it were for the sender's bare JID.
+                (Kind::Message(_), Some(from)) => Route::Account(from.to_bare()),
+                // So is a probe, which is never an error (RFC 6121 §4.3).
+                (Kind::Presence(PresenceType::Probe), Some(from)) => Route::Account(from.to_bare()),
+                // XEP-0163 §3: so is what is for its nodes.
+                (Kind::Iq(_), Some(from)) if self.is_for_nodes(stanza) => Route::Account(from.to_bare()),
+                _ => Route::Own,
+            };
+        };
+        if !self.config.serves(to.domain()) {
+            return match services::at(&self.config, to) {
+                Some(service) => Route::Service(service),
+                None if self.reaches(to) => Route::Account(to.to_bare()),
+                None => Route::Remote,
+            };
+        }
+        if to.local().is_none() {
+            return Route::Host;
+        }
+        let own = stanza.from.as_ref().is_some_and(|from| from.bare_str() == to.as_str());
+        if own && stanza.kind.is_iq() && !self.is_for_nodes(stanza) {
+            Route::Own
+        } else {
+            Route::Account(to.to_bare())
+        }
+    }
+
+    /// A request the sender's account answers itself.
+    fn own(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        target: Target,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        match stanza.kind {
+            Kind::Iq(_) => self.own_iq(place, frame, repeat, target, stanza, io),
+            // RFC 6120 §10.5.1: the domain itself has no use for messages, and for presence none that anybody hears of.
+            Kind::Message(_) => self.goes_nowhere(place, frame, stanza, &StanzaError::service_unavailable(), io),
+            Kind::Presence(_) => self.settle(place, frame, None, io),
+        }
+    }
+
+    fn own_iq(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        target: Target,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        if !stanza.kind.is_request() {
+            // RFC 6120 §10.3.3: a result nobody waits for is ignored.
+            let Some((id, account)) = self
+                .sessions
+                .get(place)
+                .map(|session| (session.id, session.full.bare()))
+            else {
+                return;
+            };
+            let mut transaction = Transaction::of(&account);
+            if target == Target::Own {
+                self.capabilities_answered(&mut transaction, place, stanza, io);
+            }
+            self.route_push_answer(&mut transaction, stanza, io);
+            transaction.effects.push(Effect::Done(id, frame));
+            return self.finish(transaction, io);
+        }
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let (id, settled, full) = (session.id, session.inbound.settled, session.full.clone());
+        let account = full.bare();
+        let receipt = Receipt {
+            shard: self.id,
+            session: id,
+            frame,
+        };
+        if repeat
+            && roster::is_request(stanza)
+            && let Some(replies) = self.executed(&account, id, frame, io)
+        {
+            // Whoever led before may not have heard that all nodes know of it.
+            let mut transaction = Transaction::of(&account);
+            let (answer, late) = (Effect::Answer(receipt, replies), nodes_not_told(receipt, stanza));
+            self.answer_when_all_is_heard(&mut transaction, answer, late, io);
+            return self.finish(transaction, io);
+        }
+        if repeat && self.answer_again(place, frame, &account, io) {
+            return;
+        }
+        let mut transaction = Transaction::of(&account);
+        if self.config.registration && by_owner::is_removal(&full, stanza) {
+            return self.remove_own(place, frame, stanza, io);
+        }
+        let (reply, writes, mut consequences) = self.evaluate(&full.into(), &account, target, stanza, io);
+        let mut replies = Vec::new();
+        match consequences.pop() {
+            Some(Consequence::Gather(asked)) => return self.order(place, frame, repeat, *asked, stanza, io),
+            Some(Consequence::ReadRoster(reading)) => return self.read_roster(place, frame, *reading, stanza, io),
+            Some(Consequence::Results(results)) => replies = results,
+            Some(Consequence::PublishAvatar(image)) => {
+                if let Err(error) = self.publish_avatar(&account, image.as_ref(), io) {
+                    return self.bounce(place, frame, stanza, error, io);
+                }
+            }
+            last => consequences.extend(last),
+        }
+        let reply = Arc::new(reply);
+        if !writes.is_empty() {
+            transaction.writes = writes;
+            self.note_executed(
+                &mut transaction,
+                &account,
+                id,
+                frame,
+                settled,
+                std::slice::from_ref(&reply),
+                io,
+            );
+        }
+        if self.takes_from_nodes(&account, &consequences, io) {
+            self.carry_out(&mut transaction, &account, Some(place), consequences, io);
+            let (answer, late) = (Effect::Answer(receipt, vec![reply]), nodes_not_told(receipt, stanza));
+            self.answer_when_heard(&mut transaction, answer, late);
+            return self.finish(transaction, io);
+        }
+        replies.push(reply);
+        self.answers_to(&mut transaction, place, frame, replies, io);
+        self.carry_out(&mut transaction, &account, Some(place), consequences, io);
+        transaction.effects.push(Effect::Done(id, frame));
+        self.finish(transaction, io);
+    }
+
+    /// Answers a frame as it was answered before, if it was carried out then.
+    pub(crate) fn answer_again(&mut self, place: SessionIndex, frame: u64, account: &BareJid, io: &mut Io<'_>) -> bool {
+        let Some(id) = self.sessions.get(place).map(|session| session.id) else {
+            return false;
+        };
+        let Some(replies) = self.executed(account, id, frame, io) else {
+            return false;
+        };
+        let mut transaction = Transaction::of(account);
+        self.answers_to(&mut transaction, place, frame, replies, io);
+        transaction.effects.push(Effect::Done(id, frame));
+        self.finish(transaction, io);
+        true
+    }
+
+    /// Lets the features answer a request: the reply, what it writes, and what it causes besides.
+    pub(crate) fn evaluate(
+        &mut self,
+        origin: &Jid,
+        account: &BareJid,
+        target: Target,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) -> (Stanza, Vec<Write>, Vec<Consequence>) {
+        let mut content = None;
+        let config = Arc::clone(&self.config);
+        let result = self.in_account(account, origin, io, |context| {
+            content = match feature::answering(&config, request) {
+                Some(feature) => feature.iq(context, target, request)?,
+                // RFC 6120 §10.3.3, RFC 6121 §8.5.2.1.3.
+                None => return Err(StanzaError::service_unavailable()),
+            };
+            Ok(())
+        });
+        match result {
+            Ok((writes, consequences)) => (request.result(content.as_ref()), writes, consequences),
+            // A request always has an answer.
+            Err(error) => {
+                let answer = commands::refusal(request, &error).unwrap_or_else(|| request.result(None));
+                (answer, Vec::new(), Vec::new())
+            }
+        }
+    }
+
+    /// Gives the stanza to the account it is for.
+    pub(crate) fn send(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        account: &BareJid,
+        mut stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        if stanza.to.is_none() {
+            Arc::make_mut(&mut stanza).to = Some(account.clone().into());
+        }
+        let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
+        // Whatever refuses the stanza comes before the turn causes anything: its effects would be lost with it.
+        let to = self.config.shard_of_jid(&account.into());
+        if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
+            io.count_refusal(RefusalReason::ForwardsFull);
+            return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
+        }
+        let mut transaction = Transaction::of(&from);
+        let shows_itself = match self.directed(&mut transaction, place, &stanza, io) {
+            Ok(is_first) => is_first,
+            Err(error) => return self.bounce(place, frame, &stanza, error, io),
+        };
+        let archived = self.archive_sent(&mut transaction, place, (frame, repeat), &stanza, io);
+        self.carbons_of_sent(&mut transaction, place, frame, archived.as_ref().unwrap_or(&stanza), io);
+        transaction.effects.push(Effect::Forward(
+            to,
+            Forward {
+                session,
+                frame,
+                settled,
+                repeat,
+                stanza,
+                query: None,
+            },
+        ));
+        if shows_itself {
+            self.want_last_items_of_new(&mut transaction, place, account.clone(), io);
+        }
+        self.finish(transaction, io);
+    }
+
+    /// Gives a stanza to the entity at its address, wherever that is.
+    pub(crate) fn forward_to_address(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some((session, to)) = self.sessions.get(place).zip(stanza.to.as_ref()) else {
+            return;
+        };
+        let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
+        let to = self.config.shard_of_jid(to);
+        if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
+            io.count_refusal(RefusalReason::ForwardsFull);
+            return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
+        }
+        let mut transaction = Transaction::of(&from);
+        let forward = Forward {
+            session,
+            frame,
+            settled,
+            repeat,
+            stanza,
+            query: None,
+        };
+        transaction.effects.push(Effect::Forward(to, forward));
+        self.finish(transaction, io);
+    }
+
+    /// Whether a frame is a request to several shards that waits for some of them. Its answer also settles a repeat of it.
+    /// Each kind that [`Self::answered`] gathers is here.
+    fn visits_shards(&self, session: SessionId, frame: u64) -> bool {
+        self.multicasts.awaits(session, frame)
+            || self.commands.awaits(session, frame)
+            || self.rooms.awaits(session, frame)
+            || self.things.awaits(session, frame)
+            || self.pubsub.awaits(session, frame)
+    }
+
+    /// The recipient's side has taken responsibility for a frame of one of our sessions.
+    pub(crate) fn answered(&mut self, session: SessionId, frame: u64, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) {
+        let Some((session, replies)) = self.multicasts.gather(session, frame, replies) else {
+            return;
+        };
+        if self.mqtt_message_answered(session, frame, &replies, io) {
+            return;
+        }
+        if self.command_answered(session, frame, &replies, io) {
+            return;
+        }
+        let Some(replies) = self.rooms_gathered(session, frame, replies) else {
+            return;
+        };
+        let Some(replies) = self.toured(session, frame, replies, io) else {
+            return;
+        };
+        let Some(replies) = self.gathered(session, frame, replies, io) else {
+            return;
+        };
+        let Some(place) = self.sessions.find(session) else {
+            return;
+        };
+        if replies.is_empty() {
+            return self.settle(place, frame, None, io);
+        }
+        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+            return;
+        };
+        let mut transaction = Transaction::of(&account);
+        self.answers_to(&mut transaction, place, frame, replies, io);
+        transaction.effects.push(Effect::Done(session, frame));
+        self.finish(transaction, io);
+    }
+
+    /// Answers a frame with an error, as far as it may have one.
+    pub(crate) fn bounce(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        stanza: &Stanza,
+        error: StanzaError,
+        io: &mut Io<'_>,
+    ) {
+        self.settle(place, frame, stanza.error(&error), io);
+    }
+
+    /// A frame is done, perhaps with a reply.
+    pub(crate) fn settle(&mut self, place: SessionIndex, frame: u64, reply: Option<Stanza>, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let id = session.id;
+        let after = self.pipeline.waits_for(Some(session.full.bare_str()));
+        if reply.is_none() && self.ready.is_empty() && self.pipeline.is_committed(after) {
+            return self.frame_done(id, frame);
+        }
+        let mut transaction = Transaction::of(&session.full.bare());
+        if let Some(reply) = reply {
+            self.answer_to(&mut transaction, place, frame, Arc::new(reply), io);
+        }
+        transaction.effects.push(Effect::Done(id, frame));
+        self.finish(transaction, io);
+    }
+
+    /// Gives a session the answers to its own frame. Each has an origin of its own, the last the frame's: edges drop what comes twice.
+    fn answers_to(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        frame: u64,
+        replies: Vec<Arc<Stanza>>,
+        io: &mut Io<'_>,
+    ) {
+        let replies = self.give_results(transaction, place, frame, replies, io);
+        for (left, reply) in (0..replies.len() as u64).rev().zip(replies) {
+            self.answer_to(transaction, place, left << 48 | frame, reply, io);
+        }
+    }
+
+    /// Gives a session the answer to its own frame.
+    pub(crate) fn answer_to(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        frame: u64,
+        reply: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let mut reply = relay::resolve(&self.config, &reply).unwrap_or(reply);
+        if reply.from.is_none() && reply.kind.is_error() {
+            // RFC 6120 §10.3, §8.1.2.1: a stanza without `to` is answered on behalf of the sender's account.
+            let account = self.sessions.get(place).map(|session| session.full.bare());
+            Arc::make_mut(&mut reply).from = account.map(Jid::from);
+        }
+        if self.sessions.get(place).is_some_and(|session| session.is_domain()) {
+            return self.answer_domain(transaction, place, frame, reply, io);
+        }
+        self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
+    }
+
+    pub(super) fn frame_done(&mut self, session: SessionId, frame: u64) {
+        let Some(place) = self.sessions.find(session) else {
+            return;
+        };
+        if self
+            .sessions
+            .get_mut(place)
+            .is_some_and(|session| session.inbound.done(frame))
+        {
+            self.accepted.push(place);
+        }
+    }
+
+    /// Who is to hear that a forwarded frame is safe.
+    pub(crate) fn receipt(shard: ShardId, forward: &Forward) -> Receipt {
+        Receipt {
+            shard,
+            session: forward.session,
+            frame: forward.frame,
+        }
+    }
+}
+
+/// What is answered to a change of the roster that some pubsub nodes have not heard of in good time.
+fn nodes_not_told(receipt: Receipt, request: &Stanza) -> Effect {
+    let text = "it is done, but not all pubsub nodes know yet whom they let in no more";
+    let error = request.error(&StanzaError::recipient_unavailable().with_text(text));
+    Effect::Answer(receipt, error.map(Arc::new).into_iter().collect())
+}
+
+/// RFC 6120 §8.1.2.1: the stanza says who sent it. The edge has stamped it; an edge is not the one to decide that.
+fn stamped(mut stanza: Arc<Stanza>, full: &FullJid) -> Arc<Stanza> {
+    if stanza.from.as_ref().is_none_or(|from| from.as_str() != full.as_str()) {
+        Arc::make_mut(&mut stanza).from = Some(full.clone().into());
+    }
+    stanza
+}

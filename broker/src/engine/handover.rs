@@ -1,0 +1,169 @@
+//! Handover of unconfirmed messages from one session of an account to another (`docs/decisions/0017-taking-a-sessions-place.md`).
+//!
+//! What is for the account itself goes to one of its sessions. When that becomes another one, because a device has come back without its former
+//! session, or because of priorities, the former one may hold messages that its device has not confirmed. Whoever takes its place gets them before
+//! anything later, from the account's store. The former session keeps them for its own device, should it resume, and leaves nothing of them when it ends.
+
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::{Io, Loss, SessionIndex, Shard, Transaction};
+use crate::account::amp::Rules;
+use crate::account::delivery;
+use crate::account::stored::{is_storable, stored_key};
+use crate::engine::session::{Session, SessionRow, session_key};
+use heronry_rows::{Key, Timestamp};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+
+impl Shard {
+    /// The session that gets what is for the account itself (RFC 6121 §8.5.2.1.1).
+    pub(crate) fn most_available(&self, account: &BareJid) -> Option<SessionIndex> {
+        delivery::most_available(&self.resources(account))
+    }
+
+    /// What is for the account went to the session `before`. Where it goes to another one now that has a device, that one is brought first what the others
+    /// have not confirmed, as part of the turn. Says which one it is, if there was anything.
+    pub(crate) fn hand_over_unconfirmed(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        before: Option<SessionIndex>,
+        io: &mut Io<'_>,
+    ) -> Option<SessionIndex> {
+        let places = self.sessions.of_account(account.as_str()).to_vec();
+        if places.len() < 2 || !(self.alone || self.feature_level >= crate::levels::HANDOVER) {
+            return None;
+        }
+        let to = self.most_available(account).filter(|to| Some(*to) != before)?;
+        self.sessions.get(to).filter(|session| session.is_attached())?;
+        let mut any = false;
+        for from in places.into_iter().filter(|from| *from != to) {
+            any |= self.hand_over_from(transaction, from, io);
+        }
+        if !any {
+            return None;
+        }
+        self.expect_stored(transaction, to);
+        Some(to)
+    }
+
+    /// Stores what a session's device has not confirmed and nobody else has been given. Says whether there was anything.
+    fn hand_over_from(&mut self, transaction: &mut Transaction, from: SessionIndex, io: &mut Io<'_>) -> bool {
+        let Some(session) = self.sessions.get(from) else {
+            return false;
+        };
+        let (account, key) = (session.full.bare(), session_key(&session.full.bare(), session.id));
+        let handed_over = session.handed_over;
+        let mut unconfirmed = self.unconfirmed(transaction, session, io);
+        unconfirmed.retain(|(at, stanza)| at.0 > handed_over && is_handed_over(stanza));
+        if let Some(drain) = self.sessions.get_mut(from).and_then(|session| session.drain.as_mut()) {
+            // Its rows need not be read again before there are others.
+            drain.last_row_at = 0;
+        }
+        if unconfirmed.is_empty() {
+            return false;
+        }
+        for (at, stanza) in unconfirmed {
+            self.store_again(transaction, &account, &stanza, at, io);
+        }
+        let now = self.stamp(io).0;
+        let row = self.row_after(transaction, &key, io);
+        if let Some(mut row) = row.and_then(|row| SessionRow::decode(row).ok()) {
+            row.handed_over = now;
+            transaction.put(key, &row);
+        }
+        if let Some(session) = self.sessions.get_mut(from) {
+            session.handed_over = now;
+        }
+        true
+    }
+
+    /// What a session holds for its device, and when each was accepted. Without XEP-0198 nobody knows what a connected device has got.
+    fn unconfirmed(&self, transaction: &Transaction, session: &Session, io: &Io<'_>) -> Vec<(Timestamp, Arc<Stanza>)> {
+        let mut unconfirmed = Vec::new();
+        if session.managed.is_some() {
+            unconfirmed.extend(session.outbound.unconfirmed(&session.full));
+        }
+        let has_rows = |drain: &crate::engine::session::Drain| drain.last_row_at > session.handed_over;
+        if session.drain.as_deref().is_some_and(has_rows) {
+            let rows = self.queue_of(transaction, session, io).into_iter();
+            unconfirmed.extend(rows.filter_map(|(_, row)| Some((Timestamp(row.at), Arc::new(row.stanza()?)))));
+        }
+        unconfirmed
+    }
+
+    /// The session's device has resumed it, and is sent what it has not confirmed. Of that, nobody needs what is still in the store.
+    pub(super) fn take_back_stored(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get(place).filter(|session| session.handed_over > 0) else {
+            return;
+        };
+        let account = session.full.bare();
+        let mut stored: Vec<(Timestamp, Key)> = Vec::new();
+        for (_, row) in self.queue_of(transaction, session, io) {
+            let (at, key) = (Timestamp(row.at), stored_key(&account, Timestamp(row.at)));
+            if self.row_after(transaction, &key, io).is_some() {
+                stored.push((at, key));
+            }
+        }
+        let Some(first) = stored.iter().map(|(at, _)| at.0).min() else {
+            return;
+        };
+        let keys: Vec<Key> = stored.into_iter().map(|(_, key)| key).collect();
+        self.remove_keys(transaction, &account, &keys, io);
+        if let Some(session) = self.sessions.get_mut(place) {
+            // The store is read in the order of acceptance: others have been given what was before.
+            session.handed_over = session.handed_over.min(first - 1);
+            transaction.put(session_key(&account, session.id), &session.row());
+        }
+    }
+
+    /// What becomes of a stanza that the device of `session` has not confirmed, when the session is over; `is_succeeded`: another one had taken its
+    /// place. Says whether it was stored.
+    pub(super) fn left_over(
+        &mut self,
+        transaction: &mut Transaction,
+        session: &Session,
+        is_succeeded: bool,
+        stanza: &Stanza,
+        at: Timestamp,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let account = session.full.bare();
+        if !is_handed_over(stanza) {
+            return self.undelivered(transaction, &account, stanza, at, io);
+        }
+        if at.0 <= session.handed_over {
+            return false;
+        }
+        let is_for_resource = stanza
+            .to
+            .as_ref()
+            .is_some_and(|to| to.as_str() == session.full.as_str());
+        if is_succeeded && is_for_resource {
+            // It waited for this device alone. Another one may have had later messages of the same sender (RFC 6120 §10.1).
+            self.count_loss(Loss::SessionEnded, session.full.as_str(), 1, io);
+            if let Some(error) = stanza.error(&StanzaError::service_unavailable()) {
+                self.durably(transaction, Arc::new(error), io);
+            }
+            return false;
+        }
+        self.undelivered(transaction, &account, stanza, at, io)
+    }
+
+    /// Whether a session that was bound later than this one gets what is for the account.
+    pub(super) fn is_succeeded(&self, place: SessionIndex) -> bool {
+        let Some(session) = self.sessions.get(place) else {
+            return false;
+        };
+        let successor = self.most_available(&session.full.bare());
+        let successor = successor.and_then(|place| self.sessions.get(place));
+        successor.is_some_and(|successor| successor.id > session.id)
+    }
+}
+
+/// Whether a stanza is worth as much to another device of the account. One with rules (XEP-0079) is for the one it has been given to.
+fn is_handed_over(stanza: &Stanza) -> bool {
+    is_storable(stanza) && Rules::of(stanza).is_none()
+}

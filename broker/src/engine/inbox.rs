@@ -1,0 +1,505 @@
+//! The recipient's side of a stanza: RFC 6121 §8.5 in the account it is for.
+
+use std::sync::Arc;
+
+use super::{Event, Io, IqFromStrangers, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::account::delivery::{self, Disposition, Resource};
+use crate::account::gateway_store;
+use crate::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
+use crate::account::subscription::states::Verb;
+use crate::account::{blocking, disco, last_activity, roster};
+use crate::component::{delegation, privilege};
+use crate::engine::session::Receipt;
+use crate::feature::Target;
+use crate::link::{Forward, Origin, ShardId};
+use crate::services;
+use crate::tables::{Table, account_key};
+use heronry_rows::{Key, Rows, Timestamp, Value, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::random;
+use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::stanza::{Condition, IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
+
+impl Shard {
+    /// A stanza for one of our accounts, from a session of `from`.
+    pub(super) fn forwarded(&mut self, from: ShardId, forward: Forward, io: &mut Io<'_>) {
+        let receipt = Self::receipt(from, &forward);
+        if self.shed(receipt, &forward, io) {
+            return;
+        }
+        let Some(to) = forward.stanza.to.clone() else { return };
+        if let Some(service) = services::at(&self.config, &to) {
+            return service.forwarded(self, receipt, forward, io);
+        }
+        if !self.config.serves(to.domain()) {
+            return self.foreign_forwarded(receipt, &to, forward, io);
+        }
+        if to.local().is_none() {
+            // Other stanzas for the domain are answered in their sender's account.
+            return self.ordered(receipt, &forward, io);
+        }
+        let account = to.to_bare();
+        let mut transaction = Transaction::of(&account);
+        if forward.repeat
+            && let Some(replies) = self.executed(&account, forward.session, forward.frame, io)
+        {
+            transaction.answer(receipt, replies);
+            return self.finish(transaction, io);
+        }
+        if let Some(verb) = Verb::of(forward.stanza.kind) {
+            self.foreign_subscription(&mut transaction, &account, verb, &forward, receipt, io);
+            return self.finish(transaction, io);
+        }
+        if let Some(from) = &forward.stanza.from
+            && self.blocks(&account, from, io)
+            && !gateway_store::is_request(&self.config, &forward.stanza)
+        {
+            let replies = self.to_unwelcome(&mut transaction, from, &to, &forward.stanza, io);
+            transaction.answer(receipt, replies);
+            return self.finish(transaction, io);
+        }
+        if let Some(delegated) = delegation::wrap(&self.config, &forward.stanza) {
+            self.durably(&mut transaction, delegated, io);
+            let (session, frame) = (forward.session, forward.frame);
+            self.note_executed(&mut transaction, &account, session, frame, forward.settled, &[], io);
+            transaction.answer(receipt, Vec::new());
+            return self.finish(transaction, io);
+        }
+        if to.is_bare() && self.is_for_nodes(&forward.stanza) {
+            return self.account_forwarded(receipt, forward, io);
+        }
+        match forward.stanza.kind {
+            Kind::Message(kind) => self.message(&mut transaction, kind, &to, &forward, receipt, io),
+            Kind::Presence(kind) => self.presence(&mut transaction, kind, &to, &forward, receipt, io),
+            Kind::Iq(kind) => self.iq(&mut transaction, kind, &to, &forward, receipt, io),
+        }
+        self.finish(transaction, io);
+    }
+
+    fn message(
+        &mut self,
+        transaction: &mut Transaction,
+        kind: MessageType,
+        to: &Jid,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let stanza = &forward.stanza;
+        let account = to.to_bare();
+        let disposition = self.destination(kind, to, stanza, io);
+        if self.message_for_clients(transaction, stanza, io) && !self.is_also_for_sessions(to, &disposition) {
+            let (session, frame) = (forward.session, forward.frame);
+            self.note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+            return transaction.answer(receipt, Vec::new());
+        }
+        if let Some(replies) = self.ruled(transaction, to, stanza, &disposition, io) {
+            return transaction.answer(receipt, replies);
+        }
+        let unarchived = transaction.writes.len();
+        let archived = self.archive_and_wake(transaction, &account, &disposition, stanza, Some(forward), io);
+        let archived = archived.map(|stanza| Forward {
+            stanza,
+            ..forward.clone()
+        });
+        let forward = archived.as_ref().unwrap_or(forward);
+        let stanza = &forward.stanza;
+        match disposition {
+            Disposition::Deliver(places) => {
+                self.carbons_of_received(transaction, &account, &places, forward, io);
+                // Safe with one of them is safe (docs/design.md §4.2); the others get it as well as they can.
+                let mut owed = Some((receipt, forward.settled));
+                for place in places {
+                    self.give(transaction, place, forward, owed.take(), io);
+                }
+            }
+            Disposition::Store => {
+                let at = self.stamp(io);
+                if !self.store(transaction, &account, stanza, at, io) {
+                    // XEP-0313 §6.1: what is refused is not archived.
+                    transaction.take_back_from(unarchived);
+                    let full =
+                        StanzaError::service_unavailable().with_text("no more messages are kept for this account");
+                    return transaction.answer(receipt, error(stanza, &full));
+                }
+                self.wake_for_stored(transaction, &account, stanza, io);
+                let (session, frame) = (forward.session, forward.frame);
+                self.note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+                transaction.answer(receipt, Vec::new());
+            }
+            Disposition::Bounce(condition) => transaction.answer(receipt, error(stanza, &condition)),
+            Disposition::Ignore => transaction.answer(receipt, Vec::new()),
+        }
+    }
+
+    /// Whether a message that MQTT clients have taken goes to XMPP sessions as well. It is not stored for later ones.
+    pub(super) fn is_also_for_sessions(&self, to: &Jid, disposition: &Disposition<SessionIndex>) -> bool {
+        let is_bound = |resource| self.sessions.of_resource(to.bare_str(), resource).is_some();
+        matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
+    }
+
+    /// What becomes of a message: [`Self::dispose`], and whether it is worth storing.
+    pub(super) fn destination(
+        &self,
+        kind: MessageType,
+        to: &Jid,
+        stanza: &Stanza,
+        io: &Io<'_>,
+    ) -> Disposition<SessionIndex> {
+        let account = to.to_bare();
+        let disposition = self.dispose(kind, to, &account, io);
+        let to_store = match disposition {
+            Disposition::Store => true,
+            Disposition::Ignore => false,
+            Disposition::Deliver(_) | Disposition::Bounce(_) => return disposition,
+        };
+        match lateness(stanza) {
+            Lateness::Kept if to_store || self.account_exists(&account, io) => Disposition::Store,
+            // Who may not see whether anybody is here does not learn it from errors either.
+            Lateness::Unwanted if to_store && self.is_seen_by(&account, stanza.from.as_ref(), io) => {
+                Disposition::Bounce(StanzaError::service_unavailable())
+            }
+            Lateness::Kept | Lateness::Unwanted | Lateness::Pointless => Disposition::Ignore,
+        }
+    }
+
+    /// What somebody hears whom the account blocks: what he would hear if there were no such account, or, when he has a subscription, if
+    /// nobody were here. XEP-0191 §3.3 would have him hear nothing at all when he asks for presence, which nobody else does.
+    fn to_unwelcome(
+        &mut self,
+        transaction: &mut Transaction,
+        from: &Jid,
+        to: &Jid,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> Vec<Arc<Stanza>> {
+        match stanza.kind {
+            Kind::Presence(PresenceType::Probe) => self.probe(to, stanza, io),
+            Kind::Iq(_) if stanza.kind.is_request() && to.is_bare() => {
+                let of_nodes = self.is_for_nodes(stanza).then(|| disco::answer_of_nobody(stanza));
+                let answer = of_nodes.unwrap_or_else(|| Some(self.answer_of_nobody(from, &to.to_bare(), stanza, io)));
+                answer.map(Arc::new).into_iter().collect()
+            }
+            Kind::Iq(_) if stanza.kind.is_request() => error(stanza, &self.absence(to, stanza, io)),
+            Kind::Message(_) => {
+                let nobody = Disposition::Bounce(StanzaError::service_unavailable());
+                let ruled = self.ruled(transaction, to, stanza, &nobody, io);
+                ruled.unwrap_or_else(|| blocking::answer(stanza))
+            }
+            _ => blocking::answer(stanza),
+        }
+    }
+
+    /// Whether somebody may know which resources of the account are available.
+    pub(crate) fn is_seen_by(&self, account: &BareJid, other: Option<&Jid>, io: &Io<'_>) -> bool {
+        other.is_some_and(|other| {
+            let own = other.bare_str() == account.as_str();
+            let state = || self.state_between(account, other, io);
+            own || (state().is_ok_and(|state| state.discloses()) && !self.blocks(account, other, io))
+        })
+    }
+
+    /// Gives a session what somebody sent, once. `owed` is who wants to hear that it is safe, and up to where that sender's frames are
+    /// settled.
+    fn give(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        forward: &Forward,
+        owed: Option<(Receipt, u64)>,
+        io: &mut Io<'_>,
+    ) {
+        let origin = Origin::Frame {
+            session: forward.session,
+            frame: forward.frame,
+        };
+        if !(forward.repeat && self.comes_again(transaction, place, origin, owed, io)) {
+            self.enqueue(transaction, place, origin, Arc::clone(&forward.stanza), owed, io);
+        }
+    }
+
+    /// What RFC 6121 §8.5 says about a message, given who is here.
+    pub(crate) fn dispose(
+        &self,
+        kind: MessageType,
+        to: &Jid,
+        account: &BareJid,
+        io: &Io<'_>,
+    ) -> Disposition<SessionIndex> {
+        let addressed = to
+            .resource()
+            .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
+        if addressed.is_some() {
+            return delivery::message(kind, true, addressed, &[], true);
+        }
+        let resources = self.resources(account);
+        let exists = !resources.is_empty() || self.account_exists(account, io);
+        delivery::message(kind, to.resource().is_some(), addressed, &resources, exists)
+    }
+
+    fn presence(
+        &mut self,
+        transaction: &mut Transaction,
+        kind: PresenceType,
+        to: &Jid,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let foreign = forward.stanza.from.as_ref().filter(|from| self.config.is_foreign(from));
+        if foreign.is_some() {
+            self.copy_contact_presence(&to.to_bare(), &forward.stanza, io);
+        }
+        let places = match kind {
+            PresenceType::Available | PresenceType::Unavailable => self.shown_to(to),
+            // RFC 6121 §3.1.2: another server returns a subscription request to the bare JID.
+            PresenceType::Error if to.resource().is_some() || foreign.is_some() => self.shown_to(to),
+            PresenceType::Probe => {
+                let answers = self.probe(to, &forward.stanza, io);
+                return transaction.answer(receipt, answers);
+            }
+            // Subscriptions come as durable effects.
+            _ => Vec::new(),
+        };
+        for place in places {
+            self.give(transaction, place, forward, None, io);
+        }
+        if let Some(from) = &forward.stanza.from {
+            self.shares_presence_with(transaction, &to.to_bare(), from, kind, io);
+            if kind == PresenceType::Unavailable {
+                self.forget_who_leaves(to, from, io);
+            }
+        }
+        if let Some(from) = foreign {
+            self.foreign_presence(transaction, &to.to_bare(), from, &forward.stanza, io);
+        }
+        transaction.answer(receipt, Vec::new());
+    }
+
+    fn iq(
+        &mut self,
+        transaction: &mut Transaction,
+        kind: IqType,
+        to: &Jid,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let stanza = &forward.stanza;
+        let account = to.to_bare();
+        let request = matches!(kind, IqType::Get | IqType::Set);
+        let Some(resource) = to.resource() else {
+            return self.request_to_account(transaction, &account, request, forward, receipt, io);
+        };
+        let addressed = self.sessions.of_resource(account.as_str(), resource);
+        let from = stanza.from.as_ref();
+        // RFC 6121 §8.5.3.1: who shows no presence to the sender answers as if it were not there.
+        let may_be_asked = |place: &SessionIndex| {
+            !request
+                || from.is_some_and(|from| self.shares_presence(*place, from, io))
+                || self.takes_from_strangers(*place, stanza)
+        };
+        match addressed.filter(may_be_asked) {
+            // Between devices its answer is its acknowledgement: given to the recipient's shard, it is accepted.
+            Some(place) => {
+                if self.sessions.get(place).is_some_and(|session| session.drain.is_some()) {
+                    self.give(transaction, place, forward, Some((receipt, forward.settled)), io);
+                } else {
+                    self.give(transaction, place, forward, None, io);
+                    transaction.answer(receipt, Vec::new());
+                }
+            }
+            None if request => transaction.answer(receipt, error(stanza, &self.absence(to, stanza, io))),
+            None => transaction.answer(receipt, Vec::new()),
+        }
+    }
+
+    /// Whether a session gets a request whoever asks. Nobody is asked so how long it has been idle: that is presence (XEP-0012 §8).
+    fn takes_from_strangers(&self, place: SessionIndex, request: &Stanza) -> bool {
+        self.config.iq_from_strangers == IqFromStrangers::Deliver
+            && !last_activity::is_asked(request)
+            && self
+                .sessions
+                .get(place)
+                .is_some_and(|session| session.presence.is_some())
+    }
+
+    /// What is said of a resource that is not there, or not for who asks it something (RFC 6121 §8.5.3). XEP-0012 §4 has an answer of its own
+    /// for who may not see it: he hears that whether there is such a resource or not.
+    fn absence(&self, to: &Jid, request: &Stanza, io: &Io<'_>) -> StanzaError {
+        let may_see = |from: &Jid| {
+            let state = self.state_between(&to.to_bare(), from, io);
+            from.bare_str() == to.bare_str() || state.is_ok_and(|state| state.discloses())
+        };
+        if last_activity::is_asked(request) && !request.from.as_ref().is_some_and(may_see) {
+            return StanzaError::forbidden();
+        }
+        StanzaError::service_unavailable()
+    }
+
+    /// RFC 6121 §8.5.2.1.3: the server answers on behalf of the account.
+    fn request_to_account(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        request: bool,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let Some(sender) = forward.stanza.from.clone().filter(|_| request) else {
+            self.foreign_capabilities_answered(transaction, account, &forward.stanza, io);
+            return transaction.answer(receipt, Vec::new());
+        };
+        if self.resources(account).is_empty() && !self.account_exists(account, io) {
+            let refused = self.answer_of_nobody(&sender, account, &forward.stanza, io);
+            return transaction.answer(receipt, vec![Arc::new(refused)]);
+        }
+        // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
+        let is_privileged = sender.as_str() == account.as_str()
+            || gateway_store::is_request(&self.config, &forward.stanza)
+            || (roster::is_request(&forward.stanza)
+                && privilege::manages_roster(&self.config, &sender, account, forward.stanza.kind));
+        let target = if is_privileged { Target::Own } else { Target::Other };
+        let (reply, writes, consequences) = self.evaluate(&sender, account, target, &forward.stanza, io);
+        if reply.kind.is_error() && !is_privileged && !self.is_seen_by(account, Some(&sender), io) {
+            let refused = refusal(&forward.stanza, reply);
+            return transaction.answer(receipt, vec![Arc::new(refused)]);
+        }
+        let replies = vec![Arc::new(reply)];
+        self.carry_out(transaction, account, None, consequences, io);
+        if !writes.is_empty() {
+            transaction.writes.extend(writes);
+            let (session, frame) = (forward.session, forward.frame);
+            self.note_executed(transaction, account, session, frame, forward.settled, &replies, io);
+        }
+        transaction.answer(receipt, replies);
+    }
+
+    /// What an account that is not there, or does not want to be, answers to a request (RFC 6121 §8.5.1): as one that has nothing for
+    /// strangers.
+    fn answer_of_nobody(&mut self, sender: &Jid, account: &BareJid, request: &Stanza, io: &mut Io<'_>) -> Stanza {
+        let (reply, ..) = self.evaluate(sender, account, Target::Other, request, io);
+        refusal(request, reply)
+    }
+
+    /// The resources of an account, as the delivery rules see them.
+    pub(crate) fn resources(&self, account: &BareJid) -> Vec<Resource<SessionIndex>> {
+        let places = self.sessions.of_account(account.as_str()).iter();
+        let resource = |place: &SessionIndex| {
+            self.sessions.get(*place).map(|session| Resource {
+                place: *place,
+                priority: session.priority,
+            })
+        };
+        places.filter_map(resource).collect()
+    }
+
+    pub(crate) fn account_exists(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        let key = account_key(Table::Account, account.as_str(), &[]);
+        match self.overlay.over(io.rows).row(&key) {
+            Ok(row) => row.is_some(),
+            Err(error) => {
+                tracing::error!(%error, "an account's row cannot be read");
+                true
+            }
+        }
+    }
+
+    /// Stores a message for the account; `at` is when it was accepted, and its place among the others. Says whether there was room.
+    pub(crate) fn store(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        stanza: &Stanza,
+        at: Timestamp,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let config = Arc::clone(&self.config);
+        let limits = &config.limits;
+        let has_room = |count: &StoredCountRow| {
+            count.messages <= limits.stored_messages_max && count.bytes <= limits.stored_bytes_max as u64
+        };
+        self.put_into_store(transaction, account, stanza, at, has_room, io)
+    }
+
+    /// Stores a message that has had a place in a session's queue, which is bounded, whether there is room or not.
+    pub(crate) fn store_again(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        stanza: &Stanza,
+        at: Timestamp,
+        io: &mut Io<'_>,
+    ) {
+        self.put_into_store(transaction, account, stanza, at, |_| true, io);
+    }
+
+    fn put_into_store(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        stanza: &Stanza,
+        at: Timestamp,
+        has_room: impl Fn(&StoredCountRow) -> bool,
+        io: &mut Io<'_>,
+    ) -> bool {
+        if is_anonymous(account) {
+            return false;
+        }
+        let place = stored_key(account, at);
+        if self.row_after(transaction, &place, io).is_some() {
+            // Its session lost it twice, to two failures: it is one message.
+            return true;
+        }
+        let key = stored_count_key(account);
+        let mut count = self.stored_count(transaction, account, io);
+        let row = StoredRow {
+            stanza: stanza.encode(),
+            at: at.0,
+            id: random::token(io.random),
+        };
+        count.messages += 1;
+        count.bytes += row.size();
+        if !has_room(&count) {
+            io.count_refusal(RefusalReason::StoreFull);
+            return false;
+        }
+        transaction.replace(key, &count);
+        transaction.put(place, &row);
+        io.out.push(Output::Count(Event::Stored));
+        true
+    }
+
+    /// A row as the turn's own writes leave it.
+    pub(crate) fn row_after(&self, transaction: &mut Transaction, key: &Key, io: &Io<'_>) -> Option<Value> {
+        match transaction.written(key) {
+            Some(Write::Put(_, row)) => Some(row.clone()),
+            Some(Write::Delete(_) | Write::DeleteRange(..)) => None,
+            None => self.overlay.over(io.rows).row(key).ok().flatten(),
+        }
+    }
+
+    /// How many messages are stored, the turn's own included.
+    pub(super) fn stored_count(&self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) -> StoredCountRow {
+        let key = stored_count_key(account);
+        let row = self.row_after(transaction, &key, io);
+        row.and_then(|row| prost::Message::decode(row).ok()).unwrap_or_default()
+    }
+}
+
+/// What strangers are told in place of any error, and of what they shall not know: `service-unavailable`, and `forbidden` for what is
+/// forbidden to all of them, whoever is asked (RFC 6121 §2.3.3, XEP-0012 §3).
+fn refusal(request: &Stanza, reply: Stanza) -> Stanza {
+    let is_forbidden = |error: StanzaError| error.condition == Condition::Forbidden;
+    let error = match reply.stanza_error().is_some_and(is_forbidden) {
+        true => StanzaError::forbidden(),
+        false => StanzaError::service_unavailable(),
+    };
+    request.error(&error).unwrap_or(reply)
+}
+
+/// The error for a stanza, if it may have one.
+fn error(stanza: &Stanza, condition: &StanzaError) -> Vec<Arc<Stanza>> {
+    stanza.error(condition).map(Arc::new).into_iter().collect()
+}

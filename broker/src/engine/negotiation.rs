@@ -1,0 +1,535 @@
+//! Session negotiation. What a connection asks of its account before and beside stanzas: credentials, bind, resume,
+//! stream management.
+//!
+//! Each request may come again after a failover, from the same connection; the session row says whether it was carried out.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+use super::{Conflict, Io, Output, RefusalReason, Resumption, SessionIndex, Shard, Transaction};
+use crate::account::anonymous::is_admitted;
+use crate::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::account::management::{AccountRow, key};
+use crate::engine::session::{
+    Inbound, Item, ManagedRow, Outbound, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix, session_key,
+};
+use crate::link::{Binding, Conn, EdgeId, Managed, ResumeRefused, SessionFlags, SessionId, ToEdge};
+use heronry_rows::{Rows, Timestamp};
+use heronry_xmpp::jid::{BareJid, FullJid};
+use heronry_xmpp::random::{self, Random};
+use heronry_xmpp::sasl::{Credentials, ScramHash, ScramKeys, is_anonymous};
+use heronry_xmpp::stanza::StanzaError;
+use heronry_xmpp::stream::StreamError;
+use heronry_xmpp::xep::sm::Enable;
+
+/// Rows of what was under way that are looked at when a session is resumed; the credit keeps them far fewer.
+const UNDER_WAY_ROWS: usize = 4096;
+
+/// Random bytes in an SM-ID (XEP-0198 §5): it is a bearer secret.
+const SECRET_BYTES: usize = 16;
+
+/// What somebody who binds a resource wants.
+pub(super) struct Wanted<'a> {
+    /// The resource; the account chooses when absent.
+    pub(super) resource: Option<&'a str>,
+    /// Nobody but this client has had it.
+    pub(super) own: bool,
+    /// Stream management from the beginning.
+    pub(super) enable: Option<Enable>,
+    /// Carbons from the beginning.
+    pub(super) carbons: bool,
+}
+
+impl Shard {
+    /// Says what is needed to verify a password.
+    pub(super) fn credentials(
+        &mut self,
+        edge: EdgeId,
+        conn: Conn,
+        account: &BareJid,
+        hash: Option<ScramHash>,
+        io: &mut Io<'_>,
+    ) {
+        let credentials = match self.account(account, io) {
+            Ok(_) if self.restoring => Credentials::Unavailable,
+            Ok(Some(row)) => row.credentials(hash),
+            Ok(None) => Credentials::UnknownUser,
+            Err(error) => {
+                tracing::error!(%error, "credentials cannot be read");
+                Credentials::Unavailable
+            }
+        };
+        let mut transaction = Transaction::of(account);
+        let credentials = Box::new(credentials);
+        transaction.to_edge(edge, ToEdge::Credentials { conn, credentials });
+        self.finish(transaction, io);
+    }
+
+    /// XEP-0480: the account's owner has logged in, and these are keys of the same password. Nobody waits for that: whoever logs in
+    /// next, and finds that they are missing, brings them again.
+    pub(super) fn add_keys(&mut self, account: &BareJid, version: u64, keys: &[ScramKeys], io: &mut Io<'_>) {
+        let Ok(Some(row)) = self.account(account, io) else {
+            return;
+        };
+        if self.restoring || row.version != version || row.has(keys) {
+            return;
+        }
+        let mut transaction = Transaction::of(account);
+        transaction.put(key(account), &row.with_more(keys));
+        io.out.push(Output::Count(super::Event::Account("keys-added")));
+        self.finish(transaction, io);
+    }
+
+    /// RFC 6120 §7, XEP-0386 §3.2: binds a resource.
+    pub(super) fn bind(
+        &mut self,
+        edge: EdgeId,
+        conn: Conn,
+        account: &BareJid,
+        version: u64,
+        wanted: &Wanted<'_>,
+        io: &mut Io<'_>,
+    ) {
+        let mut transaction = Transaction::of(account);
+        let bound = match self.bound_already(edge, conn, account) {
+            Some(place) => {
+                self.attach_again(place);
+                let managed = wanted
+                    .enable
+                    .and_then(|enable| self.manage_again(&mut transaction, place, enable, io));
+                Ok((place, managed))
+            }
+            None => self.bind_new(&mut transaction, edge, conn, account, version, wanted, io),
+        };
+        let session = bound.and_then(|(place, managed)| {
+            let session = self.sessions.get(place);
+            Ok((session.ok_or_else(StanzaError::internal_server_error)?, managed))
+        });
+        let id = session.as_ref().ok().map(|(session, _)| session.id);
+        let result = session.map(|(session, managed)| Box::new(binding(session, managed)));
+        transaction.to_edge(edge, ToEdge::Bound { conn, result });
+        transaction.effects.extend(id.map(super::Effect::Read));
+        self.finish(transaction, io);
+        if let Some(id) = id.filter(|_| account.local().is_none()) {
+            self.greet_component(id, account.as_str(), io);
+        }
+    }
+
+    /// A session that was bound for this connection in a former term; the connection hears of it only now.
+    fn attach_again(&mut self, place: SessionIndex) {
+        let drain = self.sessions.get_mut(place).and_then(|session| session.drain.as_mut());
+        if let Some(until) = drain.and_then(|drain| drain.detached_until.take()) {
+            self.sessions.goes_on(place, until);
+        }
+    }
+
+    /// Its SM-ID went to nobody and is not on file: it gets another one.
+    fn manage_again(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        enable: Enable,
+        io: &mut Io<'_>,
+    ) -> Option<Managed> {
+        let longest = self.config.limits.resume_timeout_max;
+        let session = self.sessions.get_mut(place)?;
+        let managed = manage(session, session.inbound.accepted(), enable, longest, io.random);
+        transaction.put(session_key(&session.full.bare(), session.id), &session.row());
+        Some(managed)
+    }
+
+    fn bound_already(&self, edge: EdgeId, conn: Conn, account: &BareJid) -> Option<SessionIndex> {
+        let mut places = self.sessions.of_account(account.as_str()).iter().copied();
+        places.find(|place| {
+            self.sessions
+                .get(*place)
+                .is_some_and(|session| session.edge == edge && session.conn == conn)
+        })
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
+    fn bind_new(
+        &mut self,
+        transaction: &mut Transaction,
+        edge: EdgeId,
+        conn: Conn,
+        account: &BareJid,
+        version: u64,
+        wanted: &Wanted<'_>,
+        io: &mut Io<'_>,
+    ) -> Result<(SessionIndex, Option<Managed>), StanzaError> {
+        let is_domain = account.local().is_none();
+        if is_domain {
+            self.admit_domain(account, io)?;
+        }
+        let AccountRow { blocks, uses, .. } = match is_domain {
+            true => AccountRow::default(),
+            false => self.check_version(account, version, io)?,
+        };
+        let mut full = match wanted.resource {
+            // RFC 6120 §7.7.2.1.
+            Some(resource) => account
+                .with_resource(resource)
+                .map_err(|_| StanzaError::bad_request())?,
+            None => self.generated(account, io)?,
+        };
+        if let Some(former) = self.sessions.of_resource(account.as_str(), full.resource()) {
+            // Nobody is at the other end of one that waits to be resumed.
+            let is_there = self.sessions.get(former).is_some_and(Session::is_attached);
+            match self.config.conflict {
+                Conflict::Refuse if is_there && !wanted.own => return Err(StanzaError::conflict()),
+                Conflict::Rename if is_there && !wanted.own => full = self.generated(account, io)?,
+                _ => self.replace(transaction, former, io),
+            }
+        }
+        if !is_domain && !self.make_room_for_session(transaction, account, io) {
+            io.count_refusal(RefusalReason::SessionsPerAccount);
+            return Err(StanzaError::resource_constraint()
+                .with_text("too many resources are bound to this account (limits.shard.sessions_per_account_max)"));
+        }
+        self.sessions_bound += 1;
+        let id = SessionId {
+            term: self.term.term << 16 | u64::from(self.term.round & 0xffff),
+            counter: self.sessions_bound,
+            shard: self.id.0,
+        };
+        let carbons = || SessionFlags {
+            carbons: true,
+            ..SessionFlags::default()
+        };
+        let mut session = Session {
+            id,
+            full,
+            edge,
+            conn,
+            inbound: Inbound::default(),
+            outbound: Outbound::default(),
+            managed: None,
+            priority: None,
+            presence: None,
+            flags: wanted.carbons.then(|| Arc::new(carbons())),
+            blocks,
+            uses: uses.unwrap_or_default(),
+            handed_over: 0,
+            bound_at: self.bound_at(io),
+            given: None,
+            drain: None,
+        };
+        let longest = self.config.limits.resume_timeout_max;
+        let managed = wanted
+            .enable
+            .map(|enable| manage(&mut session, 0, enable, longest, io.random));
+        transaction.put(session_key(account, id), &session.row());
+        if self.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
+            let at = self.stamp(io).0;
+            transaction.put(last_login::key(account), &LastLoginRow { at });
+        }
+        let place = self.sessions.insert(session, io.elapsed);
+        self.note_awake(transaction, place, io);
+        Ok((place, managed))
+    }
+
+    fn generated(&self, account: &BareJid, io: &mut Io<'_>) -> Result<FullJid, StanzaError> {
+        account
+            .with_resource(&random::token(io.random))
+            .map_err(|_| StanzaError::internal_server_error())
+    }
+
+    /// The credentials may have changed, or the account gone, since they were verified.
+    fn check_version(&self, account: &BareJid, version: u64, io: &Io<'_>) -> Result<AccountRow, StanzaError> {
+        if is_admitted(account, version) {
+            return Ok(AccountRow::default());
+        }
+        match self.account(account, io) {
+            Ok(Some(row)) if row.version == version => Ok(row),
+            Ok(_) => Err(StanzaError::not_authorized().with_text("the credentials of this account have changed")),
+            Err(_) => Err(StanzaError::internal_server_error()),
+        }
+    }
+
+    /// XEP-0198 §3.
+    pub(super) fn enable(&mut self, place: SessionIndex, base: u64, enable: Enable, io: &mut Io<'_>) {
+        let longest = self.config.limits.resume_timeout_max;
+        let Some(session) = self.sessions.get_mut(place) else {
+            return;
+        };
+        let managed = manage(session, base, enable, longest, io.random);
+        let account = session.full.bare();
+        let mut transaction = Transaction::of(&account);
+        transaction.put(session_key(&account, session.id), &session.row());
+        transaction.to_edge(
+            session.edge,
+            ToEdge::Managed {
+                conn: session.conn,
+                managed,
+            },
+        );
+        self.finish(transaction, io);
+    }
+
+    /// XEP-0198 §5.
+    pub(super) fn resume(&mut self, resumption: Resumption, io: &mut Io<'_>) {
+        let refused = match self.resumable(&resumption, io) {
+            Ok(place) if self.sessions.get(place).is_some_and(Session::is_lost) => {
+                return self.resume_lost(place, &resumption, io);
+            }
+            Ok(place) => self.resume_session(place, &resumption, io).err(),
+            Err(refused) => Some(refused),
+        };
+        if let Some(refused) = refused {
+            let Resumption {
+                edge, conn, account, ..
+            } = resumption;
+            let mut transaction = Transaction::of(&account);
+            transaction.to_edge(
+                edge,
+                ToEdge::Resumed {
+                    conn,
+                    result: Err(refused),
+                },
+            );
+            self.finish(transaction, io);
+        }
+    }
+
+    /// The session an SM-ID names, if it is this account's and may be resumed, or could be if it were not lost.
+    fn resumable(&self, resumption: &Resumption, io: &Io<'_>) -> Result<SessionIndex, ResumeRefused> {
+        let Resumption { account, previd, .. } = resumption;
+        self.check_version(account, resumption.version, io)
+            .map_err(|error| ResumeRefused { error, h: None })?;
+        let place = session_of(previd)
+            .and_then(|id| self.sessions.find(id))
+            .filter(|place| {
+                self.sessions.get(*place).is_some_and(|session| {
+                    let hash = Sha256::digest(previd.as_bytes());
+                    session.full.bare_str() == account.as_str()
+                        && session.managed.as_ref().is_some_and(|managed| {
+                            (managed.resumable || managed.lost)
+                                && bool::from(managed.id_hash.as_slice().ct_eq(hash.as_slice()))
+                        })
+                })
+            });
+        place.ok_or_else(|| ResumeRefused {
+            error: StanzaError::item_not_found(),
+            h: self.gone.handled(account, previd),
+        })
+    }
+
+    fn resume_session(
+        &mut self,
+        place: SessionIndex,
+        resumption: &Resumption,
+        io: &mut Io<'_>,
+    ) -> Result<(), ResumeRefused> {
+        let Resumption {
+            edge,
+            conn,
+            ref account,
+            ref previd,
+            h,
+            ..
+        } = *resumption;
+        let gone = || ResumeRefused {
+            error: StanzaError::item_not_found(),
+            h: None,
+        };
+        let former = self.sessions.get(place).ok_or_else(gone)?;
+        let held_elsewhere = former.is_attached() && (former.edge, former.conn) != (edge, conn);
+        if held_elsewhere {
+            // XEP-0198 §5: the former stream is closed; what it was doing is committed before another goes on with it.
+            let mut transaction = Transaction::of(account);
+            transaction.to_edge(
+                former.edge,
+                ToEdge::Close {
+                    conn: former.conn,
+                    error: StreamError::conflict(),
+                },
+            );
+            self.detach(&mut transaction, place, io);
+            self.finish(transaction, io);
+        }
+        let under_way = self
+            .under_way(place, io)
+            .map_err(|error| ResumeRefused { error, h: None })?;
+        let session = self.sessions.get_mut(place).ok_or_else(gone)?;
+        // A former leader gave these to the device and had no time to remove their rows.
+        let released = session.outbound.released();
+        let (done, under_way): (Vec<_>, Vec<_>) = under_way.into_iter().partition(|(order, _)| *order <= released);
+        let handled = h.wrapping_sub(session.outbound.acknowledged());
+        let counted = under_way.iter().filter(|(_, row)| row.counted).count();
+        if handled as usize > counted {
+            let error = StanzaError::unexpected_request().with_text("h is higher than what was sent");
+            return Err(ResumeRefused { error, h: None });
+        }
+        let until = session.detached_until();
+        let last = session.outbound.last();
+        let base = session.managed.as_ref().map_or(0, |managed| managed.delivery_base);
+        let has_had = under_way.iter().filter(|(_, row)| row.counted).take(handled as usize);
+        let has_had: Vec<_> = has_had.map(|(_, row)| row.origin()).collect();
+        self.sessions.note_given(place, has_had, io.elapsed);
+        let session = self.sessions.get_mut(place).ok_or_else(gone)?;
+        (session.edge, session.conn) = (edge, conn);
+        session.outbound = Outbound::after(last, base, h);
+        session.inbound = session.inbound.again();
+        if let Some(drain) = &mut session.drain {
+            drain.detached_until = None;
+            drain.reading = None;
+            drain.read = None;
+            drain.stage = if drain.stored { Stage::Stored } else { Stage::Waiting };
+            // Rows may have come while it was away.
+            drain.written = true;
+        }
+        let (id, full) = (session.id, session.full.clone());
+        let mut transaction = Transaction::of(account);
+        transaction.put(session_key(account, id), &session.row());
+        let managed = session.managed.as_ref().map(|managed| Managed {
+            id: managed.resumable.then(|| previd.clone()),
+            max: managed.max,
+            base: managed.frame_base,
+            acknowledged: session.outbound.acknowledged(),
+        });
+        let resumed = Box::new(binding(session, managed));
+        transaction.to_edge(
+            edge,
+            ToEdge::Resumed {
+                conn,
+                result: Ok(resumed),
+            },
+        );
+        if let Some(until) = until {
+            self.sessions.goes_on(place, until);
+        }
+        for (order, _) in done {
+            transaction.delete(queue_key(&full, id, order));
+        }
+        self.resend(&mut transaction, place, under_way, handled);
+        self.take_back_stored(&mut transaction, place, io);
+        self.note_awake(&mut transaction, place, io);
+        let takes = self.sessions.get(place).is_some_and(Session::takes_bare) && !self.retrieves_stored(place);
+        if takes && self.stored_count(&mut transaction, account, io).messages > 0 {
+            // A former leader may have been bringing them. They were there before what has come for the session since.
+            if let Some(drain) = self.sessions.get_mut(place).and_then(|session| session.drain.as_mut()) {
+                drain.stage = Stage::Stored;
+            }
+            self.expect_stored(&mut transaction, place);
+        }
+        transaction.effects.push(super::Effect::Read(id));
+        self.finish(transaction, io);
+        self.thing_wakes(account, io);
+        Ok(())
+    }
+
+    /// What was under way when the session lost its socket, oldest first, with its place in the queue.
+    fn under_way(&self, place: SessionIndex, io: &Io<'_>) -> Result<Vec<(u64, QueueRow)>, StanzaError> {
+        let session = self.sessions.get(place).ok_or_else(StanzaError::item_not_found)?;
+        let prefix = queue_prefix(&session.full, session.id);
+        let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, UNDER_WAY_ROWS);
+        let rows = rows.map_err(|error| {
+            tracing::error!(%error, "the queue of a resumed session cannot be read");
+            StanzaError::internal_server_error()
+        })?;
+        let row = |(key, value): (heronry_rows::Key, heronry_rows::Value)| {
+            let order = u64::from_be_bytes(*key.last_chunk::<8>()?);
+            Some((order, prost::Message::decode(value).ok()?))
+        };
+        Ok(rows
+            .into_iter()
+            .filter_map(row)
+            .take_while(|(order, _)| *order < WAITING)
+            .collect())
+    }
+
+    /// Forgets the first `handled` of what counts, and sends the rest again.
+    fn resend(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        under_way: Vec<(u64, QueueRow)>,
+        handled: u32,
+    ) {
+        let mut handled = handled;
+        for (order, row) in under_way {
+            let Some(session) = self.sessions.get_mut(place) else {
+                return;
+            };
+            transaction.delete(queue_key(&session.full, session.id, order));
+            if row.counted && handled > 0 {
+                handled -= 1;
+                continue;
+            }
+            let Some(stanza) = row.stanza() else { continue };
+            let item = Item {
+                origin: row.origin(),
+                at: Timestamp(row.at),
+                stanza: stanza.into(),
+            };
+            // The row of what is under way has its delivery's number.
+            let key = queue_key(&session.full, session.id, session.outbound.last() + 1);
+            transaction.put(key.clone(), &row);
+            let delivery = session.outbound.push(item, Some(key), None);
+            transaction.to_edge(
+                session.edge,
+                ToEdge::Deliver {
+                    conn: session.conn,
+                    delivery,
+                },
+            );
+        }
+    }
+}
+
+/// Begins XEP-0198 on a session: the device's frames count after `base`, and what it is sent from here on. `longest` bounds how long the
+/// session outlives its socket, in seconds.
+fn manage(session: &mut Session, base: u64, enable: Enable, longest: u32, random: &mut dyn Random) -> Managed {
+    let mut secret = [0; SECRET_BYTES];
+    random.fill(&mut secret);
+    // A temporary account goes with its socket.
+    let resumable = enable.resume && !is_anonymous(&session.full.bare());
+    let max = enable.max_seconds.map_or(longest, |max| max.min(longest));
+    let id = sm_id(session.id, &secret);
+    session.outbound.count_from_here();
+    session.managed = Some(Box::new(ManagedRow {
+        id_hash: Sha256::digest(id.as_bytes()).to_vec(),
+        max,
+        frame_base: base,
+        delivery_base: session.outbound.last(),
+        resumable,
+        lost: false,
+    }));
+    Managed {
+        id: resumable.then(|| id.into()),
+        max,
+        base,
+        acknowledged: 0,
+    }
+}
+
+/// What the edge starts with.
+fn binding(session: &Session, managed: Option<Managed>) -> Binding {
+    Binding {
+        session: session.id,
+        full: session.full.clone(),
+        accepted: session.inbound.accepted(),
+        released: session.outbound.released(),
+        managed,
+        presence: session.presence.clone(),
+        flags: session.flags.clone(),
+        given: session.given(),
+    }
+}
+
+/// XEP-0198 §5: the SM-ID names the session and holds the secret that proves it.
+fn sm_id(session: SessionId, secret: &[u8; SECRET_BYTES]) -> String {
+    let mut bytes = session.to_bytes().to_vec();
+    bytes.extend_from_slice(secret);
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+fn session_of(previd: &str) -> Option<SessionId> {
+    let bytes = URL_SAFE_NO_PAD.decode(previd).ok()?;
+    SessionId::from_bytes(bytes.get(..bytes.len().checked_sub(SECRET_BYTES)?)?)
+}

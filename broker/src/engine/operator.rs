@@ -1,0 +1,79 @@
+//! Operators' stanzas (`heronry send`, `publish`, `pubsub`): they come over the admin port, not from a session.
+//!
+//! A request to a pubsub service is evaluated as a device's is. Its receipt names [`SESSION`] and has the operator's ticket for a frame, so
+//! that the answer becomes an [`Output::Administered`](super::Output::Administered).
+
+use std::sync::Arc;
+
+use super::{Administered, Config, Effect, Io, Shard, Transaction};
+use crate::account::delivery::Disposition;
+use crate::engine::session::Receipt;
+use crate::link::{Forward, SessionId};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{MessageType, Stanza};
+
+/// The resource of a served domain from which operators' requests come. No stream may send from that address.
+pub const OPERATOR_RESOURCE: &str = "operator";
+
+/// Stands for operators where a session is expected. No shard has that number.
+pub(super) const SESSION: SessionId = SessionId {
+    term: 0,
+    counter: 0,
+    shard: u16::MAX,
+};
+
+impl Config {
+    /// Whether a stanza from this address came over the admin port.
+    pub(crate) fn is_operator(&self, from: &Jid) -> bool {
+        from.local().is_none() && from.resource() == Some(OPERATOR_RESOURCE) && self.serves(from.domain())
+    }
+}
+
+impl Shard {
+    /// Evaluates a request to a pubsub service. Of a request to all its nodes, the answer is this shard's part.
+    pub(crate) fn operator_asks_pubsub(&mut self, ticket: u64, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        let receipt = Receipt {
+            shard: self.id,
+            session: SESSION,
+            frame: ticket,
+        };
+        let forward = Forward {
+            session: SESSION,
+            frame: ticket,
+            // No request is repeated, so no former answer is kept.
+            settled: u64::MAX,
+            repeat: false,
+            stanza,
+            query: None,
+        };
+        self.service_forwarded(receipt, forward, io);
+    }
+
+    /// Commits a message for an account of this shard: to its sessions' queues, or to its offline storage (RFC 6121 §8.5).
+    pub(crate) fn operator_sends(&mut self, ticket: u64, message: &Arc<Stanza>, io: &mut Io<'_>) {
+        let Some(to) = &message.to else { return };
+        let account = to.to_bare();
+        let mut transaction = Transaction::of(&account);
+        let disposition = self.dispose(MessageType::Chat, to, &account, io);
+        let is_taken = self.message_for_clients(&mut transaction, message, io);
+        let result = match disposition {
+            _ if is_taken && !self.is_also_for_sessions(to, &disposition) => Administered::Done,
+            Disposition::Deliver(sessions) => {
+                for session in sessions {
+                    self.enqueue_durably(&mut transaction, session, Arc::clone(message), io);
+                }
+                Administered::Done
+            }
+            Disposition::Store => {
+                let at = self.stamp(io);
+                match self.store(&mut transaction, &account, message, at, io) {
+                    true => Administered::Done,
+                    false => Administered::Full,
+                }
+            }
+            Disposition::Bounce(_) | Disposition::Ignore => Administered::Unknown,
+        };
+        transaction.effects.push(Effect::Administered(ticket, result));
+        self.finish(transaction, io);
+    }
+}

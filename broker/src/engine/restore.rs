@@ -1,0 +1,544 @@
+//! A backup comes into a new cluster: its rows become rows here, in steps that may be repeated.
+//!
+//! What becomes of the rows of each table is said in `rows/lifecycle.rs`. What a backup says of sessions is over: no device is connected. What
+//! their queues held goes to the account's store, as when a session ends. Numbers that shards gave their effects on each other begin anew, so
+//! effects that were not done are sent again: subscriptions, whose states converge (RFC 6121 appendix A), and what pubsub nodes have to know.
+//! As long as a shard restores, nobody logs in to it and no account is made.
+//!
+//! The order is the same in all shards: first what accounts own, then accounts, then effects and what else shards have to do. Nobody is there
+//! before what is theirs, and an effect finds its account.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::{Administered, Effect, Io, Shard, ShardMap, Transaction};
+use crate::account::management::AccountRow;
+use crate::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
+use crate::account::subscription::states::Verb;
+use crate::engine::session::QueueRow;
+use crate::link::{Durable, ShardId};
+use crate::mqtt;
+use crate::muc::shard::{is_of_room, is_room_effect};
+use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::shard::{RestoredNodes, is_pubsub, node_of_leftover, subscriber_of_digest};
+use crate::tables::{Afterwards, OnRestore, SHARD_SLOTS, Table, shard_key};
+use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
+use heronry_xmpp::jid::{self, BareJid};
+use heronry_xmpp::random;
+use heronry_xmpp::stanza::Stanza;
+
+/// A step of a restore, of one shard.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Restore {
+    /// Says how far it is, or that it could begin: as [`Restore::Begin`], without beginning.
+    Look {
+        /// Names the backup.
+        backup: u128,
+    },
+    /// Begins, or says how far it is. Refused when there are accounts, or when another backup is being restored.
+    Begin {
+        /// Names the backup.
+        backup: u128,
+        /// No time here is before this one.
+        at: Timestamp,
+    },
+    /// Takes rows; those that are there already change nothing, nor does a phase that is over.
+    Rows {
+        /// Names the backup.
+        backup: u128,
+        /// What they are.
+        phase: Phase,
+        /// As [`place_of`] says. Together they must fit into an entry.
+        rows: Arc<[(Key, Value)]>,
+    },
+    /// All rows of the phases before are here, and in all other shards.
+    Advance {
+        /// Names the backup.
+        backup: u128,
+        /// The phase that begins.
+        to: Phase,
+    },
+}
+
+impl std::fmt::Debug for Restore {
+    /// Rows hold keys and messages: they are counted, not shown.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Look { backup } => write!(f, "Look({backup:032x})"),
+            Self::Begin { backup, at } => write!(f, "Begin({backup:032x}, {at:?})"),
+            Self::Rows { backup, phase, rows } => write!(f, "Rows({backup:032x}, {phase:?}, {} rows)", rows.len()),
+            Self::Advance { backup, to } => write!(f, "Advance({backup:032x}, {to:?})"),
+        }
+    }
+}
+
+/// How far a restore is. The numbers are on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(u8)]
+pub enum Phase {
+    /// What accounts own comes.
+    Belongings = 0,
+    /// Accounts come.
+    Accounts = 1,
+    /// Effects that were not done come, and what else shards have to do or to know.
+    Effects = 2,
+    /// It is done: devices may log in.
+    Done = 3,
+}
+
+impl Phase {
+    /// The phase of that number.
+    pub const fn from_number(number: u32) -> Option<Self> {
+        Some(match number {
+            0 => Self::Belongings,
+            1 => Self::Accounts,
+            2 => Self::Effects,
+            3 => Self::Done,
+            _ => return None,
+        })
+    }
+
+    /// The one after it; `Done` stays.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        match self {
+            Self::Belongings => Self::Accounts,
+            Self::Accounts => Self::Effects,
+            Self::Effects | Self::Done => Self::Done,
+        }
+    }
+}
+
+/// Which backup a shard restores, or has restored.
+#[derive(Clone, PartialEq, prost::Message)]
+struct RestoredRow {
+    #[prost(bytes = "vec", tag = "1")]
+    backup: Vec<u8>,
+    /// [`Phase`].
+    #[prost(uint32, tag = "2")]
+    phase: u32,
+    /// The key of the last effect that has been sent again. Effects come in the order of their keys.
+    #[prost(bytes = "bytes", tag = "60")]
+    last_effect: Key,
+}
+
+/// When a row of a backup comes back, and where.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestorePlace {
+    /// In which phase.
+    pub phase: Phase,
+    /// Before the others of that phase: they are refused or dropped without it.
+    pub first: bool,
+    /// To which shard; `None`: to every one.
+    pub shard: Option<ShardId>,
+}
+
+/// A row of a backup that cannot be restored.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnknownRow {
+    /// A newer program has written it.
+    #[error("a row is of a table that this version does not know, its key is {0}")]
+    Table(String),
+    /// It is not as any program has written it.
+    #[error("a row cannot be read, its key is {0}")]
+    Damaged(String),
+}
+
+/// When a row of a backup comes back and to which shard; `None`: it is left out.
+///
+/// # Errors
+/// When it is not a row that this program knows.
+pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<RestorePlace>, UnknownRow> {
+    let damaged = || UnknownRow::Damaged(key.escape_ascii().to_string());
+    let slot = key.first_chunk::<2>().map(|slot| u16::from_be_bytes(*slot));
+    let slot = slot.filter(|_| key.len() > 2).ok_or_else(damaged)?;
+    let Some(table) = Table::of_key(key) else {
+        return Err(UnknownRow::Table(key.escape_ascii().to_string()));
+    };
+    let in_slot = |phase, first| {
+        let shard = (slot < SHARD_SLOTS).then(|| map.shard_of(slot)).ok_or_else(damaged)?;
+        let shard = Some(shard);
+        Ok(Some(RestorePlace { phase, first, shard }))
+    };
+    match table.on_restore() {
+        OnRestore::BelongingFirst => in_slot(Phase::Belongings, true),
+        OnRestore::Belonging => in_slot(Phase::Belongings, false),
+        OnRestore::Account => in_slot(Phase::Accounts, false),
+        OnRestore::MadeAnew | OnRestore::BeginsAnew | OnRestore::LeftOut(_) => Ok(None),
+        OnRestore::Afterwards(afterwards) => {
+            let of = |address: &str| Some(map.shard_of(jid::slot(address)));
+            let shard = match afterwards {
+                Afterwards::Everywhere => None,
+                Afterwards::WithNode if table == Table::MqttRetained => {
+                    of(mqtt::topic_of_retained(key).ok_or_else(damaged)?)
+                }
+                Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
+                Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
+                Afterwards::Effects if table == Table::FederationQueue => {
+                    match queued_stanza(value).ok_or_else(damaged)? {
+                        stanza if stanza.kind.is_message() || Verb::of(stanza.kind).is_some() => {
+                            of(stanza.from.as_ref().ok_or_else(damaged)?.bare_str())
+                        }
+                        _ => return Ok(None),
+                    }
+                }
+                Afterwards::Effects if is_room_effect(value) => return Ok(None),
+                Afterwards::Effects => match Durable::pubsub_in(value) {
+                    Some(effect) => match PubsubEffect::decode(effect).filter(PubsubEffect::is_lasting) {
+                        Some(PubsubEffect::Rooted { .. }) => None,
+                        Some(effect) => Some(map.shard_of(effect.address().slot())),
+                        // Who was to be notified now has no session any more, and followers are made anew.
+                        None => return Ok(None),
+                    },
+                    None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
+                        Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
+                        // Routes are made anew. Messages are later than the backup's beginning (`backlog.rs`), and may
+                        // be in both shards.
+                        Durable::Mqtt(_) => return Ok(None),
+                        // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
+                        Durable::Registration(_) => return Ok(None),
+                        // Those of one sender stay in order.
+                        Durable::Stanza(stanza) => match &stanza.from {
+                            Some(from) => of(from.bare_str()),
+                            None => return Ok(None),
+                        },
+                        Durable::Gone(_) | Durable::Pubsub(_) => None,
+                    },
+                },
+            };
+            let phase = Phase::Effects;
+            Ok(Some(RestorePlace {
+                phase,
+                first: false,
+                shard,
+            }))
+        }
+    }
+}
+
+impl Shard {
+    /// Carries out a step.
+    pub(crate) fn restore(&mut self, ticket: u64, step: Restore, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        let result = match step {
+            Restore::Look { backup } => self.look_at_restore(backup, io),
+            Restore::Begin { backup, at } => self.begin_restore(&mut transaction, backup, at, io),
+            Restore::Rows { backup, phase, rows } => self.restore_rows(&mut transaction, backup, phase, &rows, io),
+            Restore::Advance { backup, to } => self.advance_restore(&mut transaction, backup, to, io),
+        };
+        let result = result.unwrap_or_else(|error| {
+            tracing::error!(%error, "a backup cannot be restored");
+            transaction.writes.clear();
+            transaction.effects.clear();
+            Administered::Unavailable
+        });
+        transaction.effects.push(Effect::Administered(ticket, result));
+        self.finish(transaction, io);
+    }
+
+    fn begin_restore(
+        &mut self,
+        transaction: &mut Transaction,
+        backup: u128,
+        at: Timestamp,
+        io: &mut Io<'_>,
+    ) -> Result<Administered, RowsError> {
+        let looked = self.look_at_restore(backup, io)?;
+        if looked == Administered::Restoring(Phase::Belongings) {
+            self.clock = self.clock.max(at.0);
+            self.note_restore(transaction, backup, Phase::Belongings);
+            self.end_gateway_sessions(transaction, io);
+        }
+        Ok(looked)
+    }
+
+    fn look_at_restore(&self, backup: u128, io: &Io<'_>) -> Result<Administered, RowsError> {
+        Ok(match self.restored(io)? {
+            Some((known, phase)) if known == backup => Administered::Restoring(phase),
+            Some((_, phase)) if phase != Phase::Done => Administered::OtherRestore,
+            _ if self.has_accounts(io)? => Administered::HasAccounts,
+            _ => Administered::Restoring(Phase::Belongings),
+        })
+    }
+
+    fn advance_restore(
+        &mut self,
+        transaction: &mut Transaction,
+        backup: u128,
+        to: Phase,
+        io: &Io<'_>,
+    ) -> Result<Administered, RowsError> {
+        match self.restored(io)? {
+            Some((known, phase)) if known == backup => {
+                if phase < to {
+                    self.note_restore(transaction, backup, to);
+                }
+                Ok(Administered::Restoring(phase.max(to)))
+            }
+            _ => Ok(Administered::OtherRestore),
+        }
+    }
+
+    fn note_restore(&mut self, transaction: &mut Transaction, backup: u128, phase: Phase) {
+        self.restoring = phase != Phase::Done;
+        let row = RestoredRow {
+            backup: backup.to_be_bytes().to_vec(),
+            phase: phase as u32,
+            last_effect: Key::new(),
+        };
+        transaction.put(self.restored_key(), &row);
+    }
+
+    fn restore_rows(
+        &mut self,
+        transaction: &mut Transaction,
+        backup: u128,
+        phase: Phase,
+        rows: &[(Key, Value)],
+        io: &mut Io<'_>,
+    ) -> Result<Administered, RowsError> {
+        match self.restored(io)? {
+            Some((known, now)) if known == backup && now == phase => {}
+            Some((known, now)) if known == backup && now > phase => return Ok(Administered::Restoring(now)),
+            _ => return Ok(Administered::OtherRestore),
+        }
+        let sent_through = self.note_effects(transaction, rows, io)?;
+        let mut seen = HashSet::new();
+        let mut stored = BTreeMap::new();
+        let mut nodes = RestoredNodes::default();
+        // Those of MQTT sessions are batches of their own, which must come before the first durable effect of this one.
+        let (first, others): (Vec<_>, Vec<_>) = rows.iter().partition(|(key, _)| mqtt::is_session_row(key));
+        for (key, value) in first.into_iter().chain(others) {
+            let is_ours =
+                |place: RestorePlace| place.phase == phase && place.shard.is_none_or(|shard| shard == self.id);
+            if !matches!(place_of(key, value, &self.config.map), Ok(Some(place)) if is_ours(place)) {
+                transaction.take_back(&self.restored_key());
+                return Ok(Administered::NotRows);
+            }
+            let came = match phase {
+                Phase::Belongings if mqtt::is_session_row(key) => self.restore_mqtt_session(key, value, io),
+                Phase::Belongings if is_of_room(key) => self.restore_room_row(transaction, key, value, io),
+                Phase::Belongings if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
+                Phase::Belongings if crate::things::is_row(key) => self.restore_thing(key, value, io),
+                Phase::Belongings if is_queued_for_component(key) => Some(()),
+                Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
+                Phase::Accounts => self.restore_account(transaction, key, value, io)?,
+                Phase::Effects if is_effect(key) && *key <= sent_through => Some(()),
+                Phase::Effects => self.restore_afterwards(transaction, key, value, io),
+                Phase::Done => None,
+            };
+            if came.is_none() {
+                transaction.take_back(&self.restored_key());
+                return Ok(Administered::NotRows);
+            }
+        }
+        nodes.keep(transaction);
+        for (account, more) in stored {
+            let key = stored_count_key(&account);
+            let row = self.overlay.over(io.rows).row(&key)?;
+            let row = row.and_then(|row| StoredCountRow::decode(row).ok()).unwrap_or_default();
+            let (messages, bytes) = (
+                row.messages.saturating_add(more.messages),
+                row.bytes.saturating_add(more.bytes),
+            );
+            transaction.put(key, &StoredCountRow { messages, bytes });
+        }
+        Ok(Administered::Restoring(phase))
+    }
+
+    /// Notes the effects among these rows as sent, so that a step that is repeated sends no message twice. Returns the
+    /// key of the last effect of the steps before.
+    fn note_effects(
+        &self,
+        transaction: &mut Transaction,
+        rows: &[(Key, Value)],
+        io: &Io<'_>,
+    ) -> Result<Key, RowsError> {
+        let row = self.overlay.over(io.rows).row(&self.restored_key())?;
+        let mut row = row.and_then(|row| RestoredRow::decode(row).ok()).unwrap_or_default();
+        let before = row.last_effect.clone();
+        let effects = rows.iter().map(|(key, _)| key).filter(|key| is_effect(key));
+        if let Some(last) = effects.max().filter(|last| **last > before) {
+            row.last_effect = last.clone();
+            transaction.put(self.restored_key(), &row);
+        }
+        Ok(before)
+    }
+
+    /// `None`: it is not a row of ours.
+    fn restore_belonging(
+        &mut self,
+        transaction: &mut Transaction,
+        stored: &mut BTreeMap<BareJid, StoredCountRow>,
+        seen: &mut HashSet<Key>,
+        key: &Key,
+        value: &Value,
+        io: &mut Io<'_>,
+    ) -> Result<Option<()>, RowsError> {
+        let Some(account) = account_of(key) else {
+            return Ok(None);
+        };
+        let table = key.get(2).copied();
+        if table == Some(Table::Archive as u8) {
+            return Ok(self.restore_archive(transaction, &account, value, io));
+        }
+        let message = if table == Some(Table::Queue as u8) {
+            let Ok(row) = QueueRow::decode(value.clone()) else {
+                return Ok(None);
+            };
+            let Some(stanza) = row.stanza() else { return Ok(None) };
+            if !is_storable(&stanza) {
+                // Its sender's session is as gone as its recipient's: there is nobody to tell.
+                return Ok(Some(()));
+            }
+            let stanza = stanza.encode();
+            Some((
+                stored_key(&account, Timestamp(row.at)),
+                StoredRow {
+                    stanza,
+                    at: row.at,
+                    id: random::token(io.random),
+                },
+            ))
+        } else if table == Some(Table::Stored as u8) {
+            let Ok(row) = StoredRow::decode(value.clone()) else {
+                return Ok(None);
+            };
+            Some((key.clone(), row))
+        } else {
+            None
+        };
+        let Some((key, row)) = message else {
+            transaction.writes.push(Write::Put(key.clone(), value.clone()));
+            return Ok(Some(()));
+        };
+        // What comes later is stored behind it.
+        self.clock = self.clock.max(row.at);
+        if seen.insert(key.clone()) && self.overlay.over(io.rows).row(&key)?.is_none() {
+            let count = stored.entry(account).or_default();
+            count.messages += 1;
+            count.bytes += row.size();
+            transaction.put(key, &row);
+        }
+        Ok(Some(()))
+    }
+
+    fn restore_account(
+        &mut self,
+        transaction: &mut Transaction,
+        key: &Key,
+        value: &Value,
+        io: &Io<'_>,
+    ) -> Result<Option<()>, RowsError> {
+        let Some(account) = account_of(key) else {
+            return Ok(None);
+        };
+        let Ok(row) = AccountRow::decode(value.clone()) else {
+            return Ok(None);
+        };
+        if self.account(&account, io)?.is_none() {
+            self.clock = self.clock.max(row.version);
+            self.pipeline.will_write(account.as_str());
+            transaction.put(key.clone(), &row);
+        }
+        Ok(Some(()))
+    }
+
+    /// `None`: it is not a row of ours.
+    fn restore_afterwards(
+        &mut self,
+        transaction: &mut Transaction,
+        key: &Key,
+        value: &Value,
+        io: &mut Io<'_>,
+    ) -> Option<()> {
+        match Table::of_key(key)? {
+            Table::Outbox => match Durable::decode(value.clone())? {
+                Durable::Stanza(stanza) => self.durably(transaction, stanza, io),
+                Durable::RoomDispatch(_) | Durable::RoomInbound(_) => {}
+                Durable::Registration(_) | Durable::Mqtt(_) => return None,
+                Durable::Pubsub(effect) => self.restore_pubsub_effect(transaction, &effect, io),
+                Durable::Gone(account) => self.departs(transaction, account),
+            },
+            Table::FederationQueue => self.durably(transaction, Arc::new(queued_stanza(value)?), io),
+            Table::MqttRetained => self.restore_retained(transaction, key, value)?,
+            Table::AccessList => self.restore_access_list(transaction, key, value)?,
+            Table::Notice => self.restore_notice(transaction, key, value)?,
+            Table::PubsubRooted => self.restore_rooted(transaction, key, value)?,
+            Table::PubsubDeparting => self.restore_departing(transaction, key)?,
+            Table::PubsubLeftover => self.restore_leftover(transaction, value, io),
+            Table::PubsubDigest => self.restore_digest(transaction, key, value),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Whether nobody may log in, as the rows say.
+    pub(super) fn is_restoring(&self, io: &Io<'_>) -> Result<bool, RowsError> {
+        Ok(self.restored(io)?.is_some_and(|(_, phase)| phase != Phase::Done))
+    }
+
+    fn restored(&self, io: &Io<'_>) -> Result<Option<(u128, Phase)>, RowsError> {
+        let Some(row) = self.overlay.over(io.rows).row(&self.restored_key())? else {
+            return Ok(None);
+        };
+        let read = || {
+            let row = RestoredRow::decode(row).ok()?;
+            let backup = u128::from_be_bytes(row.backup.try_into().ok()?);
+            Some((backup, Phase::from_number(row.phase)?))
+        };
+        match read() {
+            Some(read) => Ok(Some(read)),
+            None => Err(RowsError("what is restored cannot be read".to_owned())),
+        }
+    }
+
+    fn has_accounts(&self, io: &Io<'_>) -> Result<bool, RowsError> {
+        let view = self.overlay.over(io.rows);
+        for slot in self.config.map.slots_of(self.id) {
+            let mut prefix = slot.to_be_bytes().to_vec();
+            prefix.push(Table::Account as u8);
+            // Gateways create their account by themselves.
+            let is_gateway =
+                |key: &[u8]| account_of(key).is_some_and(|account| self.config.is_gateway(&account.into()));
+            if view.scan(&prefix, &prefix, 2)?.iter().any(|(key, _)| !is_gateway(key)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn restored_key(&self) -> Key {
+        shard_key(Table::Restored, self.id.0, &[])
+    }
+}
+
+/// Whether a row is sent again, and not put.
+fn is_effect(key: &[u8]) -> bool {
+    Table::of_key(key).is_some_and(|table| table.on_restore() == OnRestore::Afterwards(Afterwards::Effects))
+}
+
+fn queued_stanza(row: &Value) -> Option<Stanza> {
+    QueueRow::decode(row.clone()).ok()?.stanza()
+}
+
+/// Whose row it is.
+fn account_of(key: &[u8]) -> Option<BareJid> {
+    row_owner(key).filter(|owner| owner.local().is_some())
+}
+
+/// Whether a row waits for a connection of a component. It is left out: nothing is stored for a component that is away.
+fn is_queued_for_component(key: &[u8]) -> bool {
+    Table::of_key(key) == Some(Table::Queue) && row_owner(key).is_some_and(|owner| owner.local().is_none())
+}
+
+/// The account or domain that a key begins with, if the key is in its slot.
+fn row_owner(key: &[u8]) -> Option<BareJid> {
+    let rest = key.get(3..)?;
+    let end = rest.iter().position(|byte| *byte == 0)?;
+    let account = BareJid::parse(std::str::from_utf8(rest.get(..end)?).ok()?).ok()?;
+    let slot = key.first_chunk::<2>()?;
+    (jid::slot(account.as_str()).to_be_bytes() == *slot).then_some(account)
+}

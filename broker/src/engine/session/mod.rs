@@ -1,0 +1,324 @@
+//! Session. One bound resource of an account: its frames, its deliveries, its row.
+//!
+//! That a session exists is replicated (its row); what it last said is not: its edge keeps a copy and attaches it again
+//! (docs/design.md §4.4). This module is the record; what happens to it is decided in [`crate::engine`].
+
+mod inbound;
+mod outbound;
+mod repeats;
+mod row;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use inbound::{FRAMES_MAX, Inbound, Numbered};
+pub(crate) use outbound::{Item, Outbound, Queued, Receipt};
+pub(crate) use repeats::Repeats;
+pub(crate) use row::{
+    ManagedRow, OriginRow, QueueRow, SessionFlagsRow, SessionRow, WAITING, queue_key, queue_prefix, session_key,
+};
+
+use crate::account::presence;
+use crate::account::uses::Uses;
+use crate::engine::Limits;
+use crate::feature::Audience;
+use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionFlags, SessionId};
+use crate::pubsub::NodeAddress;
+use heronry_rows::Key;
+use heronry_xmpp::jid::{FullJid, Jid};
+use heronry_xmpp::stanza::Stanza;
+
+/// How much of what its device was given lately goes into a session's row, and with it from one edge to the next.
+pub(crate) const GIVEN_MAX: usize = 2048;
+
+/// One bound resource.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) id: SessionId,
+    pub(crate) full: FullJid,
+    pub(crate) edge: EdgeId,
+    pub(crate) conn: Conn,
+    pub(crate) inbound: Inbound,
+    pub(crate) outbound: Outbound,
+    /// XEP-0198, once enabled.
+    pub(crate) managed: Option<Box<ManagedRow>>,
+    /// RFC 6121 §4.7.2.3: the priority, while the resource is available.
+    pub(crate) priority: Option<i8>,
+    /// The last presence without a `to`, while available.
+    pub(crate) presence: Option<Arc<Stanza>>,
+    /// What else the device has said; most say nothing.
+    pub(crate) flags: Option<Arc<SessionFlags>>,
+    /// Whether the account blocks anybody (XEP-0191): else there is no row to look for.
+    pub(crate) blocks: bool,
+    /// When the session was bound, in seconds since the Unix epoch; 0: below feature level 8.
+    pub(crate) bound_at: u32,
+    /// Which other features the account uses.
+    pub(crate) uses: Uses,
+    /// Another session of the account has been given all messages that were accepted up to then and that this one's device has not confirmed; in the
+    /// shard's microseconds, 0: none.
+    pub(crate) handed_over: u64,
+    /// What the device has been given lately and has confirmed: for the edge at which the session is resumed.
+    pub(crate) given: Option<Box<Repeats>>,
+    /// Set while stanzas for this session are rows first: it is detached, or its queue is being drained.
+    pub(crate) drain: Option<Box<Drain>>,
+}
+
+/// A session whose stanzas go through rows: it is detached, or rows wait for its device.
+#[derive(Debug, Default)]
+pub(crate) struct Drain {
+    /// Without a socket until then, in the shard's microseconds; `None` while attached.
+    pub(crate) detached_until: Option<u64>,
+    /// What is being read.
+    pub(crate) stage: Stage,
+    /// The last row read of that stage.
+    pub(crate) read: Option<Key>,
+    /// A page of rows has been asked for, with this ticket.
+    pub(crate) reading: Option<u64>,
+    /// Rows were committed after that page was asked for.
+    pub(crate) written: bool,
+    /// Rows of the queue that are evaluated and not committed.
+    pub(crate) uncommitted: usize,
+    /// The account's store shall be read.
+    pub(crate) stored: bool,
+    /// What is in the store is not all committed: it shall be read when it is.
+    pub(crate) stored_soon: usize,
+    /// When the last row of the queue was accepted, in the shard's microseconds; the greatest number when a former leader wrote it.
+    pub(crate) last_row_at: u64,
+    /// Bytes of the rows written to the queue.
+    pub(crate) queued_bytes: usize,
+    /// Those of them that are of large stanzas.
+    pub(crate) large_bytes: usize,
+    /// Of pubsub nodes that want only their newest notification to wait: its row and its bytes. No more than there are rows.
+    pub(crate) newest: HashMap<NodeAddress, (Key, usize)>,
+}
+
+impl Drain {
+    /// What a stanza of `bytes` adds to [`Self::large_bytes`].
+    pub(crate) fn if_large(bytes: usize) -> usize {
+        if bytes > crate::sizes::FORMER_ITEM_BYTES {
+            bytes
+        } else {
+            0
+        }
+    }
+
+    /// Of a session whose rows a former leader may have written.
+    pub(crate) fn inherited() -> Self {
+        Self {
+            last_row_at: u64::MAX,
+            ..Self::default()
+        }
+    }
+
+    /// Whether a row of what waits is on its way to the device, or may be in the page that is being read.
+    pub(crate) fn may_have_read(&self, row: &Key) -> bool {
+        let passed = self.stage == Stage::Waiting && self.read.as_ref().is_some_and(|read| read >= row);
+        passed || self.reading.is_some()
+    }
+}
+
+/// The order in which rows reach a device.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// What was under way when the session lost its socket, or was made a row before it was sent.
+    #[default]
+    UnderWay,
+    /// What the account stored while nobody could take it.
+    Stored,
+    /// What came for the session while it could not take it.
+    Waiting,
+}
+
+impl Session {
+    /// A session as its edge holds it, or as a former leader knew it.
+    pub(crate) fn attached(
+        edge: EdgeId,
+        attachment: Attachment,
+        managed: Option<Box<ManagedRow>>,
+        elapsed: Duration,
+    ) -> Self {
+        let base = managed.as_ref().map_or(0, |managed| managed.delivery_base);
+        let mut outbound = Outbound::after(attachment.released, base, attachment.acknowledged);
+        let mut given = Repeats::of(attachment.seen, elapsed);
+        for delivery in attachment.unreleased {
+            if let Some(given) = &mut given {
+                given.retract(delivery.origin);
+            }
+            outbound.restore(delivery);
+        }
+        outbound.resume_after(attachment.received);
+        Self {
+            id: attachment.session,
+            full: attachment.full,
+            edge,
+            conn: attachment.conn,
+            inbound: Inbound::inherited(attachment.accepted),
+            outbound,
+            managed,
+            priority: attachment.presence.as_deref().map(presence::priority),
+            presence: attachment.presence,
+            flags: attachment.flags,
+            blocks: false,
+            bound_at: 0,
+            uses: Uses::default(),
+            handed_over: 0,
+            given,
+            drain: None,
+        }
+    }
+
+    /// What is known of it here, in place of what its edge would say.
+    pub(crate) fn attachment<'q>(&self, unreleased: impl IntoIterator<Item = &'q Queued>) -> Attachment {
+        let addressed = |queued: &Queued| Delivery {
+            stanza: queued.delivery.addressed(&self.full),
+            to: Addressee::Named,
+            ..queued.delivery.clone()
+        };
+        Attachment {
+            session: self.id,
+            conn: self.conn,
+            full: self.full.clone(),
+            accepted: self.inbound.accepted(),
+            received: self.outbound.last(),
+            released: self.outbound.released(),
+            acknowledged: self.outbound.acknowledged(),
+            seen: self.given(),
+            unreleased: unreleased.into_iter().map(addressed).collect(),
+            presence: self.presence.clone(),
+            flags: self.flags.clone(),
+        }
+    }
+
+    /// Whether it speaks for a whole domain: it is the stream of a component or of another server.
+    pub(crate) fn is_domain(&self) -> bool {
+        self.full.local().is_none()
+    }
+
+    /// Whether less than its credit is under way to it.
+    pub(crate) fn has_credit(&self, limits: &Limits) -> bool {
+        self.outbound.bytes() < self.credit(limits)
+    }
+
+    /// Bytes that may be under way to it.
+    pub(crate) fn credit(&self, limits: &Limits) -> usize {
+        match self.is_domain() {
+            true => limits.component.credit_bytes,
+            false => limits.session_credit_bytes,
+        }
+    }
+
+    /// Whether a socket holds this session.
+    pub(crate) fn is_attached(&self) -> bool {
+        self.detached_until().is_none()
+    }
+
+    /// What comes from now on waits in rows if `credit` bytes are under way: the device reads, or acknowledges (XEP-0198), more slowly than they come.
+    pub(crate) fn queue_beyond(&mut self, credit: usize) {
+        if self.drain.is_none() && self.outbound.bytes() >= credit {
+            self.drain = Some(Box::new(Drain {
+                stage: Stage::Waiting,
+                ..Drain::default()
+            }));
+        }
+    }
+
+    /// When the session ends unless it is resumed, while detached.
+    pub(crate) fn detached_until(&self) -> Option<u64> {
+        self.drain.as_ref().and_then(|drain| drain.detached_until)
+    }
+
+    /// Since when it has had no socket, while detached, in the shard's microseconds.
+    pub(crate) fn detached_since(&self) -> Option<u64> {
+        let seconds = self.managed.as_ref().map_or(0, |managed| u64::from(managed.max));
+        Some(self.detached_until()?.saturating_sub(seconds * 1_000_000))
+    }
+
+    /// Whether XEP-0198 resumption was agreed.
+    pub(crate) fn is_resumable(&self) -> bool {
+        self.managed.as_ref().is_some_and(|managed| managed.resumable)
+    }
+
+    /// Whether it waits for its device and cannot be resumed: nobody knows how far it had come.
+    pub(crate) fn is_lost(&self) -> bool {
+        !self.is_attached() && self.managed.as_ref().is_some_and(|managed| managed.lost)
+    }
+
+    /// RFC 6121 §8.5: whether messages to the bare JID may go to this resource.
+    pub(crate) fn takes_bare(&self) -> bool {
+        self.priority.is_some_and(|priority| priority >= 0)
+    }
+
+    /// Whether its messages are stored until it removes them.
+    pub(crate) fn has_inbox(&self) -> bool {
+        self.flags.as_ref().is_some_and(|flags| flags.has_inbox)
+    }
+
+    /// Whether it asked to hear of changes of that kind.
+    pub(crate) fn is_in(&self, audience: Audience) -> bool {
+        let flags = self.flags.as_deref();
+        match audience {
+            // Only who asks knows which one that is.
+            Audience::Origin => false,
+            Audience::Available => self.priority.is_some(),
+            Audience::Interested => flags.is_some_and(|flags| flags.roster),
+            Audience::Blocklist => flags.is_some_and(|flags| flags.blocklist),
+            Audience::Carbons => flags.is_some_and(|flags| flags.carbons),
+        }
+    }
+
+    /// Whether it has sent presence of its own accord to `other`, or to the account of `other` (RFC 6121 §4.6).
+    pub(crate) fn shows_itself_to(&self, other: &Jid) -> bool {
+        let directed = self.flags.as_ref().map_or(&[][..], |flags| &flags.directed);
+        directed.iter().any(|to| to == other || to.as_str() == other.bare_str())
+    }
+
+    /// The device has been given these, and has confirmed it.
+    pub(crate) fn note_given(&mut self, origins: impl IntoIterator<Item = Origin>, elapsed: Duration) {
+        for origin in origins {
+            if origin != Origin::None {
+                self.given.get_or_insert_default().note(origin, elapsed);
+            }
+        }
+    }
+
+    /// Whether the device has been given lately what stems from there, or it is under way.
+    pub(crate) fn has_had(&self, origin: Origin) -> bool {
+        self.given.as_ref().is_some_and(|given| given.contains(origin))
+            || self.outbound.origins().any(|under_way| under_way == origin)
+    }
+
+    /// Forgets what the device was given when nobody will send it again; says whether there is something left to forget.
+    pub(crate) fn forget_given(&mut self, elapsed: Duration) -> bool {
+        self.given.take_if(|given| given.is_stale(elapsed));
+        self.given.is_some()
+    }
+
+    /// What the device has been given lately, no more than a row or a message holds.
+    pub(crate) fn given(&self) -> Vec<Origin> {
+        let mut seen = self.given.as_ref().map(|given| given.seen()).unwrap_or_default();
+        seen.drain(..seen.len().saturating_sub(GIVEN_MAX));
+        seen
+    }
+
+    /// The row as it should be now.
+    pub(crate) fn row(&self) -> SessionRow {
+        SessionRow {
+            resource: self.full.resource().to_owned(),
+            edge_node: self.edge.node.0,
+            edge_start: self.edge.start,
+            conn: self.conn.0,
+            managed: self.managed.as_deref().cloned(),
+            detached_until: self.detached_until().unwrap_or_default(),
+            accepted: self.inbound.accepted(),
+            last: self.outbound.last(),
+            released: self.outbound.released(),
+            acknowledged: self.outbound.acknowledged(),
+            presence: self.presence.as_ref().map(|presence| presence.encode()),
+            flags: self.flags.as_deref().map(SessionFlagsRow::from),
+            given: self.given().into_iter().filter_map(OriginRow::new).collect(),
+            handed_over: self.handed_over,
+            bound_at: self.bound_at,
+        }
+    }
+}

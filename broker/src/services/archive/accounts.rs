@@ -1,0 +1,185 @@
+//! Archives of accounts: the requests of their clients, and the messages that they send and receive (XEP-0313 §6.1.1).
+//!
+//! A message is archived in the batch that its delivery waits for, once in each account: a frame that is repeated after a failover finds its note.
+
+use std::sync::Arc;
+
+use super::{Accounts, Archive, Class, FEATURES, preferences};
+use crate::account::uses::Uses;
+use crate::engine::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::feature::{Consequence, Context, Feature, Payload, Target};
+use crate::levels;
+use crate::link::Forward;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::{Kind, MessageType, Stanza, StanzaError};
+use heronry_xmpp::xep::mam::NS;
+use heronry_xmpp::xep::stanza_ids::identified;
+use heronry_xmpp::xml::Element;
+
+/// Answers the requests of an account's clients to its archive.
+#[derive(Debug)]
+pub struct AccountArchive;
+
+impl Feature for AccountArchive {
+    fn spec(&self) -> &'static Spec {
+        &Spec {
+            document: "XEP-0313",
+            title: "Message Archive Management",
+            version: "1.1.3",
+            host_features: &[],
+            account_features: FEATURES,
+        }
+    }
+
+    fn is_offered(&self, context: &Context<'_>) -> bool {
+        let policy = context.config.archive_policy(context.account.domain());
+        context.feature_level >= levels::ARCHIVES
+            && policy.accounts != Accounts::Never
+            && !is_anonymous(context.account)
+    }
+
+    fn payloads(&self) -> &'static [Payload] {
+        &[
+            Payload {
+                name: "query",
+                namespace: NS,
+            },
+            Payload {
+                name: "metadata",
+                namespace: NS,
+            },
+            Payload {
+                name: "prefs",
+                namespace: NS,
+            },
+        ]
+    }
+
+    fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
+        target.own_only()?;
+        if !self.is_offered(context) {
+            return Err(StanzaError::service_unavailable());
+        }
+        context.consequences.push(Consequence::UsesArchive);
+        if request.is_payload("prefs", NS) {
+            return preferences::answer(context, request).map(Some);
+        }
+        if request
+            .payload_element()
+            .is_ok_and(|query| query.attr("node").is_some())
+        {
+            return Err(StanzaError::feature_not_implemented().with_text("the nodes of an account have no archive"));
+        }
+        let rows = context.rows.view();
+        let archive = Archive::new(context.account, &rows, context.config, context.now);
+        let (results, content) = archive.results(request, true, |entry| entry.stanza)?;
+        context.results(results);
+        Ok(Some(content))
+    }
+}
+
+impl Shard {
+    /// Archives what a session sends in this frame. Returns the message with its id, for the account's other resources (§3.5), if it is archived.
+    pub(crate) fn archive_sent(
+        &mut self,
+        transaction: &mut Transaction,
+        sender: SessionIndex,
+        (frame, repeat): (u64, bool),
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> Option<Arc<Stanza>> {
+        let session = self.sessions.get(sender)?;
+        if !self.archives(session.full.domain(), session.uses, stanza) {
+            return None;
+        }
+        let (account, stanza) = (session.full.bare(), Arc::clone(stanza));
+        let (session, settled) = (session.id, session.inbound.settled);
+        let sent = Forward {
+            session,
+            frame,
+            settled,
+            repeat,
+            stanza,
+            query: None,
+        };
+        self.archive_frame(transaction, &account, sent.stanza.to.as_ref()?, &sent, io)
+    }
+
+    /// Archives a message that an account accepts, and returns it with its id. Without a `frame` it comes exactly once.
+    pub(crate) fn archive_received(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        uses: Uses,
+        stanza: &Stanza,
+        frame: Option<&Forward>,
+        io: &mut Io<'_>,
+    ) -> Option<Arc<Stanza>> {
+        let from = stanza
+            .from
+            .as_ref()
+            .filter(|_| self.archives(account.domain(), uses, stanza))?;
+        if let Some(frame) = frame {
+            return self.archive_frame(transaction, account, from, frame, io);
+        }
+        let id = self.append_to_archive(transaction, account, from, stanza, io)?;
+        Some(Arc::new(identified(stanza.clone(), account, &id)))
+    }
+
+    /// Whether an account may archive a stanza, as far as that is known without reading anything. What is said in a room is in the room's archive.
+    pub(crate) fn archives(&self, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
+        let has_archive = match self.config.archive_policy(domain).accounts {
+            Accounts::OnUse => uses.archive,
+            Accounts::Always => self.feature_level >= levels::ARCHIVES && self.config.serves(domain),
+            Accounts::Never => false,
+        };
+        has_archive && stanza.kind.is_message() && stanza.kind != Kind::Message(MessageType::Groupchat)
+    }
+
+    fn archive_frame(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        with: &Jid,
+        forward: &Forward,
+        io: &mut Io<'_>,
+    ) -> Option<Arc<Stanza>> {
+        // A message to the sender's own account comes here twice.
+        let may_be_archived = forward.repeat || with.bare_str() == account.as_str();
+        let id = match may_be_archived
+            .then(|| self.archived_as(account, forward, io))
+            .flatten()
+        {
+            Some(id) => id,
+            None => {
+                let id = self.append_to_archive(transaction, account, with, &forward.stanza, io)?;
+                self.note_archived(transaction, account, forward, &id, io);
+                id
+            }
+        };
+        Some(Arc::new(identified(Stanza::clone(&forward.stanza), account, &id)))
+    }
+
+    /// Appends a message if policy and preferences want it, and returns its id. An archive that cannot be read is logged and holds up no delivery.
+    fn append_to_archive(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        with: &Jid,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> Option<String> {
+        let class = Class::of(stanza).filter(|_| !is_anonymous(account))?;
+        let now = self.stamp(io);
+        let rows = self.overlay.over(io.rows);
+        let archive = Archive::new(account, &rows, &self.config, now);
+        let class = archive.preferred_class(class, with).ok()??;
+        let id = archive
+            .append(&mut transaction.writes, class, stanza, with, io.random)
+            .ok()??;
+        io.out.push(Output::Count(Event::Archive("archived", 1)));
+        Some(id.to_string())
+    }
+}

@@ -1,0 +1,224 @@
+//! The rows of MQTT and their keys. Those of a session begin with the client's full JID, in the slot of its account.
+
+use super::SECOND;
+use super::link::{Message, Options};
+use crate::engine::{Io, Shard};
+use crate::link::ShardId;
+use crate::pubsub::ItemRow;
+use crate::tables::{Table, named_key, shard_key};
+use heronry_rows::{Key, Rows, Value};
+use heronry_xmpp::jid;
+
+/// A session. Times are the shard's microseconds.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct SessionRow {
+    #[prost(uint64, tag = "1")]
+    pub(super) edge_node: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) edge_start: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) conn: u64,
+    /// When the last connection began, which identifies it.
+    #[prost(uint64, tag = "4")]
+    pub(super) connection: u64,
+    /// When it ended; 0 while it lasts.
+    #[prost(uint64, tag = "5")]
+    pub(super) left_at: u64,
+    /// Seconds that the session outlives it.
+    #[prost(uint32, tag = "6")]
+    pub(super) expiry: u32,
+    /// Deliveries that may be in flight.
+    #[prost(uint32, tag = "7")]
+    pub(super) window: u32,
+    #[prost(message, optional, tag = "8")]
+    pub(super) will: Option<Message>,
+    /// In seconds.
+    #[prost(uint32, tag = "9")]
+    pub(super) will_delay: u32,
+    /// Former connections may have been sent the queue up to this `seq`.
+    #[prost(uint64, tag = "10")]
+    pub(super) sent: u64,
+    /// Whether the last connection continued a session.
+    #[prost(bool, tag = "11")]
+    pub(super) was_present: bool,
+    /// Seconds that the will waits because the broker has ended the connection. The row stays for that long, also of a session that has ended.
+    #[prost(uint32, tag = "12")]
+    pub(super) will_grace: u32,
+    /// When the last connection's CONNECT came to its edge, or a little later; 0 if that is not known.
+    #[prost(uint64, tag = "13")]
+    pub(super) asked_at: u64,
+}
+
+impl SessionRow {
+    pub(super) fn expires_at(&self) -> u64 {
+        self.left_at.saturating_add(u64::from(self.expiry) * SECOND)
+    }
+
+    /// When the will is due: after its delay or with the end of the session (§3.1.3.2.2), and not within its grace period.
+    pub(super) fn will_at(&self) -> u64 {
+        let seconds = self.will_delay.min(self.expiry).max(self.will_grace);
+        self.left_at.saturating_add(u64::from(seconds) * SECOND)
+    }
+
+    /// Whether the grace period of its will lasts at this time.
+    pub(super) fn is_in_grace(&self, now: u64) -> bool {
+        now < self.left_at.saturating_add(u64::from(self.will_grace) * SECOND)
+    }
+
+    /// When the will is due or the session expires, whichever is first.
+    pub(super) fn deadline(&self) -> u64 {
+        match (&self.will, self.expiry) {
+            (Some(_), 0) => self.will_at(),
+            (Some(_), _) => self.will_at().min(self.expires_at()),
+            (None, _) => self.expires_at(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct SubscriptionRow {
+    #[prost(message, required, tag = "1")]
+    pub(super) options: Options,
+    /// The client has not been sent all retained values yet.
+    #[prost(bool, tag = "2")]
+    pub(super) awaits_retained: bool,
+}
+
+/// A delivery that is not complete. What differs between subscribers is in the key, so that a fan-out shares one value.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct QueueRow {
+    /// `None` once the client has sent PUBREC.
+    #[prost(message, optional, tag = "1")]
+    pub(super) message: Option<Message>,
+    #[prost(uint32, repeated, tag = "2")]
+    pub(super) identifiers: Vec<u32>,
+}
+
+/// Where a row is in a session's queue: the end of its key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    /// When it was queued, in the shard's microseconds.
+    pub(super) seq: u64,
+    /// Bytes queued so far, this row included: a difference of two says how much waits.
+    pub(super) offset: u64,
+    /// The packet identifier.
+    pub(super) id: u16,
+}
+
+impl Position {
+    pub(super) fn key(self, client: &str) -> Key {
+        let rest = [
+            &self.seq.to_be_bytes()[..],
+            &self.offset.to_be_bytes(),
+            &self.id.to_be_bytes(),
+        ];
+        client_key(Table::MqttQueue, client, &rest.concat())
+    }
+
+    pub(super) fn of_key(key: &[u8]) -> Option<Self> {
+        let (key, id) = key.split_last_chunk()?;
+        let (key, offset) = key.split_last_chunk()?;
+        Some(Self {
+            seq: u64::from_be_bytes(*key.last_chunk()?),
+            offset: u64::from_be_bytes(*offset),
+            id: u16::from_be_bytes(*id),
+        })
+    }
+}
+
+/// A shard has subscribers to a filter, or a client is in a shared subscription.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct RouteRow {
+    #[prost(uint32, tag = "1")]
+    pub(super) shard: u32,
+    /// The client's options, if the subscription is shared.
+    #[prost(message, optional, tag = "2")]
+    pub(super) shared: Option<Options>,
+    /// Whether that client is connected.
+    #[prost(bool, tag = "3")]
+    pub(super) connected: bool,
+}
+
+/// The retained value of a topic, in the form in which it was published.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RetainedRow {
+    /// Without a payload if there is a message.
+    #[prost(message, required, tag = "1")]
+    pub(super) item: ItemRow,
+    #[prost(message, optional, tag = "2")]
+    pub(super) message: Option<Message>,
+    /// The id of the item that set it.
+    #[prost(string, tag = "3")]
+    pub(super) id: String,
+}
+
+/// How far a fan-out is that takes several batches.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ProgressRow {
+    /// The number of its durable effect.
+    #[prost(uint64, tag = "1")]
+    pub(super) number: u64,
+    /// The last client that has a row, and how many rows it has.
+    #[prost(string, tag = "2")]
+    pub(super) client: String,
+    #[prost(uint64, tag = "3")]
+    pub(super) rows: u64,
+}
+
+/// The bare JID in a client's full JID.
+pub(super) fn account_of(client: &str) -> &str {
+    client.split_once('/').map_or(client, |(account, _)| account)
+}
+
+pub(super) fn client_key(table: Table, client: &str, rest: &[u8]) -> Key {
+    named_key(jid::slot(account_of(client)), table, client, rest)
+}
+
+/// The client of a [`client_key`], and the rest.
+pub(super) fn split_key(key: &[u8]) -> Option<(&str, &[u8])> {
+    let mut parts = key.get(3..)?.splitn(2, |byte| *byte == 0);
+    Some((std::str::from_utf8(parts.next()?).ok()?, parts.next()?))
+}
+
+/// A key above all that begin with a client's prefix, and below those of the next client.
+pub(super) fn end_of(prefix: &[u8]) -> Key {
+    [prefix.strip_suffix(&[0]).unwrap_or(prefix), &[1]].concat().into()
+}
+
+pub(super) fn session_key(client: &str) -> Key {
+    client_key(Table::MqttSession, client, &[])
+}
+
+pub(super) fn subscription_key(client: &str, filter: &str) -> Key {
+    client_key(Table::MqttSubscription, client, filter.as_bytes())
+}
+
+/// The row says whether it has come from a backup.
+pub(super) fn received_key(client: &str, id: u32) -> Key {
+    client_key(Table::MqttReceived, client, &id.to_be_bytes())
+}
+
+pub(super) fn retained_key(shard: ShardId, topic: &str) -> Key {
+    shard_key(Table::MqttRetained, shard.0, topic.as_bytes())
+}
+
+/// The qualified topic in the key of a retained value.
+pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
+    std::str::from_utf8(key.get(3..)?).ok()
+}
+
+impl Shard {
+    /// A row, decoded. A failure of the store is logged.
+    pub(super) fn mqtt_row<M: prost::Message + Default>(&self, key: &Key, io: &Io<'_>) -> Option<M> {
+        let row = self.overlay.over(io.rows).row(key);
+        let row = row.inspect_err(|error| tracing::error!(%error, "a row of MQTT cannot be read"));
+        M::decode(row.ok()??).ok()
+    }
+
+    /// Up to `limit` rows under `prefix`, from `from` on. A failure of the store is logged.
+    pub(super) fn mqtt_rows(&self, prefix: &Key, from: &Key, limit: usize, io: &Io<'_>) -> Vec<(Key, Value)> {
+        let rows = self.overlay.over(io.rows).scan(prefix, from, limit);
+        rows.inspect_err(|error| tracing::error!(%error, "rows of MQTT cannot be read"))
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,269 @@
+//! Frames: a connection's requests begin in order, run side by side where they cannot overtake each other, and are answered in order (§4.6).
+
+use std::collections::VecDeque;
+
+use super::lifecycle::Ending;
+use super::subscribing::Granted;
+use super::{Ticket, notice_to, transaction_of};
+use crate::engine::{Io, Shard};
+use crate::link::{Conn, EdgeId, ShardId};
+use crate::mqtt::calls::Call;
+use crate::mqtt::link::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
+use heronry_mqtt::Reason;
+
+/// Requests that wait for their turn, those without a number included. An edge stops reading long before. Beyond: the connection ends.
+const WAITING_MAX: usize = 64 * FRAMES_MAX;
+
+/// The unanswered requests of a connection.
+#[derive(Debug, Default)]
+pub(super) struct Frames {
+    running: VecDeque<(u64, Lane, Running)>,
+    waiting: VecDeque<Waiting>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    frame: u64,
+    repeat: bool,
+    action: Action,
+}
+
+/// A frame that has begun.
+#[derive(Debug)]
+pub(super) struct Running {
+    /// Calls and commits that it waits for.
+    pub(super) steps: usize,
+    pub(super) reasons: Vec<u8>,
+    /// What a SUBSCRIBE has added.
+    pub(super) granted: Vec<Granted>,
+}
+
+/// The way that a request takes. One begins when all that run are direct or take the same way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lane {
+    /// Straight to its topic: nothing that begins later gets there first.
+    Direct,
+    ExactlyOnce,
+    Subscribe,
+    Unsubscribe,
+    /// Waits for everything, and nothing begins while it runs.
+    Last,
+}
+
+impl Lane {
+    fn of(action: &Action) -> Self {
+        match action {
+            Action::Publish(publish) if publish.message.qos < 2 => Self::Direct,
+            Action::Publish(_) | Action::Release(_) => Self::ExactlyOnce,
+            Action::Subscribe(_) => Self::Subscribe,
+            Action::Unsubscribe(_) => Self::Unsubscribe,
+            _ => Self::Last,
+        }
+    }
+}
+
+impl Running {
+    /// Waits for one step, unless it is refused.
+    fn of(begun: Result<(), Reason>) -> Self {
+        Self {
+            steps: usize::from(begun.is_ok()),
+            reasons: vec![begun.err().unwrap_or(Reason::SUCCESS).0],
+            granted: Vec::new(),
+        }
+    }
+}
+
+impl Frames {
+    /// The DISCONNECT that waits.
+    pub(super) fn disconnect(&self) -> Option<Disconnect> {
+        match self.waiting.back()?.action {
+            Action::Disconnect(wish) => Some(wish),
+            _ => None,
+        }
+    }
+
+    /// Whether all are publishes on their way to their topics.
+    pub(super) fn are_direct(&self) -> bool {
+        self.waiting.is_empty() && self.running.back().is_none_or(|(_, lane, _)| *lane == Lane::Direct)
+    }
+
+    fn next_to_begin(&mut self) -> Option<Waiting> {
+        let lane = Lane::of(&self.waiting.front()?.action);
+        // Only frames of its own lane follow one that is not direct, so the last one decides.
+        let may_follow = |last: Lane| lane != Lane::Last && (last == Lane::Direct || last == lane);
+        self.waiting
+            .pop_front_if(|_| self.running.back().is_none_or(|(_, last, _)| may_follow(*last)))
+    }
+}
+
+impl Shard {
+    pub(in crate::services::mqtt) fn client_requests(
+        &mut self,
+        edge: EdgeId,
+        conn: Conn,
+        request: Request,
+        io: &mut Io<'_>,
+    ) {
+        let Request {
+            client: name,
+            frame,
+            repeat,
+            action,
+        } = request;
+        let Some(action) = action else { return };
+        let client = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(&*name)
+            .filter(|client| client.is_at(edge, conn));
+        match (action, client) {
+            (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
+            (Action::Resume(_) | Action::Disconnect(_), None) => {
+                // A former leader has ended the connection, and the edge has not heard of it.
+                let is_taken = self
+                    .mqtt
+                    .sessions
+                    .clients
+                    .get(&*name)
+                    .is_some_and(|client| client.has_connection());
+                let reason = if is_taken {
+                    Reason::SESSION_TAKEN_OVER
+                } else {
+                    Reason::SERVER_BUSY
+                };
+                let mut transaction = transaction_of(&name);
+                transaction
+                    .effects
+                    .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
+                self.finish(transaction, io);
+            }
+            (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
+            (_, None) => {}
+            (Action::Resume(received), _) => self.resume_client(&name, received, io),
+            (Action::Received(seq), _) => self.delivery_received(&name, seq, io),
+            (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
+            (Action::Checked(()), _) => self.end_check(&name, false),
+            (Action::Flushed(()), _) => self.retained_flushed(&name, io),
+            (Action::Publish(publish), Some(client)) if frame == 0 && client.frames.is_none() => {
+                let ticket = client.ticket(name, 0);
+                // QoS 0 has no answer that could carry a refusal.
+                self.client_publishes(ticket, false, publish, io).ok();
+            }
+            (action, Some(client)) => {
+                let frames = client.frames.get_or_insert_default();
+                if frames.waiting.len() + frames.running.len() >= WAITING_MAX {
+                    return self.disconnect_client(
+                        &name,
+                        Ending::forced(Reason::QUOTA_EXCEEDED, "frames-out-of-order"),
+                        io,
+                    );
+                }
+                frames.waiting.push_back(Waiting { frame, repeat, action });
+                self.advance_frames(&name, io);
+            }
+        }
+    }
+
+    /// Lets no request of a connection begin until these shards have done the durable effects that they have been sent.
+    pub(super) fn hold_frames(&mut self, name: &str, shards: Vec<ShardId>, io: &mut Io<'_>) {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name).filter(|_| !shards.is_empty()) else {
+            return;
+        };
+        let running = Running {
+            steps: shards.len(),
+            ..Running::of(Ok(()))
+        };
+        client
+            .frames
+            .get_or_insert_default()
+            .running
+            .push_back((0, Lane::Last, running));
+        let ticket = client.ticket(name, 0);
+        for to in shards {
+            let (query, ticket, part) = (None, ticket.clone(), 0);
+            self.call_topic_after_routes(
+                Call {
+                    to,
+                    query,
+                    ticket,
+                    part,
+                },
+                io,
+            );
+        }
+    }
+
+    /// A step of a frame has ended. A reason other than success is the answer for that `part`.
+    pub(in crate::services::mqtt) fn frame_step(
+        &mut self,
+        ticket: &Ticket,
+        part: usize,
+        reason: Reason,
+        io: &mut Io<'_>,
+    ) {
+        let frames = self
+            .mqtt
+            .sessions
+            .holder(ticket)
+            .and_then(|client| client.frames.as_mut());
+        let mut running = frames.into_iter().flat_map(|frames| &mut frames.running);
+        let Some((.., running)) = running.find(|(frame, _, running)| *frame == ticket.frame && running.steps > 0)
+        else {
+            return;
+        };
+        running.steps -= 1;
+        if let Some(answer) = running.reasons.get_mut(part).filter(|_| reason != Reason::SUCCESS) {
+            *answer = reason.0;
+        }
+        self.advance_frames(&ticket.client, io);
+    }
+
+    /// Answers what is done, and begins what may.
+    fn advance_frames(&mut self, name: &str, io: &mut Io<'_>) {
+        while let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+            && let Some(frames) = &mut client.frames
+        {
+            if let Some((frame, _, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
+                let reasons = done.reasons.clone();
+                let answer = client.notice(Notice::Done(Done { frame, reasons }));
+                self.ready.extend((frame != 0).then_some(answer));
+                self.subscriptions_answered(name, done, io);
+            } else if let Some(next) = frames.next_to_begin() {
+                let ticket = client.ticket(name, next.frame);
+                self.begin_frame(name, ticket, next, io);
+            } else {
+                client.frames.take_if(|frames| frames.running.is_empty());
+                return;
+            }
+        }
+    }
+
+    fn begin_frame(&mut self, name: &str, ticket: Ticket, next: Waiting, io: &mut Io<'_>) {
+        let Waiting { frame, repeat, action } = next;
+        let lane = Lane::of(&action);
+        let running = match action {
+            Action::Publish(publish) => Running::of(self.client_publishes(ticket, repeat, publish, io)),
+            Action::Release(id) => {
+                self.client_releases(ticket, repeat, id, io);
+                Running::of(Ok(()))
+            }
+            Action::Subscribe(filters) => self.client_subscribes(ticket, filters.filters, io),
+            Action::Unsubscribe(filters) => self.client_unsubscribes(ticket, repeat, &filters.filters, io),
+            Action::Disconnect(wish) => {
+                let (reason, why) = (Reason::SUCCESS, if wish.discard_will { "closed" } else { "lost" });
+                return self.disconnect_client(name, Ending { wish, reason, why }, io);
+            }
+            _ => return,
+        };
+        if frame != 0
+            && let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+        {
+            client
+                .frames
+                .get_or_insert_default()
+                .running
+                .push_back((frame, lane, running));
+        }
+    }
+}

@@ -1,0 +1,405 @@
+//! The life of a session (§4.1): connect, disconnect and expiry.
+
+use std::collections::BTreeSet;
+
+use super::{State, Ticket, notice_to, transaction_of};
+use crate::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::engine::{Effect, Event, Io, Output, RefusalReason, Shard, Transaction};
+use crate::link::{Conn, EdgeId};
+use crate::mqtt::Task;
+use crate::mqtt::link::{Connect, Connected, Disconnect, Notice};
+use crate::mqtt::rows::{SessionRow, account_of, client_key, end_of, session_key};
+use crate::tables::Table;
+use heronry_mqtt::Reason;
+use heronry_rows::Write;
+use heronry_xmpp::jid::{BareJid, FullJid, Jid};
+
+/// Rows of a session that are deleted one by one; more are deleted as a range.
+const FEW_ROWS: usize = 16;
+
+/// How a connection ends.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    /// What the client has asked for.
+    pub(super) wish: Disconnect,
+    /// What it is told.
+    pub(super) reason: Reason,
+    /// A name for metrics.
+    pub(super) why: &'static str,
+}
+
+impl Ending {
+    pub(super) fn forced(reason: Reason, why: &'static str) -> Self {
+        let wish = Disconnect::default();
+        Self { wish, reason, why }
+    }
+
+    /// The same, with the grace period for its will if the cause is an outage of the broker.
+    pub(super) fn in_outage(mut self, is_outage: bool) -> Self {
+        self.wish.is_outage = is_outage;
+        self
+    }
+}
+
+impl Shard {
+    /// CONNECT (§3.1.4).
+    pub(super) fn connect_client(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) {
+        let mut transaction = transaction_of(name);
+        let is_repeat = self
+            .mqtt
+            .sessions
+            .clients
+            .get(name)
+            .is_some_and(|client| client.is_at(edge, conn));
+        if !is_repeat && self.yield_connect((edge, conn), name, &connect, io) {
+            return;
+        }
+        let row = match is_repeat {
+            true => self.mqtt_row(&session_key(name), io).ok_or(Reason::SERVER_UNAVAILABLE),
+            false => self.admit_client(name, &connect, io).map(|account| {
+                let row = self.open_session(edge, conn, name, connect, io);
+                transaction.put(session_key(name), &row);
+                transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
+                row
+            }),
+        };
+        let row: SessionRow = match row {
+            Ok(row) => row,
+            Err(reason) => {
+                transaction
+                    .effects
+                    .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
+                return self.finish(transaction, io);
+            }
+        };
+        let client = self.mqtt.sessions.update(name, &row, State::Connecting);
+        client.rewind(row.sent);
+        let connected = Connected {
+            session_present: row.was_present,
+            session_expiry: row.expiry,
+        };
+        transaction
+            .effects
+            .push(Effect::Mqtt(Task::Connected(client.ticket(name, 0), connected)));
+        self.note_arrival(name, &row);
+        self.await_will(name, io);
+        self.update_shared_routes(name, true, io);
+        self.announce_client(&mut transaction, name, None, io);
+        self.finish(transaction, io);
+    }
+
+    fn admit_client(&self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Result<BareJid, Reason> {
+        if self.feature_level < crate::levels::MQTT || self.restoring || self.is_closing(account_of(name)) {
+            return Err(Reason::SERVER_UNAVAILABLE);
+        }
+        let account = FullJid::parse(name)
+            .map_err(|_| Reason::CLIENT_IDENTIFIER_NOT_VALID)?
+            .bare();
+        let row = self.account(&account, io).map_err(|_| Reason::SERVER_UNAVAILABLE)?;
+        if row.is_none_or(|row| row.version != connect.version) {
+            return Err(Reason::NOT_AUTHORIZED);
+        }
+        if self.is_client_barred(name) {
+            return Err(Reason::BANNED);
+        }
+        if let Some(will) = &connect.will {
+            self.target_of(name, will)?;
+        }
+        let sessions = &self.mqtt.sessions;
+        if !sessions.contains(name)
+            && sessions.count_of(account.as_str()) >= self.config.limits.mqtt.sessions_per_account_max
+        {
+            io.count_refusal(RefusalReason::SessionsPerAccount);
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        Ok(account)
+    }
+
+    /// Ends the former connection, and the former session unless it continues. Returns the row for the new connection.
+    fn open_session(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) -> SessionRow {
+        let is_silent = self
+            .mqtt
+            .sessions
+            .clients
+            .get(name)
+            .is_some_and(|client| client.is_silent);
+        let ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
+        self.disconnect_client(name, ending.in_outage(is_silent), io);
+        let (mut former, now) = (self.take_disconnected(name, io), self.stamp(io).0);
+        if let Some(row) = former.as_mut().filter(|row| row.is_in_grace(now)) {
+            row.will = None;
+        }
+        if let Some(row) = former.take_if(|row| connect.clean_start || row.deadline() <= now) {
+            let expiry = if connect.clean_start { 0 } else { row.expiry };
+            self.settle_session(name, SessionRow { expiry, ..row }, transaction_of(name), io);
+            former = self.take_disconnected(name, io);
+        }
+        let connection = self.stamp(io).0;
+        let limits = &self.config.limits.mqtt;
+        let in_flight_max = u32::from(limits.in_flight_max.max(1));
+        SessionRow {
+            edge_node: edge.node.0,
+            edge_start: edge.start,
+            conn: conn.0,
+            connection,
+            left_at: 0,
+            expiry: connect.session_expiry.min(limits.session_expiry_max),
+            window: match connect.receive_maximum {
+                0 => in_flight_max,
+                asked => asked.min(in_flight_max),
+            },
+            will: connect.will,
+            will_delay: connect.will_delay,
+            sent: former.as_ref().map_or(0, |row| row.sent),
+            was_present: former.is_some(),
+            will_grace: 0,
+            asked_at: io.now.0.saturating_sub(connect.age),
+        }
+    }
+
+    /// The row of a session without a connection; its deadline is cancelled.
+    fn take_disconnected(&mut self, name: &str, io: &Io<'_>) -> Option<SessionRow> {
+        self.mqtt
+            .sessions
+            .clients
+            .get(name)
+            .filter(|client| !client.has_connection())?;
+        let mut row: SessionRow = self.mqtt_row(&session_key(name), io)?;
+        self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
+        self.extend_grace(&mut row);
+        Some(row)
+    }
+
+    pub(in crate::services::mqtt) fn client_connected(
+        &mut self,
+        ticket: &Ticket,
+        connected: Connected,
+        io: &mut Io<'_>,
+    ) {
+        if let Some(client) = self
+            .mqtt
+            .sessions
+            .holder(ticket)
+            .filter(|client| client.state == State::Connecting)
+        {
+            client.state = State::Connected;
+            self.ready.push_back(client.notice(Notice::Connected(connected)));
+            self.send_queue(&ticket.client, io);
+            self.restart_retrieval(&ticket.client, io);
+        }
+    }
+
+    /// A former leader's connection continues; it has had the queue up to `received`.
+    pub(super) fn resume_client(&mut self, name: &str, received: u64, io: &mut Io<'_>) {
+        let has_queue = self
+            .mqtt
+            .sessions
+            .clients
+            .get(name)
+            .is_some_and(|client| client.queue.is_some());
+        let row = has_queue
+            .then(|| self.mqtt_row::<SessionRow>(&session_key(name), io))
+            .flatten();
+        if let Some(client) = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(name)
+            .filter(|client| client.state == State::Inherited)
+        {
+            client.state = State::Connected;
+            client.rewind(received.max(row.map_or(0, |row| row.sent)));
+            self.await_will(name, io);
+            self.send_queue(name, io);
+            self.restart_retrieval(name, io);
+        }
+    }
+
+    /// Ends a client's connection, if it has one.
+    pub(super) fn disconnect_client(&mut self, name: &str, ending: Ending, io: &mut Io<'_>) {
+        let now = self.stamp(io).0;
+        let Some(client) = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(name)
+            .filter(|client| client.has_connection())
+        else {
+            return;
+        };
+        // Its DISCONNECT may be waiting behind other frames.
+        let wish = client
+            .frames
+            .take()
+            .and_then(|frames| frames.disconnect())
+            .unwrap_or(ending.wish);
+        let sent = if client.state == State::Inherited {
+            now
+        } else {
+            client.sent()
+        };
+        client.state = State::Disconnected;
+        let mut transaction = transaction_of(name);
+        transaction
+            .effects
+            .push(client.notice(Notice::Closed(ending.reason.0.into())));
+        let mut row: SessionRow = self.mqtt_row(&session_key(name), io).unwrap_or_default();
+        (row.left_at, row.sent) = (now, sent);
+        row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
+        if wish.is_outage && row.will.is_some() {
+            row.will_grace = self.will_grace();
+        }
+        if let Some(expiry) = wish.session_expiry.filter(|_| row.expiry > 0) {
+            row.expiry = expiry.min(self.config.limits.mqtt.session_expiry_max);
+        }
+        match row.expiry {
+            0 => self.unsubscribe_all(name, io),
+            _ => self.update_shared_routes(name, false, io),
+        }
+        io.out.push(Output::Count(Event::SessionEnded(ending.why)));
+        self.announce_client(&mut transaction, name, Some(row.connection), io);
+        self.end_check(name, false);
+        self.settle_session(name, row, transaction, io);
+    }
+
+    /// Does what is due for a session without a connection: publishes its will, and ends it or keeps it until its next deadline.
+    fn settle_session(&mut self, name: &str, mut row: SessionRow, mut transaction: Transaction, io: &mut Io<'_>) {
+        let now = self.stamp(io).0;
+        let has_expired = row.expires_at() <= now;
+        if has_expired {
+            self.unsubscribe_all(name, io);
+            self.abandon_queue(&mut transaction, name, row.expiry, io);
+        }
+        if row.will_at() <= now {
+            self.publish_will(&mut transaction, name, &mut row, io);
+        }
+        if has_expired && let Some(client) = self.mqtt.sessions.remove(name) {
+            row.expiry = 0;
+            transaction.delete(session_key(name));
+            let tables = [
+                client.queue.map(|_| Table::MqttQueue),
+                client.has_received.then_some(Table::MqttReceived),
+            ];
+            for prefix in tables.into_iter().flatten().map(|table| client_key(table, name, &[])) {
+                match self.mqtt_rows(&prefix, &prefix, FEW_ROWS, io) {
+                    rows if rows.len() < FEW_ROWS => rows.into_iter().for_each(|(key, _)| transaction.delete(key)),
+                    _ => transaction
+                        .writes
+                        .push(Write::DeleteRange(prefix.clone(), end_of(&prefix))),
+                }
+            }
+        }
+        if !has_expired || row.will.is_some() {
+            transaction.put(session_key(name), &row);
+            self.mqtt.sessions.update(name, &row, State::Disconnected);
+        }
+        self.finish(transaction, io);
+    }
+
+    pub(in crate::services::mqtt) fn expire_clients(&mut self, io: &mut Io<'_>) {
+        self.expire_checks(io);
+        self.tick_wills(io);
+        if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
+            self.lose_clients(|client| client.state == State::Inherited, io);
+        }
+    }
+
+    pub(in crate::services::mqtt) fn settle_first_deadline(&mut self, io: &mut Io<'_>) {
+        if let Some((_, name)) = self.mqtt.sessions.deadlines.pop_first()
+            && let Some(row) = self.take_disconnected(&name, io)
+        {
+            self.settle_session(&name, row, transaction_of(&name), io);
+        }
+    }
+
+    /// A term begins: connections that their edge has not named are gone.
+    pub(crate) fn attach_mqtt_clients(&mut self, attached: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.begin_term_of_wills(io);
+        self.mqtt.sessions.resume_by = Some(io.elapsed + self.config.limits.asking_timeout);
+        self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)), io);
+    }
+
+    pub(crate) fn mqtt_edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.mqtt.sessions.credits.remove(&edge);
+        self.lose_clients(|client| client.edge == edge, io);
+    }
+
+    /// The clients of a bare JID, or the one of a full JID.
+    fn clients_at(&self, jid: &Jid) -> Vec<String> {
+        let sessions = &self.mqtt.sessions;
+        match jid.is_bare() {
+            true => sessions
+                .of_account(jid.as_str())
+                .map(|(name, _)| name.to_owned())
+                .collect(),
+            false => Vec::from_iter(sessions.contains(jid.as_str()).then(|| jid.to_string())),
+        }
+    }
+
+    /// Ends the connections at an address, each in a batch of its own; their sessions stay. Says whether there is any session.
+    pub(crate) fn disconnect_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
+        let names = self.clients_at(jid);
+        for name in &names {
+            self.disconnect_client(name, Ending::forced(Reason::ADMINISTRATIVE_ACTION, why), io);
+        }
+        !names.is_empty()
+    }
+
+    /// Ends the sessions at an address with their connections, subscriptions and queues. Says whether there was any.
+    pub(crate) fn end_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
+        let is_any = self.disconnect_clients(jid, why, io);
+        for name in self.clients_at(jid) {
+            if let Some(row) = self.take_disconnected(&name, io) {
+                let (expiry, will_grace) = (0, 0);
+                self.settle_session(
+                    &name,
+                    SessionRow {
+                        expiry,
+                        will_grace,
+                        ..row
+                    },
+                    transaction_of(&name),
+                    io,
+                );
+            }
+        }
+        is_any
+    }
+
+    /// Ends an account's connections before a transaction is answered.
+    pub(crate) fn expel_clients(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        why: &'static str,
+        io: &mut Io<'_>,
+    ) {
+        if self.mqtt.sessions.count_of(account.as_str()) == 0 {
+            return;
+        }
+        if transaction
+            .effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Durable { .. }))
+        {
+            // Durable effects are committed in the order of their numbers, so no other batch may come before this one.
+            transaction
+                .effects
+                .push(Effect::Mqtt(Task::Expel(account.clone(), why)));
+        } else {
+            self.disconnect_clients(&account.into(), why, io);
+        }
+    }
+
+    /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not published.
+    pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
+        let mut ending = Ending::forced(Reason::NOT_AUTHORIZED, "account-removed");
+        ending.wish.discard_will = true;
+        for name in self.clients_at(jid) {
+            self.disconnect_client(&name, ending, io);
+            if self.take_disconnected(&name, io).is_some() {
+                self.settle_session(&name, SessionRow::default(), transaction_of(&name), io);
+            }
+        }
+    }
+}

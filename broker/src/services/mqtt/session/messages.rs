@@ -1,0 +1,185 @@
+//! Messages between JIDs and MQTT clients, by the topics `$xmpp/to/JID` and `$xmpp/from/JID`.
+
+use std::sync::Arc;
+
+use percent_encoding::percent_decode_str;
+use prost::Message as _;
+
+use super::delivering::{BATCH_BYTES, Recipient, merged};
+use super::{Ticket, session_id};
+use crate::engine::{Effect, Io, Shard, Transaction};
+use crate::link::{Forward, SessionId, ShardId};
+use crate::mqtt::Task;
+use crate::mqtt::convert::reason_of;
+use crate::mqtt::link::{FRAMES_MAX, Message, Publish};
+use heronry_mqtt::{Reason, topic};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{MessageType, Stanza};
+use heronry_xmpp::xep::payload::Payload;
+use heronry_xmpp::xml::{CLIENT, Element};
+
+/// What is published below this is a message to the JID that follows.
+pub(super) const TO_JID: &str = "$xmpp/to/";
+
+/// Messages for a client come below this, followed by their sender.
+const FROM_JID: &str = "$xmpp/from/";
+
+/// A JID as levels of a topic, which cannot contain wildcards.
+fn escaped(jid: &Jid) -> String {
+    jid.as_str().replace('%', "%25").replace('+', "%2B").replace('#', "%23")
+}
+
+/// Reads what follows [`TO_JID`].
+pub(super) fn recipient(levels: &str) -> Option<Jid> {
+    Jid::parse(&percent_decode_str(levels).decode_utf8().ok()?).ok()
+}
+
+/// What a client gets of a stanza: its `<payload/>`, or else its body.
+fn message_of(stanza: &Stanza, sender: &str) -> Option<Message> {
+    let root = stanza.root_element().ok()?;
+    let body = || Some(Payload::new(root.child("body", CLIENT)?.text(), None));
+    let mut payload = root.children().find_map(Payload::parse).or_else(body)?;
+    payload.retain = false;
+    payload.response_topic.get_or_insert_with(|| [TO_JID, sender].concat());
+    Some(Message::of_payload(&[FROM_JID, sender].concat(), payload))
+}
+
+impl Shard {
+    /// A message for a JID, with the shard of that address. Nobody waits for its answer, and it is not repeated to a new leader of this shard.
+    pub(super) fn message_to_jid(
+        &mut self,
+        client: &str,
+        to: Jid,
+        message: &Message,
+        io: &Io<'_>,
+    ) -> Result<(ShardId, Forward), Reason> {
+        let from = Jid::parse(client).map_err(|_| Reason::NOT_AUTHORIZED)?;
+        if !self.config.is_account(&to) && !self.reaches(&to) {
+            return Err(Reason::TOPIC_NAME_INVALID);
+        }
+        if self.config.is_barred(&from) || self.config.is_barred(&to) || self.blocks(&from.to_bare(), &to, io) {
+            return Err(Reason::NOT_AUTHORIZED);
+        }
+        let payload = Payload {
+            retain: false,
+            ..message.to_payload()
+        };
+        let body = payload.text().map(|text| Element::new("body", CLIENT).with_text(text));
+        let (shard, stamp) = (self.config.shard_of_jid(&to), self.stamp(io).0);
+        let (element, limits) = (payload.to_element(), &self.config.limits);
+        let bytes_max = limits.pubsub.payload_bound(self.feature_level).bytes;
+        let mut stanza = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
+        if stanza.size() > bytes_max {
+            // The body only repeats the payload for chat clients.
+            stanza = Stanza::message(MessageType::Chat, [&element]);
+        }
+        if stanza.size() > bytes_max || self.peers.forwards() >= limits.forwards_max {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        let forward = Forward {
+            session: session_id(self.id, stamp),
+            frame: 1,
+            settled: 0,
+            repeat: false,
+            stanza: Arc::new(stanza.with_from(from).with_to(to).with_id(format!("{stamp:x}"))),
+            query: None,
+        };
+        Ok((shard, forward))
+    }
+
+    /// A client publishes to a JID. A numbered frame waits until the recipient's shard has accepted the message.
+    pub(super) fn client_sends(
+        &mut self,
+        ticket: Ticket,
+        repeat: bool,
+        to: Jid,
+        publish: &Publish,
+        io: &Io<'_>,
+    ) -> Result<(), Reason> {
+        let (shard, mut forward) = self.message_to_jid(&ticket.client, to, &publish.message, io)?;
+        if ticket.frame != 0 {
+            (forward.session, forward.frame) = (session_id(self.id, ticket.connection), ticket.frame);
+            (forward.settled, forward.repeat) = (ticket.frame.saturating_sub(FRAMES_MAX as u64), repeat);
+            let id = (publish.message.qos == 2).then_some(publish.id);
+            self.mqtt
+                .sessions
+                .sent
+                .insert((forward.session, forward.frame), (ticket, id));
+        }
+        self.ready.push_back(Effect::Forward(shard, forward));
+        Ok(())
+    }
+
+    /// A forwarded stanza is answered. Says whether it was a client's.
+    pub(crate) fn mqtt_message_answered(
+        &mut self,
+        session: SessionId,
+        frame: u64,
+        replies: &[Arc<Stanza>],
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some((ticket, id)) = self.mqtt.sessions.sent.remove(&(session, frame)) else {
+            return false;
+        };
+        match (replies.iter().find_map(|reply| reply.stanza_error()), id) {
+            (None, Some(id)) => self.accept_exactly_once(ticket, id, None, io),
+            (error, _) => self.run_mqtt(
+                Task::Step(ticket, error.as_ref().map_or(Reason::SUCCESS, reason_of)),
+                io,
+            ),
+        }
+        true
+    }
+
+    /// Gives a message to the clients at its address that have subscribed to its sender. Says whether any has taken it.
+    pub(crate) fn message_for_clients(
+        &mut self,
+        transaction: &mut Transaction,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> bool {
+        if self.mqtt.sessions.subscriptions.is_empty() || stanza.kind.is_error() {
+            return false;
+        }
+        let addresses = stanza.from.as_ref().zip(stanza.to.as_ref());
+        let Some((from, to)) = addresses.filter(|(_, to)| self.mqtt.sessions.count_of(to.bare_str()) > 0) else {
+            return false;
+        };
+        let sender = escaped(from);
+        let recipients = self.clients_hearing(to, &[FROM_JID, &sender].concat(), io);
+        let Some(message) = recipients.first().and_then(|_| message_of(stanza, &sender)) else {
+            return false;
+        };
+        // A fleet that shares an account needs more than one batch; a failover between them repeats the message for some.
+        let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
+        for (name, recipient) in recipients {
+            if bytes >= BATCH_BYTES {
+                self.finish(part, io);
+                (part, bytes) = (Transaction::of_shard(), 0);
+            }
+            let row = recipient.gets(&message);
+            bytes += name.len() + row.encoded_len();
+            is_taken |= self.deliver_to_client(&mut part, &name, row, io);
+        }
+        transaction.writes.extend(part.writes);
+        transaction.effects.extend(part.effects);
+        is_taken
+    }
+
+    fn clients_hearing(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
+        let recipients = if to.is_bare() {
+            merged(self.subscribers(&format!("{to}/{name}")))
+        } else {
+            // The index would yield the whole fleet of the account.
+            let own = self.subscriptions_of_client(to.as_str(), "$xmpp/", io).into_iter();
+            merged(
+                own.filter(|(filter, _)| topic::matches(filter, name))
+                    .map(|(_, row)| (to.as_str(), row.options)),
+            )
+        };
+        recipients
+            .into_iter()
+            .map(|(client, recipient)| (client.to_owned(), recipient))
+            .collect()
+    }
+}

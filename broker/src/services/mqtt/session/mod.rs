@@ -1,0 +1,233 @@
+//! Sessions: the side of MQTT in the shard of a client's account. A session is named by the client's full JID, `account/client identifier`.
+//!
+//! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills` keeps wills true.
+//! `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
+//! `delivering` finds a message's subscribers, `queue` has what they have not acknowledged, `retained` fetches retained values.
+//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do, `in_turn` how many end at once.
+
+mod delivering;
+mod frames;
+mod in_turn;
+mod inspection;
+mod lifecycle;
+mod messages;
+mod publishing;
+mod queue;
+mod resources;
+mod retained;
+mod routine;
+mod subscribing;
+mod takeover;
+mod wills;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub(crate) use in_turn::Cause;
+pub(crate) use queue::Queued;
+
+use super::credit::Credit;
+use super::index::{Index, is_private, with_prefix};
+use super::link::{Notice, Options};
+use super::rows::{SessionRow, account_of};
+use crate::engine::{Config, Effect, Transaction};
+use crate::link::{Conn, EdgeId, NodeId, SessionId, ShardId, ToEdge};
+use heronry_xmpp::jid::BareJid;
+
+/// Deadlines of one kind that are acted on in one tick.
+const TICK_MAX: usize = 256;
+
+/// The sessions of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct Sessions {
+    clients: BTreeMap<Box<str>, Box<Client>>,
+    /// How many sessions an account has besides its first, if any.
+    further: BTreeMap<Box<str>, usize>,
+    /// Subscriptions that are not shared, by qualified filter and client.
+    subscriptions: Index<Options>,
+    /// The deadline of each session without a connection.
+    deadlines: BTreeSet<(u64, Box<str>)>,
+    /// For QoS 0 to edges.
+    credits: BTreeMap<EdgeId, Credit>,
+    /// Until when connections of a former leader may resume.
+    resume_by: Option<Duration>,
+    /// Messages to JIDs that wait for their recipient's shard, with their packet identifier if they have QoS 2.
+    sent: BTreeMap<(SessionId, u64), (Ticket, Option<u32>)>,
+    /// Connections that are being checked for others that want their session.
+    checks: BTreeMap<Box<str>, takeover::Check>,
+    wills: wills::Wills,
+}
+
+/// A session in memory. An idle one has none of the boxes; its will is only in its row.
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    edge: EdgeId,
+    conn: Conn,
+    /// As in [`SessionRow`].
+    connection: u64,
+    left_at: u64,
+    state: State,
+    is_persistent: bool,
+    window: u16,
+    /// The last packet identifier in its queue.
+    last_id: u16,
+    subscriptions: u32,
+    /// Whether it may have shared subscriptions.
+    shares: bool,
+    /// Whether it may have rows of messages with QoS 2 that it has not released.
+    has_received: bool,
+    /// Whether its edge has not answered a check in time.
+    is_silent: bool,
+    frames: Option<Box<frames::Frames>>,
+    queue: Option<Box<queue::Queue>>,
+    retrieval: Option<Box<retained::Retrieval>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Disconnected,
+    /// The row of its connection is being committed.
+    Connecting,
+    /// Its connection was a former leader's, and has not resumed.
+    Inherited,
+    Connected,
+}
+
+/// Names a frame of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Ticket {
+    client: String,
+    connection: u64,
+    frame: u64,
+}
+
+impl Client {
+    fn has_connection(&self) -> bool {
+        self.state != State::Disconnected
+    }
+
+    fn is_at(&self, edge: EdgeId, conn: Conn) -> bool {
+        self.has_connection() && (self.edge, self.conn) == (edge, conn)
+    }
+
+    fn notice(&self, notice: Notice) -> Effect {
+        notice_to(self.edge, self.conn, notice)
+    }
+
+    fn ticket(&self, name: impl Into<String>, frame: u64) -> Ticket {
+        Ticket {
+            client: name.into(),
+            connection: self.connection,
+            frame,
+        }
+    }
+}
+
+impl Sessions {
+    /// How many have a connection, and how many have none.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (
+            self.clients.len().saturating_sub(self.deadlines.len()),
+            self.deadlines.len(),
+        )
+    }
+
+    /// The edges that have connections.
+    pub(crate) fn edges(&self) -> impl Iterator<Item = EdgeId> {
+        let connected = self.clients.values().filter(|client| client.has_connection());
+        connected.map(|client| client.edge)
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.clients.contains_key(name)
+    }
+
+    /// Takes a session from its row, in a new term or from a backup.
+    pub(super) fn load(&mut self, name: &str, row: &SessionRow) {
+        let state = if row.left_at == 0 {
+            State::Inherited
+        } else {
+            State::Disconnected
+        };
+        self.update(name, row, state).has_received = true;
+    }
+
+    /// Brings a session in line with its row; adds it if it is new.
+    fn update(&mut self, name: &str, row: &SessionRow, state: State) -> &mut Client {
+        if state == State::Disconnected {
+            self.deadlines.insert((row.deadline(), name.into()));
+        }
+        if !self.contains(name) && self.count_of(account_of(name)) > 0 {
+            *self.further.entry(account_of(name).into()).or_default() += 1;
+        }
+        let client = self.clients.entry(name.into()).or_default();
+        client.edge = EdgeId {
+            node: NodeId(row.edge_node),
+            start: row.edge_start,
+        };
+        (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
+        client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
+        client.is_persistent = row.expiry > 0;
+        (client.state, client.is_silent) = (state, false);
+        client
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Box<Client>> {
+        let client = self.clients.remove(name)?;
+        if let Some((account, further @ 2..)) = self.further.remove_entry(account_of(name)) {
+            self.further.insert(account, further - 1);
+        }
+        Some(client)
+    }
+
+    fn count_of(&self, account: &str) -> usize {
+        self.of_account(account).take(1).count() + self.further.get(account).copied().unwrap_or_default()
+    }
+
+    fn of_account<'s>(&'s self, account: &str) -> impl Iterator<Item = (&'s str, &'s Client)> + use<'s> {
+        let prefix = (!self.clients.is_empty()).then(|| [account, "/"].concat());
+        let clients = prefix.into_iter().flat_map(|prefix| with_prefix(&self.clients, prefix));
+        clients.map(|(name, client)| (name, &**client))
+    }
+
+    /// The client of a ticket, while that connection lasts.
+    pub(super) fn holder(&mut self, ticket: &Ticket) -> Option<&mut Client> {
+        let client = self.clients.get_mut(&*ticket.client)?;
+        (client.has_connection() && client.connection == ticket.connection).then_some(client)
+    }
+}
+
+/// What stands for a connection where the engine expects a session. XMPP sessions count from 1.
+pub(super) fn session_id(shard: ShardId, connection: u64) -> SessionId {
+    SessionId {
+        term: connection,
+        counter: 0,
+        shard: shard.0,
+    }
+}
+
+fn notice_to(edge: EdgeId, conn: Conn, notice: Notice) -> Effect {
+    let notice = Box::new(notice);
+    Effect::Edge(edge, ToEdge::Mqtt { conn, notice })
+}
+
+/// A transaction of a client's account.
+fn transaction_of(client: &str) -> Transaction {
+    BareJid::parse(account_of(client)).map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account))
+}
+
+/// A client's topic or filter with its scope: the pubsub service of its domain, or its account if it is private.
+/// `None` if the domain has no service.
+fn qualified(config: &Config, client: &str, name: &str) -> Option<String> {
+    let account = account_of(client);
+    let domain = account.split_once('@').map(|(_, domain)| domain);
+    let scope = match is_private(name) {
+        true => account,
+        false => config
+            .pubsub_services
+            .iter()
+            .find(|service| config.domain_of(service) == domain)?,
+    };
+    Some([scope, "/", name].concat())
+}

@@ -1,0 +1,162 @@
+//! A client's messages leave its session.
+//!
+//! With QoS 1 the topic's shard commits the message and replies. With QoS 2 it only says whether it would; then the packet identifier and a
+//! durable effect are one batch here, so the message is published once however often it is repeated (§4.3.3).
+
+use super::messages::TO_JID;
+use super::{Ticket, qualified, transaction_of};
+use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use crate::mqtt::Task;
+use crate::mqtt::calls::Call;
+use crate::mqtt::index::is_reserved;
+use crate::mqtt::link::{self, Message};
+use crate::mqtt::peer::{EffectBody, PeerBody, Publish};
+use crate::mqtt::rows::received_key;
+use crate::pubsub::address::ID_BYTES_MAX;
+use heronry_mqtt::Reason;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::xml::are_chars;
+
+/// Where a message goes.
+pub(super) enum Target {
+    /// To a qualified topic.
+    Topic(String),
+    Jid(Jid),
+}
+
+impl Shard {
+    pub(super) fn target_of(&self, client: &str, message: &Message) -> Result<Target, Reason> {
+        let topic = &message.topic;
+        let item = self.config.limits.pubsub.payload_bound(self.feature_level);
+        if message
+            .exceeds(self.config.limits.mqtt.payload_bytes_max, item)
+            .is_some()
+        {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        if let Some(to) = topic.strip_prefix(TO_JID) {
+            return super::messages::recipient(to)
+                .map(Target::Jid)
+                .ok_or(Reason::TOPIC_NAME_INVALID);
+        }
+        if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
+            return Err(Reason::TOPIC_NAME_INVALID);
+        }
+        if is_reserved(topic) || self.is_client_barred(client) {
+            return Err(Reason::NOT_AUTHORIZED);
+        }
+        qualified(&self.config, client, topic)
+            .map(Target::Topic)
+            .ok_or(Reason::NOT_AUTHORIZED)
+    }
+
+    /// PUBLISH. Unless it is refused or has no number, its frame waits for one step.
+    pub(super) fn client_publishes(
+        &mut self,
+        ticket: Ticket,
+        repeat: bool,
+        publish: link::Publish,
+        io: &mut Io<'_>,
+    ) -> Result<(), Reason> {
+        let id = publish.id;
+        if publish.is_first {
+            self.release_restored(&ticket.client, id, io);
+        }
+        if publish.message.qos == 2 && self.has_received(&ticket.client, id, io) {
+            self.accept_exactly_once(ticket, id, None, io);
+            return Ok(());
+        }
+        let target = self.target_of(&ticket.client, &publish.message);
+        let topic = match target.inspect_err(|_| io.count_refusal(RefusalReason::MqttPublish))? {
+            Target::Topic(topic) => topic,
+            Target::Jid(to) => return self.client_sends(ticket, repeat, to, &publish, io),
+        };
+        let to = self.config.shard_of(&topic);
+        if self.would_overtake_will(&ticket.client, to) {
+            io.count_refusal(RefusalReason::ForwardTimeout);
+            return Err(Reason::UNSPECIFIED_ERROR);
+        }
+        let awaited = (ticket.frame != 0).then(|| ticket.clone());
+        let query = PeerBody::Publish(Publish {
+            topic,
+            publisher: ticket.client,
+            message: publish.message,
+            connection: ticket.connection,
+            frame: ticket.frame,
+            repeat,
+        });
+        match awaited {
+            Some(ticket) => self.call_topic(
+                Call {
+                    to,
+                    query: Some(query),
+                    ticket,
+                    part: id,
+                },
+                io,
+            ),
+            None => self.ready.push_back(query.to(to, 0)),
+        }
+        Ok(())
+    }
+
+    fn has_received(&self, client: &str, id: u32, io: &Io<'_>) -> bool {
+        self.mqtt_row::<()>(&received_key(client, id), io).is_some()
+    }
+
+    /// Frees a packet identifier that has come from a backup: its client has released it since, and uses it again.
+    fn release_restored(&mut self, client: &str, id: u32, io: &mut Io<'_>) {
+        let key = received_key(client, id);
+        if self.mqtt_row::<bool>(&key, io) == Some(true) {
+            let mut transaction = transaction_of(client);
+            transaction.delete(key);
+            self.finish(transaction, io);
+        }
+    }
+
+    /// Notes a packet identifier, and has the message published unless the identifier was known.
+    pub(in crate::services::mqtt) fn accept_exactly_once(
+        &mut self,
+        ticket: Ticket,
+        id: u32,
+        publish: Option<Publish>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(client) = self.mqtt.sessions.holder(&ticket) else {
+            return;
+        };
+        client.has_received = true;
+        let mut transaction = transaction_of(&ticket.client);
+        if !self.has_received(&ticket.client, id, io) {
+            transaction.put(received_key(&ticket.client, id), &());
+            if let Some(publish) = publish {
+                let to = self.config.shard_of(&publish.topic);
+                self.enqueue_mqtt(&mut transaction, to, EffectBody::Publish(publish), io);
+            }
+        }
+        self.finish_step(transaction, ticket, Reason::SUCCESS, io);
+    }
+
+    /// PUBREL: the packet identifier is free again.
+    pub(super) fn client_releases(&mut self, ticket: Ticket, repeat: bool, id: u32, io: &mut Io<'_>) {
+        let (mut transaction, mut reason) = (transaction_of(&ticket.client), Reason::SUCCESS);
+        if self.has_received(&ticket.client, id, io) {
+            transaction.delete(received_key(&ticket.client, id));
+        } else if !repeat {
+            reason = Reason::PACKET_IDENTIFIER_NOT_FOUND;
+        }
+        self.finish_step(transaction, ticket, reason, io);
+    }
+
+    /// A step of a frame ends when this transaction, and those of its account before it, are committed.
+    pub(super) fn finish_step(
+        &mut self,
+        mut transaction: Transaction,
+        ticket: Ticket,
+        reason: Reason,
+        io: &mut Io<'_>,
+    ) {
+        transaction.effects.push(Effect::Mqtt(Task::Step(ticket, reason)));
+        self.finish(transaction, io);
+    }
+}

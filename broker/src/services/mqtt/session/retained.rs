@@ -1,0 +1,178 @@
+//! Retained values for new subscriptions (§3.3.1.3). They are fetched in rounds of pages; the next round begins when
+//! the last is written to the socket and the session's queue has room.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::delivering::Recipient;
+use super::subscribing::Scope;
+use super::{State, Ticket, transaction_of};
+use crate::engine::{Io, Shard};
+use crate::link::ShardId;
+use crate::mqtt::calls::Call;
+use crate::mqtt::index::unqualified;
+use crate::mqtt::link::{Notice, Options, RETAINED_PAGES as PAGES};
+use crate::mqtt::peer::{PeerBody, Read, Reply};
+use crate::mqtt::rows::{SubscriptionRow, subscription_key};
+
+/// A page with a large value counts once more for so many bytes.
+const LARGE_PAGE_BYTES: usize = 160 << 10;
+
+/// The retained values that a session has not been sent yet.
+#[derive(Debug, Default)]
+pub(super) struct Retrieval {
+    /// By qualified filter.
+    filters: BTreeMap<String, Options>,
+    pages: VecDeque<(ShardId, Read)>,
+    /// Pages of this round, and those of them that have not come.
+    asked: usize,
+    open: usize,
+    /// The round is written as far as the window allows, and the next one waits for room in the queue.
+    pub(super) awaits_queue: bool,
+}
+
+impl Retrieval {
+    pub(super) fn cancel(&mut self, filter: &str) {
+        if self.filters.remove(filter).is_some() {
+            self.pages.retain(|(_, read)| read.filter != filter);
+        }
+    }
+}
+
+impl Shard {
+    pub(super) fn want_retained(&mut self, name: &str, filter: &str, options: Options) {
+        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+            && let Ok(scope) = Scope::of(&self.config, name, filter)
+        {
+            let retrieval = client.retrieval.get_or_insert_default();
+            retrieval.cancel(&scope.filter);
+            retrieval
+                .pages
+                .extend(scope.shards().map(|shard| (shard, scope.read_by(name))));
+            retrieval.filters.insert(scope.filter, options);
+        }
+    }
+
+    /// Another connection or another leader begins anew with what was not finished.
+    pub(super) fn restart_retrieval(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(former) = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(name)
+            .and_then(|client| client.retrieval.take())
+        {
+            for (filter, options) in former.filters {
+                self.want_retained(name, unqualified(&filter), options);
+            }
+            self.retrieve(name, io);
+        }
+    }
+
+    pub(super) fn retained_flushed(&mut self, name: &str, io: &mut Io<'_>) {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        let Some(retrieval) = &mut client.retrieval else { return };
+        // With QoS 1 and 2 the values wait in the queue, which drops what does not fit.
+        let backlog = client.queue.as_ref().map_or(0, |queue| queue.backlog().1);
+        retrieval.awaits_queue = backlog > self.config.limits.mqtt.queue_bytes_max as u64 / 8;
+        if !retrieval.awaits_queue {
+            retrieval.asked = retrieval.open;
+            self.retrieve(name, io);
+        }
+    }
+
+    /// Asks for the pages that this round has room for, or notes that there are no more.
+    pub(super) fn retrieve(&mut self, name: &str, io: &mut Io<'_>) {
+        let Some(client) = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(name)
+            .filter(|client| client.state == State::Connected)
+        else {
+            return;
+        };
+        if let Some(done) = client
+            .retrieval
+            .take_if(|retrieval| retrieval.open == 0 && retrieval.pages.is_empty())
+        {
+            return done
+                .filters
+                .keys()
+                .for_each(|filter| self.note_retrieved(name, unqualified(filter), io));
+        }
+        let ticket = client.ticket(name, 0);
+        let Some(retrieval) = &mut client.retrieval else { return };
+        let count = retrieval.pages.len().min(PAGES - retrieval.asked);
+        retrieval.asked += count;
+        retrieval.open += count;
+        if retrieval.open == 0 {
+            return self.ready.push_back(client.notice(Notice::Flush(())));
+        }
+        for (to, read) in retrieval.pages.drain(..count).collect::<Vec<_>>() {
+            let query = Some(PeerBody::Retained(read));
+            self.call_topic(
+                Call {
+                    to,
+                    query,
+                    ticket: ticket.clone(),
+                    part: 0,
+                },
+                io,
+            );
+        }
+    }
+
+    fn note_retrieved(&mut self, name: &str, filter: &str, io: &mut Io<'_>) {
+        let key = subscription_key(name, filter);
+        if let Some(mut row) = self.mqtt_row::<SubscriptionRow>(&key, io) {
+            row.awaits_retained = false;
+            let mut transaction = transaction_of(name);
+            transaction.put(key, &row);
+            self.finish(transaction, io);
+        }
+    }
+
+    pub(in crate::services::mqtt) fn retained_page_arrives(
+        &mut self,
+        ticket: &Ticket,
+        from: ShardId,
+        read: Read,
+        reply: Reply,
+        io: &mut Io<'_>,
+    ) {
+        let name = &ticket.client;
+        let Some(retrieval) = self
+            .mqtt
+            .sessions
+            .holder(ticket)
+            .and_then(|client| client.retrieval.as_mut())
+        else {
+            return;
+        };
+        retrieval.open = retrieval.open.saturating_sub(1);
+        let bytes: usize = reply.retained.iter().map(|message| message.payload.len()).sum();
+        retrieval.asked = PAGES.min(retrieval.asked + bytes / LARGE_PAGE_BYTES);
+        if let Some(&options) = retrieval.filters.get(&read.filter) {
+            if reply.reason().is_error() {
+                // That shard has no leader: it is asked again after the others.
+                retrieval.pages.push_back((from, read));
+            } else if let Some(next) = reply.next {
+                retrieval.pages.push_back((from, Read { from: next, ..read }));
+            }
+            if !reply.retained.is_empty() {
+                let recipient = Recipient::of(Options {
+                    retain_as_published: true,
+                    ..options
+                });
+                let mut transaction = transaction_of(name);
+                for message in &reply.retained {
+                    self.deliver_to_client(&mut transaction, name, recipient.gets(message), io);
+                }
+                self.finish(transaction, io);
+            }
+        }
+        self.retrieve(name, io);
+    }
+}

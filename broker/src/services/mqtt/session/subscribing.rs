@@ -1,0 +1,337 @@
+//! Subscriptions (§3.8, §3.10). Each is a row of its session; the first one to a filter in a shard adds the filter's routes, the last one removes them.
+//!
+//! Each filter is a batch of its own, since one with a wildcard has an effect for every shard.
+
+use prost::Message;
+
+use super::frames::Running;
+use super::{Ticket, qualified, transaction_of};
+use crate::engine::{Config, Io, RefusalReason, Shard, Transaction};
+use crate::link::ShardId;
+use crate::mqtt::calls::Call;
+use crate::mqtt::index::{is_private, is_system, is_wild};
+use crate::mqtt::link::{Filter, Options};
+use crate::mqtt::peer::{EffectBody, PeerBody, Read, Route};
+use crate::mqtt::rows::{RouteRow, SubscriptionRow, account_of, split_key, subscription_key};
+use crate::pubsub::address::ID_BYTES_MAX;
+use heronry_mqtt::{Reason, topic};
+
+/// A subscription whose SUBACK is not sent yet.
+#[derive(Debug)]
+pub(super) struct Granted {
+    /// Its position in the packet.
+    part: usize,
+    filter: String,
+    row: SubscriptionRow,
+}
+
+/// What a client's filter refers to.
+pub(super) struct Scope<'f> {
+    /// Qualified, without `$share/group/`.
+    pub(super) filter: String,
+    group: Option<&'f str>,
+    /// The shards with topics that may match.
+    shards: std::ops::Range<u16>,
+}
+
+impl<'f> Scope<'f> {
+    pub(super) fn of(config: &Config, client: &str, written: &'f str) -> Result<Self, Reason> {
+        let (group, levels) = topic::shared(written).map_or((None, written), |(group, levels)| (Some(group), levels));
+        if written.len() > ID_BYTES_MAX || (group.is_some() && is_private(levels)) {
+            return Err(Reason::TOPIC_FILTER_INVALID);
+        }
+        let filter = qualified(config, client, levels).ok_or(Reason::NOT_AUTHORIZED)?;
+        let shards = match config.shard_of(&filter) {
+            _ if is_private(levels) => 0..0,
+            _ if is_wild(&filter) => 0..config.map.shards(),
+            ShardId(shard) => shard..shard + 1,
+        };
+        Ok(Self { filter, group, shards })
+    }
+
+    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        self.shards.clone().map(ShardId)
+    }
+
+    pub(super) fn read_by(&self, client: &str) -> Read {
+        Read {
+            account: account_of(client).to_owned(),
+            filter: self.filter.clone(),
+            from: String::new(),
+        }
+    }
+}
+
+impl Shard {
+    /// SUBSCRIBE. It is answered when the routes are in place: what is published after the SUBACK is delivered.
+    pub(super) fn client_subscribes(&mut self, ticket: Ticket, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
+        let (mut steps, mut reasons, mut granted) = (1, Vec::new(), Vec::new());
+        for (part, Filter { filter, options }) in filters.into_iter().enumerate() {
+            match self.grant_subscription(&ticket.client, &filter, options, part, io) {
+                Ok((scope, row)) => {
+                    let query = (!is_wild(&scope.filter)).then(|| PeerBody::MayRead(scope.read_by(&ticket.client)));
+                    steps += self.await_routes(&ticket, part, &scope, query.as_ref(), io);
+                    reasons.push(options.qos as u8);
+                    granted.push(Granted { part, filter, row });
+                }
+                Err(reason) => {
+                    io.count_refusal(RefusalReason::MqttSubscribe);
+                    reasons.push(reason.0);
+                }
+            }
+        }
+        self.finish_step(transaction_of(&ticket.client), ticket, Reason::SUCCESS, io);
+        Running {
+            steps,
+            reasons,
+            granted,
+        }
+    }
+
+    fn grant_subscription<'f>(
+        &mut self,
+        name: &str,
+        filter: &'f str,
+        options: Options,
+        part: usize,
+        io: &mut Io<'_>,
+    ) -> Result<(Scope<'f>, SubscriptionRow), Reason> {
+        let max = self.config.limits.mqtt.subscriptions_max;
+        if part >= max as usize {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        if self.is_client_barred(name) {
+            return Err(Reason::NOT_AUTHORIZED);
+        }
+        let scope = Scope::of(&self.config, name, filter)?;
+        let is_new = !self.is_subscribed(name, filter, io);
+        if is_new
+            && self
+                .mqtt
+                .sessions
+                .clients
+                .get(name)
+                .is_none_or(|client| client.subscriptions >= max)
+        {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        let wants_retained = options.retain_handling == 0 || (options.retain_handling == 1 && is_new);
+        let awaits_retained = wants_retained && scope.group.is_none() && !scope.shards.is_empty();
+        let row = SubscriptionRow {
+            options,
+            awaits_retained,
+        };
+        self.set_subscription(name, filter, Some(row), io);
+        Ok((scope, row))
+    }
+
+    /// Has a frame wait for the shards of a filter. Returns the number of steps.
+    fn await_routes(
+        &mut self,
+        ticket: &Ticket,
+        part: usize,
+        scope: &Scope<'_>,
+        query: Option<&PeerBody>,
+        io: &mut Io<'_>,
+    ) -> usize {
+        for to in scope.shards() {
+            let call = Call {
+                to,
+                query: query.cloned(),
+                ticket: ticket.clone(),
+                part: part as u32,
+            };
+            self.call_topic_after_routes(call, io);
+        }
+        scope.shards.len()
+    }
+
+    /// The SUBACK has left: what topics have refused is removed, and retained values follow.
+    pub(super) fn subscriptions_answered(&mut self, name: &str, done: Running, io: &mut Io<'_>) {
+        if done.granted.is_empty() {
+            return;
+        }
+        for Granted { part, filter, row } in done.granted {
+            if done.reasons.get(part).is_some_and(|reason| Reason(*reason).is_error()) {
+                io.count_refusal(RefusalReason::MqttSubscribe);
+                self.set_subscription(name, &filter, None, io);
+            } else if row.awaits_retained {
+                self.want_retained(name, &filter, row.options);
+            }
+        }
+        self.retrieve(name, io);
+    }
+
+    /// UNSUBSCRIBE.
+    pub(super) fn client_unsubscribes(
+        &mut self,
+        ticket: Ticket,
+        repeat: bool,
+        filters: &[Filter],
+        io: &mut Io<'_>,
+    ) -> Running {
+        let (mut steps, mut reasons) = (1, Vec::new());
+        for Filter { filter, .. } in filters {
+            let existed = self.set_subscription(&ticket.client, filter, None, io);
+            reasons.push(if existed || repeat {
+                Reason::SUCCESS.0
+            } else {
+                Reason::NO_SUBSCRIPTION_EXISTED.0
+            });
+            // Members of a shared subscription are chosen by the topic's shard.
+            if existed && let Ok(scope @ Scope { group: Some(_), .. }) = Scope::of(&self.config, &ticket.client, filter)
+            {
+                steps += self.await_routes(&ticket, 0, &scope, None, io);
+            }
+        }
+        self.finish_step(transaction_of(&ticket.client), ticket, Reason::SUCCESS, io);
+        let granted = Vec::new();
+        Running {
+            steps,
+            reasons,
+            granted,
+        }
+    }
+
+    fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
+        self.mqtt
+            .sessions
+            .clients
+            .get(name)
+            .is_some_and(|client| client.subscriptions > 0)
+            && self
+                .mqtt_row::<SubscriptionRow>(&subscription_key(name, filter), io)
+                .is_some()
+    }
+
+    /// Adds, changes or removes a subscription with its routes. Says whether there was one.
+    pub(in crate::services::mqtt) fn set_subscription(
+        &mut self,
+        name: &str,
+        filter: &str,
+        row: Option<SubscriptionRow>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let existed = self.is_subscribed(name, filter, io);
+        let Some(client) = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(name)
+            .filter(|_| existed || row.is_some())
+        else {
+            return false;
+        };
+        client.subscriptions = client.subscriptions + u32::from(row.is_some()) - u32::from(existed);
+        let connected = client.has_connection();
+        let mut transaction = transaction_of(name);
+        match row {
+            Some(row) => transaction.put(subscription_key(name, filter), &row),
+            None => transaction.delete(subscription_key(name, filter)),
+        }
+        if let Ok(scope) = Scope::of(&self.config, name, filter) {
+            let options = row.map(|row| row.options);
+            if let Some(retrieval) = client.retrieval.as_mut().filter(|_| row.is_none()) {
+                retrieval.cancel(&scope.filter);
+            }
+            // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
+            if self.index_subscription(name, &scope, options) || (is_system(filter) && row.is_some()) {
+                self.send_routes(&mut transaction, name, &scope, options, connected, io);
+            }
+        }
+        self.finish(transaction, io);
+        existed
+    }
+
+    /// Takes a subscription from its row, in a new term.
+    pub(in crate::services::mqtt) fn load_subscription(&mut self, name: &str, filter: &str, row: SubscriptionRow) {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        client.subscriptions += 1;
+        if let Ok(scope) = Scope::of(&self.config, name, filter) {
+            self.index_subscription(name, &scope, Some(row.options));
+        }
+        if row.awaits_retained {
+            self.want_retained(name, filter, row.options);
+        }
+    }
+
+    /// Says whether routes change.
+    fn index_subscription(&mut self, name: &str, scope: &Scope<'_>, options: Option<Options>) -> bool {
+        let sessions = &mut self.mqtt.sessions;
+        if scope.group.is_some() {
+            if let Some(client) = sessions.clients.get_mut(name) {
+                client.shares = true;
+            }
+            return true;
+        }
+        let was_routed = sessions.subscriptions.contains(&scope.filter);
+        sessions
+            .subscriptions
+            .set(&format!("{}\0{name}", scope.filter), options);
+        sessions.subscriptions.contains(&scope.filter) != was_routed
+    }
+
+    fn send_routes(
+        &mut self,
+        transaction: &mut Transaction,
+        name: &str,
+        scope: &Scope<'_>,
+        options: Option<Options>,
+        connected: bool,
+        io: &mut Io<'_>,
+    ) {
+        let key = match scope.group {
+            Some(group) => format!("{}\0{group}\0{name}", scope.filter),
+            None => format!("{}\0{}", scope.filter, self.id.0),
+        };
+        let row = options.map(|options| RouteRow {
+            shard: self.id.0.into(),
+            shared: scope.group.map(|_| options),
+            connected: connected && scope.group.is_some(),
+        });
+        for to in scope.shards() {
+            self.enqueue_mqtt(transaction, to, EffectBody::Route(Route { key: key.clone(), row }), io);
+        }
+    }
+
+    /// Tells the topics of a client's shared subscriptions whether it is connected.
+    pub(super) fn update_shared_routes(&mut self, name: &str, connected: bool, io: &mut Io<'_>) {
+        if !self.mqtt.sessions.clients.get(name).is_some_and(|client| client.shares) {
+            return;
+        }
+        for (filter, row) in self.subscriptions_of_client(name, "$share/", io) {
+            if let Ok(scope @ Scope { group: Some(_), .. }) = Scope::of(&self.config, name, &filter) {
+                let mut transaction = transaction_of(name);
+                self.send_routes(&mut transaction, name, &scope, Some(row.options), connected, io);
+                self.finish(transaction, io);
+            }
+        }
+    }
+
+    pub(super) fn unsubscribe_all(&mut self, name: &str, io: &mut Io<'_>) {
+        for (filter, _) in self.subscriptions_of_client(name, "", io) {
+            self.set_subscription(name, &filter, None, io);
+        }
+    }
+
+    /// The subscriptions whose filters begin with `start`.
+    pub(super) fn subscriptions_of_client(
+        &self,
+        name: &str,
+        start: &str,
+        io: &Io<'_>,
+    ) -> Vec<(String, SubscriptionRow)> {
+        let Some(count @ 1..) = self.mqtt.sessions.clients.get(name).map(|client| client.subscriptions) else {
+            return Vec::new();
+        };
+        let prefix = subscription_key(name, start);
+        let rows = self.mqtt_rows(&prefix, &prefix, count as usize, io).into_iter();
+        rows.filter_map(|(key, row)| {
+            let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;
+            Some((filter.to_owned(), SubscriptionRow::decode(row).ok()?))
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,177 @@
+//! Wills (§3.1.2.5). A will is published before anything that its client sends later, and not at all if the broker has ended the connection and
+//! the client is back within the grace period.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::TICK_MAX;
+use super::publishing::Target;
+use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use crate::link::ShardId;
+use crate::mqtt::SECOND;
+use crate::mqtt::link::Message;
+use crate::mqtt::peer::{EffectBody, Publish};
+use crate::mqtt::rows::{SessionRow, account_of};
+
+/// How much later than a client the shard may learn that its connection has ended, in microseconds.
+const NOTICE_DELAY: u64 = 30 * SECOND;
+
+/// What a leader knows of wills besides their rows. All of it is empty a while after the last connect and the last will.
+#[derive(Debug, Default)]
+pub(super) struct Wills {
+    /// When the term began, in the shard's microseconds.
+    term_began: u64,
+    /// Each client's will that its topic may not have taken yet: the shard and the number of its durable effect.
+    under_way: BTreeMap<Box<str>, (ShardId, u64)>,
+    /// The keys of `under_way`, in the order in which ticks look at them.
+    to_look_at: VecDeque<Box<str>>,
+    /// The last durable effects of former leaders, some of which may be wills. They count for `forward_timeout`.
+    inherited: Vec<(ShardId, u64)>,
+    /// When a connection last began with the will of this digest, in two generations. A client that returns under another identifier is
+    /// recognized by it.
+    arrivals: [BTreeMap<u64, u64>; 2],
+    /// When the first generation began.
+    generation_began: u64,
+}
+
+fn digest(client: &str, will: &Message) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (account_of(client), &will.topic, &will.payload).hash(&mut hasher);
+    hasher.finish()
+}
+
+fn micros(time: std::time::Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+impl Shard {
+    /// The grace period in seconds.
+    pub(super) fn will_grace(&self) -> u32 {
+        u32::try_from(self.config.will_grace.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
+    }
+
+    pub(super) fn begin_term_of_wills(&mut self, io: &Io<'_>) {
+        let shards = (0..self.config.map.shards()).map(ShardId);
+        let inherited = shards.map(|to| (to, self.last_durable(to, io))).collect();
+        let wills = &mut self.mqtt.sessions.wills;
+        (wills.term_began, wills.generation_began, wills.inherited) = (io.now.0, io.now.0, inherited);
+    }
+
+    /// Notes the will of a connection that begins, or that a new leader finds.
+    pub(in crate::services::mqtt) fn note_arrival(&mut self, name: &str, row: &SessionRow) {
+        if let Some(will) = &row.will
+            && row.left_at == 0
+            && self.will_grace() > 0
+        {
+            let arrival = self.mqtt.sessions.wills.arrivals[0]
+                .entry(digest(name, will))
+                .or_default();
+            *arrival = row.connection.max(*arrival);
+        }
+    }
+
+    /// Has a grace period that began before this term count from the term's beginning: without a leader no client could return.
+    pub(super) fn extend_grace(&self, row: &mut SessionRow) {
+        let before = self.mqtt.sessions.wills.term_began.saturating_sub(row.left_at) / SECOND;
+        if row.will_grace > 0 && before > 0 {
+            row.will_grace = u32::try_from(before).map_or(u32::MAX, |before| before.saturating_add(self.will_grace()));
+        }
+    }
+
+    /// Whether the account has connected with the same will since the broker ended this connection.
+    fn has_returned(&self, name: &str, row: &SessionRow, will: &Message) -> bool {
+        let since = row.connection.max(row.left_at.saturating_sub(NOTICE_DELAY));
+        let is_later = |arrivals: &BTreeMap<u64, u64>| arrivals.get(&digest(name, will)).is_some_and(|at| *at > since);
+        row.will_grace > 0 && self.mqtt.sessions.wills.arrivals.iter().any(is_later)
+    }
+
+    /// Takes the will out of a row, and publishes it with the rights that its account has now.
+    pub(super) fn publish_will(
+        &mut self,
+        transaction: &mut Transaction,
+        name: &str,
+        row: &mut SessionRow,
+        io: &mut Io<'_>,
+    ) {
+        let Some(message) = row.will.take().filter(|will| !self.has_returned(name, row, will)) else {
+            return;
+        };
+        self.trace_client("will published", name, Some(&message), io.now);
+        match self.target_of(name, &message) {
+            Ok(Target::Topic(topic)) => {
+                let to = self.config.shard_of(&topic);
+                let publish = Publish {
+                    topic,
+                    publisher: name.to_owned(),
+                    message,
+                    ..Publish::default()
+                };
+                self.enqueue_mqtt(transaction, to, EffectBody::Publish(publish), io);
+                let effect = (to, self.last_durable(to, io));
+                let wills = &mut self.mqtt.sessions.wills;
+                if wills.under_way.insert(name.into(), effect).is_none() {
+                    wills.to_look_at.push_back(name.into());
+                }
+            }
+            Ok(Target::Jid(to)) => {
+                let forward = self.message_to_jid(name, to, &message, io);
+                transaction
+                    .effects
+                    .extend(forward.map(|(shard, forward)| Effect::Forward(shard, forward)));
+            }
+            Err(_) => io.count_refusal(RefusalReason::MqttPublish),
+        }
+    }
+
+    /// Has the requests of a connection wait until its client's last will is published, for `forward_timeout` at most.
+    pub(super) fn await_will(&mut self, name: &str, io: &mut Io<'_>) {
+        let sessions = &self.mqtt.sessions;
+        let wills = &sessions.wills;
+        // An older connection has done its waiting under a former leader.
+        let recent = wills
+            .term_began
+            .saturating_sub(micros(self.config.limits.asking_timeout));
+        let is_recent = sessions
+            .clients
+            .get(name)
+            .is_some_and(|client| client.connection > recent);
+        let inherited = wills.inherited.iter().filter(|_| is_recent);
+        let effects = inherited.chain(wills.under_way.get(name));
+        let shards = effects.filter(|(to, number)| !self.has_done(*to, *number));
+        self.hold_frames(name, shards.map(|(to, _)| *to).collect(), io);
+    }
+
+    /// Whether a message of this client could reach that shard before its will. That is so only when the wait for the will has timed out.
+    pub(super) fn would_overtake_will(&self, name: &str, shard: ShardId) -> bool {
+        let will = self.mqtt.sessions.wills.under_way.get(name);
+        will.is_some_and(|(to, number)| *to == shard && !self.has_done(*to, *number))
+    }
+
+    /// Forgets what no will needs any more.
+    pub(super) fn tick_wills(&mut self, io: &Io<'_>) {
+        let generation = u64::from(self.will_grace()) * SECOND + NOTICE_DELAY;
+        let mut wills = std::mem::take(&mut self.mqtt.sessions.wills);
+        for _ in 0..wills.to_look_at.len().min(16 * TICK_MAX) {
+            let Some(name) = wills.to_look_at.pop_front() else {
+                break;
+            };
+            match wills.under_way.get(&name) {
+                Some((to, number)) if !self.has_done(*to, *number) => wills.to_look_at.push_back(name),
+                _ => {
+                    wills.under_way.remove(&name);
+                }
+            }
+        }
+        if wills.to_look_at.is_empty() {
+            wills.to_look_at = VecDeque::new();
+        }
+        if io.now.0.saturating_sub(wills.term_began) > micros(self.config.limits.forward_timeout) {
+            wills.inherited = Vec::new();
+        }
+        if io.now.0.saturating_sub(wills.generation_began) > generation {
+            wills.arrivals = [BTreeMap::new(), std::mem::take(&mut wills.arrivals[0])];
+            wills.generation_began = io.now.0;
+        }
+        self.mqtt.sessions.wills = wills;
+    }
+}

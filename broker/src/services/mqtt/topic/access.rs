@@ -1,0 +1,140 @@
+//! Rights at a topic, in a form that a shard can apply without the node's rows.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+use crate::engine::Config;
+use crate::link::ShardId;
+use crate::pubsub::config::PublishModel;
+use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
+use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::StanzaError;
+
+const DIGEST_BYTES: usize = 16;
+
+/// A set of accounts: all but the listed ones, or only those. Administrators are always in it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::services::mqtt) struct Accounts {
+    #[prost(bool, tag = "1")]
+    only: bool,
+    /// Sorted digests of bare JIDs: their size does not depend on the names that an owner chooses.
+    #[prost(bytes = "bytes", tag = "2")]
+    listed: Bytes,
+}
+
+impl Accounts {
+    fn new<'a>(only: bool, listed: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut digests: Vec<_> = listed.into_iter().map(digest).collect();
+        digests.sort_unstable();
+        let listed = digests.concat().into();
+        Self { only, listed }
+    }
+
+    pub(in crate::services::mqtt) fn contains(&self, account: &str, config: &Config) -> bool {
+        let (digests, _) = self.listed.as_chunks::<DIGEST_BYTES>();
+        let is_listed = !digests.is_empty() && digests.binary_search(&digest(account)).is_ok();
+        is_listed == self.only || Jid::parse(account).is_ok_and(|account| config.is_admin(&account))
+    }
+}
+
+fn digest(account: &str) -> [u8; DIGEST_BYTES] {
+    Sha256::digest(account).first_chunk().copied().unwrap_or_default()
+}
+
+/// Which accounts of its domain may do what at a topic.
+#[derive(Debug)]
+pub(in crate::services::mqtt) struct Access {
+    /// Others may be allowed by `pubsub#publish_model` *subscribers*, which the node itself decides.
+    pub(super) publishers: Accounts,
+    /// Readers in the shards that have listed ones, and in the others.
+    readers: (BTreeMap<ShardId, Accounts>, Accounts),
+    /// The largest message with QoS 0 that needs no evaluation; `None` if the node checks payloads or has XMPP subscribers or collections.
+    pub(super) volatile_bytes_max: Option<usize>,
+}
+
+impl Access {
+    pub(super) fn readers_in(&self, shard: ShardId) -> &Accounts {
+        self.readers.0.get(&shard).unwrap_or(&self.readers.1)
+    }
+
+    /// Bytes of its lists.
+    pub(super) fn size(&self) -> usize {
+        let sets = self.readers.0.values().chain([&self.publishers]);
+        sets.map(|accounts| accounts.listed.len()).sum()
+    }
+}
+
+/// Whether MQTT clients of somebody with this affiliation get a node's messages. They are on no roster's behalf and wait for no approval, so
+/// every access model but *open* takes an affiliation.
+pub(super) fn reads(node: &Node, affiliation: Affiliation) -> bool {
+    match affiliation {
+        _ if !node.config.subscribe => false,
+        Affiliation::Owner | Affiliation::Publisher | Affiliation::Member => true,
+        Affiliation::PublishOnly | Affiliation::Outcast => false,
+        Affiliation::None => node.config.access_model() == AccessModel::Open,
+    }
+}
+
+fn publishes(node: &Node, affiliation: Affiliation) -> bool {
+    match affiliation {
+        Affiliation::Owner | Affiliation::Publisher | Affiliation::PublishOnly => true,
+        Affiliation::Outcast => false,
+        Affiliation::Member | Affiliation::None => node.config.publish_model() == PublishModel::Open,
+    }
+}
+
+impl Evaluation<'_> {
+    pub(super) fn topic_access(&self, node: &Node) -> Result<Access, StanzaError> {
+        let affiliated = self.all_affiliated(node)?;
+        let exceptions = |may: fn(&Node, Affiliation) -> bool| {
+            let differs = move |(_, affiliation): &&(String, Affiliation)| {
+                may(node, *affiliation) != may(node, Affiliation::None)
+            };
+            affiliated.iter().filter(differs).map(|(account, _)| account.as_str())
+        };
+        let mut by_shard: BTreeMap<ShardId, Vec<&str>> = BTreeMap::new();
+        for account in exceptions(reads) {
+            by_shard.entry(self.config.shard_of(account)).or_default().push(account);
+        }
+        let only = !reads(node, Affiliation::None);
+        let listed = by_shard
+            .into_iter()
+            .map(|(shard, listed)| (shard, Accounts::new(only, listed)));
+        let config = &node.config;
+        let is_plain = config.type_.is_empty()
+            && !config.takes_children()
+            && config.deliver_notifications
+            && config.deliver_payloads;
+        let is_observed = !node.state.followers.is_empty() || !node.row.parents.is_empty();
+        Ok(Access {
+            publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
+            readers: (listed.collect(), Accounts::new(only, [])),
+            volatile_bytes_max: (is_plain && !is_observed)
+                .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
+        })
+    }
+
+    fn all_affiliated(&self, node: &Node) -> Result<Vec<(String, Affiliation)>, StanzaError> {
+        let count = usize::try_from(node.state.affiliations).unwrap_or(usize::MAX);
+        if count == node.row.owners.len() {
+            return Ok(node
+                .row
+                .owners
+                .iter()
+                .map(|owner| (owner.clone(), Affiliation::Owner))
+                .collect());
+        }
+        let prefix = affiliations_prefix(self.address, node.incarnation());
+        let affiliated = self.rows.scan(&prefix, &prefix, count)?.into_iter().map(|(key, row)| {
+            let account = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
+            Some((account.to_owned(), AffiliationRow::decode(row).ok()?.affiliation()))
+        });
+        affiliated
+            .collect::<Option<_>>()
+            .ok_or_else(StanzaError::internal_server_error)
+    }
+}

@@ -1,0 +1,265 @@
+//! A pubsub node as a topic: its items become messages, whichever protocol published them, and one of them may be retained.
+
+use std::sync::Arc;
+
+use super::Topics;
+use super::access::Access;
+use crate::engine::{Io, Shard, Transaction};
+use crate::link::ShardId;
+use crate::mqtt::SECOND;
+use crate::mqtt::index::is_topic;
+use crate::mqtt::link::Message;
+use crate::mqtt::peer::Publication;
+use crate::mqtt::rows::{RetainedRow, retained_key};
+use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
+use crate::pubsub::payload::NewItem;
+use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress};
+use crate::tables::Table;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::StanzaError;
+use heronry_xmpp::xep::payload::{self, Payload, RETAINED_ITEM};
+use heronry_xmpp::xml::{Element, Limits};
+
+/// MQTT's part of an evaluation.
+#[derive(Default)]
+pub(crate) struct AsTopic<'a> {
+    /// `None` if no MQTT client is to get what is published.
+    pub(crate) topics: Option<&'a Topics>,
+    /// The message that the item was made of.
+    pub(super) source: Option<Message>,
+    has_published: bool,
+    /// What subscribers are to get.
+    messages: Vec<Message>,
+}
+
+/// What an evaluation means for MQTT.
+pub(crate) struct Outcome {
+    changes_access: bool,
+    has_published: bool,
+    routed: Option<(Publication, Arc<Access>)>,
+}
+
+impl Evaluation<'_> {
+    /// Whether the node can be a topic and have a retained value.
+    pub(crate) fn can_be_topic(&self) -> bool {
+        self.feature_level >= crate::levels::MQTT && !self.address.is_of_account()
+    }
+
+    /// Whether MQTT can name the node.
+    pub(super) fn has_topic_name(&self) -> bool {
+        self.can_be_topic() && is_topic(self.address.node.as_str())
+    }
+
+    /// Whether the node that these items create is a topic: they are payloads of a gateway.
+    pub(crate) fn makes_topic(&self, items: &[NewItem]) -> bool {
+        let is_payload =
+            |xml: &str| Element::parse(xml, &Limits::trusted()).is_ok_and(|root| root.is("payload", payload::NS));
+        let first = items.first().and_then(|item| item.payload.as_ref());
+        self.can_be_topic() && first.is_some_and(|first| first.xml().contains(payload::NS) && is_payload(first.xml()))
+    }
+
+    /// The defaults of a new topic.
+    pub(crate) fn topic_config(&self, config: Config) -> Config {
+        let mut config = Config { topic: true, ..config };
+        config.set_itemreply(ItemReply::Publisher);
+        if self.config.topics_are_open {
+            config.set_publish_model(PublishModel::Open);
+        } else {
+            config.set_access_model(AccessModel::Whitelist);
+        }
+        config
+    }
+
+    /// Whether *open* includes this address. A topic is open to its own domain and to components.
+    pub(crate) fn is_open_to(&self, node: &Node, jid: &Jid) -> bool {
+        let domain = jid.domain();
+        let is_account = || !jid.local().is_some_and(heronry_xmpp::sasl::is_reserved);
+        !node.config.topic
+            || (self.config.domain_of(self.address.service.domain()) == Some(domain) && is_account())
+            || self.config.component(domain).is_some()
+    }
+
+    /// The shards with MQTT subscribers, perhaps repeated.
+    pub(crate) fn routed_shards(&self) -> Vec<ShardId> {
+        let topics = self
+            .topic
+            .topics
+            .filter(|topics| !topics.routes.is_empty() && self.has_topic_name());
+        topics.map_or_else(Vec::new, |topics| topics.routes.shards(self.address.entity()))
+    }
+
+    /// Items have been published.
+    pub(crate) fn topic_published(&mut self, node: &Node, items: &[(String, ItemRow)]) {
+        if !self.can_be_topic() {
+            return;
+        }
+        self.topic.has_published = true;
+        let is_routed = node.config.deliver_notifications && !self.routed_shards().is_empty();
+        for (id, item) in items {
+            let is_current = node.config.topic && id == RETAINED_ITEM;
+            let source = self.topic.source.take();
+            let is_native = source.is_some();
+            if !(is_native || is_routed || is_current || item.payload.contains(payload::NS)) {
+                continue;
+            }
+            let mut message = source.unwrap_or_else(|| self.message_of(item));
+            message.retain |= is_current;
+            if message.retain {
+                self.retain(node, id, item, &message, is_native);
+            }
+            if !node.config.deliver_payloads {
+                message.payload.clear();
+            }
+            self.topic.messages.extend(is_routed.then_some(message));
+        }
+    }
+
+    fn message_of(&self, item: &ItemRow) -> Message {
+        Message::of_payload(self.address.node.as_str(), Payload::from_xml(&item.payload))
+    }
+
+    /// §3.3.1.3.
+    fn retain(&mut self, node: &Node, id: &str, item: &ItemRow, message: &Message, is_native: bool) {
+        if message.payload.is_empty() {
+            // If the rows cannot be read, the item stays in the history.
+            if self.is_void(item)
+                && let Ok(Some(row)) = self.retained_row()
+            {
+                let _ = self.void_item(node, &row.id, row.item.place);
+            }
+            return self.drop_retained();
+        }
+        let mut row = RetainedRow {
+            item: item.clone(),
+            message: is_native.then(|| message.clone()),
+            id: id.to_owned(),
+        };
+        if is_native {
+            row.item.payload.clear();
+        }
+        self.rows.put(retained_key(self.shard(), self.address.entity()), &row);
+    }
+
+    pub(crate) fn drop_retained(&mut self) {
+        if self.can_be_topic() {
+            self.rows.delete(retained_key(self.shard(), self.address.entity()));
+        }
+    }
+
+    fn retained_row(&self) -> Result<Option<RetainedRow>, StanzaError> {
+        match self.can_be_topic() {
+            true => self.rows.read(&retained_key(self.shard(), self.address.entity())),
+            false => Ok(None),
+        }
+    }
+
+    /// The message of a retained value, unless it or its item has expired.
+    pub(super) fn retained_message(&self, node: &Node, row: &RetainedRow) -> Option<Message> {
+        let mut message = row.message.clone().unwrap_or_else(|| self.message_of(&row.item));
+        message.retain = true;
+        let age = self.now.0.saturating_sub(row.item.at) / SECOND;
+        let has_expired = (1..=age).contains(&node.config.item_expire);
+        (message.age(row.item.at, self.now) && !has_expired).then_some(message)
+    }
+
+    /// An item by its id; under [`RETAINED_ITEM`] the retained value, if there is one.
+    pub(crate) fn item_or_retained(&self, node: &Node, id: &str) -> Result<Option<ItemRow>, StanzaError> {
+        let item = || Ok(self.item(node, id)?.filter(|item| !self.is_void(item)));
+        if id != RETAINED_ITEM {
+            return item();
+        }
+        match self.retained_item(node)? {
+            Some((_, retained)) => Ok(Some(retained)),
+            None if node.config.topic => Ok(None),
+            None => item(),
+        }
+    }
+
+    /// The retained value as an item, with the id under which it was published.
+    pub(crate) fn retained_item(&self, node: &Node) -> Result<Option<(String, ItemRow)>, StanzaError> {
+        let row = self.retained_row()?;
+        let row = row.filter(|row| self.retained_message(node, row).is_some());
+        Ok(row.map(|RetainedRow { item, message, id }| {
+            let payload = message.map_or(item.payload, |message| message.to_xml());
+            (id, ItemRow { payload, ..item })
+        }))
+    }
+
+    /// Deletes the retained value if `id` names it, and says whether it did.
+    ///
+    /// # Errors
+    /// `forbidden` for whoever could not replace it.
+    pub(crate) fn retract_retained(
+        &mut self,
+        node: &Node,
+        id: &str,
+        affiliation: Affiliation,
+    ) -> Result<bool, StanzaError> {
+        let Some(row) = self.retained_row()?.filter(|row| id == RETAINED_ITEM || id == row.id) else {
+            return Ok(false);
+        };
+        if affiliation != Affiliation::Owner && row.item.publisher != self.origin.bare_str() {
+            self.may_publish(node)?;
+        }
+        if id == RETAINED_ITEM {
+            self.void_item(node, &row.id, row.item.place)?;
+        }
+        self.drop_retained();
+        Ok(true)
+    }
+
+    /// The evaluation has succeeded.
+    pub(crate) fn topic_outcome(&mut self) -> Result<Outcome, StanzaError> {
+        let changes_access = self.rows.writes().iter().any(|write| {
+            matches!(
+                Table::of_key(write.key()),
+                Some(Table::PubsubNode | Table::PubsubAffiliation | Table::PubsubSubscription)
+            )
+        });
+        let mut outcome = Outcome {
+            changes_access,
+            has_published: self.topic.has_published,
+            routed: None,
+        };
+        if self.topic.messages.is_empty() {
+            return Ok(outcome);
+        }
+        let cached = self
+            .topic
+            .topics
+            .and_then(|topics| topics.cache.access(self.address.entity()));
+        let access = match cached.filter(|_| !changes_access) {
+            Some(access) => access,
+            None => Arc::new(self.topic_access(&self.node()?)?),
+        };
+        let publication = Publication {
+            topic: self.address.entity().to_owned(),
+            publisher: self.origin.to_string(),
+            messages: std::mem::take(&mut self.topic.messages),
+        };
+        outcome.routed = Some((publication, access));
+        Ok(outcome)
+    }
+}
+
+impl Shard {
+    /// Carries out what a node's evaluation means for MQTT, in its transaction.
+    pub(crate) fn topic_evaluated(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        outcome: Outcome,
+        io: &mut Io<'_>,
+    ) {
+        let cache = &mut self.mqtt.topics.cache;
+        if outcome.changes_access {
+            cache.remove(address.entity());
+        } else if outcome.has_published {
+            cache.take_unstored(address.entity());
+        }
+        if let Some((publication, access)) = outcome.routed {
+            cache.add(address.entity(), &access, self.config.limits.mqtt.topic_cache_bytes);
+            self.route_publication(transaction, &publication, &access, io);
+        }
+    }
+}

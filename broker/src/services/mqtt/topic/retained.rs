@@ -1,0 +1,105 @@
+//! What a new subscription asks of topics: whether it may read one, and the retained values that match its filter.
+
+use prost::Message as _;
+
+use super::access::reads;
+use crate::engine::{Io, Shard, Transaction};
+use crate::link::ShardId;
+use crate::mqtt::index::{is_wild, literal_prefix, seek_after, unqualified};
+use crate::mqtt::link::Message;
+use crate::mqtt::peer::{PeerBody, Read, Reply, transaction_of_topic};
+use crate::mqtt::rows::{RetainedRow, retained_key, topic_of_retained};
+use heronry_mqtt::{Reason, topic};
+
+/// Rows that are read at once, and how often for one page.
+const ROWS: usize = 8;
+const SEEKS: usize = 16;
+
+/// Bytes of a page, one message more or less.
+const PAGE_BYTES: usize = 32 << 10;
+
+impl Shard {
+    /// A topic that does not exist yet may be subscribed to.
+    pub(in crate::services::mqtt) fn answer_may_read(
+        &mut self,
+        from: ShardId,
+        call: u64,
+        read: &Read,
+        io: &mut Io<'_>,
+    ) {
+        let may_read = self.look_at_topic(&read.filter, &read.account, io, |evaluation| {
+            let node = evaluation.node().ok()?;
+            Some(reads(&node, evaluation.asks_as(&node).ok()?))
+        });
+        let reason = match may_read {
+            Some(false) => Reason::NOT_AUTHORIZED,
+            Some(true) | None => Reason::SUCCESS,
+        };
+        let mut transaction = transaction_of_topic(&read.filter);
+        transaction
+            .effects
+            .push(PeerBody::Reply(Reply::of(reason)).to(from, call));
+        self.finish(transaction, io);
+    }
+
+    pub(in crate::services::mqtt) fn answer_retained(
+        &mut self,
+        from: ShardId,
+        call: u64,
+        read: &Read,
+        io: &mut Io<'_>,
+    ) {
+        let mut reply = Reply::default();
+        if self.pubsub.forgets(&read.account) {
+            // Nodes still take it for the account that had its address before: it asks again.
+            reply.next = Some(read.from.clone());
+        } else if is_wild(&read.filter) {
+            reply.next = self.search_retained(read, &mut reply.retained, io);
+        } else if let Some(row) = self.mqtt_row(&retained_key(self.id, &read.filter), io) {
+            reply
+                .retained
+                .extend(self.retained_for(&read.account, &read.filter, &row, io));
+        }
+        // A value may be in a batch of any node.
+        let mut transaction = Transaction::of_shard();
+        transaction.effects.push(PeerBody::Reply(reply).to(from, call));
+        self.finish(transaction, io);
+    }
+
+    /// Fills a page, and says where the next one begins.
+    fn search_retained(&self, read: &Read, page: &mut Vec<Message>, io: &Io<'_>) -> Option<String> {
+        let literal = literal_prefix(&read.filter);
+        let prefix = retained_key(self.id, literal);
+        let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
+        for _ in 0..SEEKS {
+            let rows = self.mqtt_rows(&prefix, &retained_key(self.id, &from), ROWS, io);
+            for (key, value) in &rows {
+                let name = topic_of_retained(key)?;
+                if bytes >= PAGE_BYTES {
+                    return Some(name.to_owned());
+                }
+                if topic::matches(unqualified(&read.filter), unqualified(name))
+                    && let Ok(row) = RetainedRow::decode(value.clone())
+                    && let Some(message) = self.retained_for(&read.account, name, &row, io)
+                {
+                    bytes += message.encoded_len();
+                    page.push(message);
+                }
+            }
+            let (last, _) = rows.get(ROWS - 1)?;
+            from = seek_after(&read.filter, topic_of_retained(last)?);
+            if !from.starts_with(literal) {
+                return None;
+            }
+        }
+        Some(from)
+    }
+
+    fn retained_for(&self, account: &str, topic: &str, row: &RetainedRow, io: &Io<'_>) -> Option<Message> {
+        self.look_at_topic(topic, account, io, |evaluation| {
+            let node = evaluation.node().ok()?;
+            let may_read = evaluation.has_topic_name() && reads(&node, evaluation.asks_as(&node).ok()?);
+            evaluation.retained_message(&node, row).filter(|_| may_read)
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! Dispatches: what one evaluation of a room has the shards of its occupants do, as a list of steps; and what those shards
+//! send back. Both travel as durable effects, so every shard sees a room's steps once and in the room's order.
+
+use bytes::Bytes;
+
+use crate::engine::Config;
+use crate::link::{SessionId, ShardId};
+use heronry_xmpp::jid::Jid;
+
+/// A real JID that a room talks to.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Client {
+    #[prost(string, tag = "1")]
+    pub(super) jid: String,
+    /// Its [`SessionId`]; empty for an address that is no session of an account here, to which stanzas are routed.
+    #[prost(bytes = "vec", tag = "2")]
+    session: Vec<u8>,
+    /// The session's frame that entered the room, or that is being evaluated.
+    #[prost(uint64, tag = "3")]
+    pub(super) frame: u64,
+}
+
+impl Client {
+    pub(super) fn of_session(jid: &Jid, session: SessionId, frame: u64) -> Self {
+        Self {
+            jid: jid.as_str().to_owned(),
+            session: session.to_bytes().to_vec(),
+            frame,
+        }
+    }
+
+    pub(super) fn routed(jid: &str) -> Self {
+        Self {
+            jid: jid.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn session(&self) -> Option<SessionId> {
+        SessionId::from_bytes(&self.session)
+    }
+
+    /// Its bare JID.
+    pub(super) fn user(&self) -> &str {
+        self.jid.split_once('/').map_or(&self.jid, |(bare, _)| bare)
+    }
+
+    /// The shard that delivers to it: that of its account, or of its domain if that is foreign.
+    pub(super) fn shard(&self, config: &Config) -> ShardId {
+        let user = self.user();
+        let domain = user.split_once('@').map_or(user, |(_, domain)| domain);
+        config.shard_of(if config.serves(domain) { user } else { domain })
+    }
+}
+
+/// The steps of one evaluation.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Dispatch {
+    #[prost(string, tag = "1")]
+    pub(super) room: String,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) steps: Vec<Step>,
+}
+
+/// An action with the clients that it is for; for a broadcast, those that it is not for.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Step {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) clients: Vec<Client>,
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6")]
+    pub(super) action: Option<Action>,
+}
+
+/// What a shard of occupants does. Stanzas are encoded and have no `to`.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub(crate) enum Action {
+    /// The clients get the room's broadcasts from here on.
+    #[prost(message, tag = "2")]
+    Listen(Seat),
+    /// The clients get no more broadcasts.
+    #[prost(message, tag = "3")]
+    Unlisten(()),
+    /// The clients get this stanza.
+    #[prost(bytes = "bytes", tag = "4")]
+    Send(Bytes),
+    /// Listeners get a stanza.
+    #[prost(message, tag = "5")]
+    Broadcast(Broadcast),
+    /// The room is destroyed.
+    #[prost(message, tag = "6")]
+    Close(Close),
+}
+
+/// What a listener's shard knows of its occupant.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Seat {
+    #[prost(string, tag = "1")]
+    pub(super) nick: String,
+    #[prost(bool, tag = "2")]
+    pub(super) moderator: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Broadcast {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) stanza: Bytes,
+    #[prost(enumeration = "Audience", tag = "2")]
+    pub(super) audience: i32,
+}
+
+/// The listeners that a broadcast is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(crate) enum Audience {
+    All = 0,
+    Moderators = 1,
+    NonModerators = 2,
+}
+
+impl Audience {
+    pub(super) fn includes(self, seat: &Seat) -> bool {
+        self == Self::All || (self == Self::Moderators) == seat.moderator
+    }
+}
+
+/// Every listener gets a last presence, from its own occupant JID and with its own occupant id.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Close {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) presence: Bytes,
+    /// The key of the room's occupant ids.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) secret: Bytes,
+}
+
+/// A stanza that a shard sends to a room for a client: the unavailable presence of a session that has ended, an account's vCard.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Inbound {
+    #[prost(message, required, tag = "1")]
+    pub(super) sender: Client,
+    /// Encoded, with `from` and `to`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) stanza: Bytes,
+}
+
+impl Step {
+    /// Whether it is for every shard that has listeners.
+    pub(super) fn is_for_listeners(&self) -> bool {
+        matches!(self.action, Some(Action::Broadcast(_) | Action::Close(_)))
+    }
+}
+
+impl Dispatch {
+    /// The part that concerns one shard.
+    pub(super) fn part_for(&self, shard: ShardId, config: &Config) -> Self {
+        let part = |step: &Step| {
+            let clients = step.clients.iter().filter(|client| client.shard(config) == shard);
+            let clients: Vec<Client> = clients.cloned().collect();
+            (step.is_for_listeners() || !clients.is_empty()).then(|| Step {
+                clients,
+                action: step.action.clone(),
+            })
+        };
+        Self {
+            room: self.room.clone(),
+            steps: self.steps.iter().filter_map(part).collect(),
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Delivery of one step of a dispatch: one message to each edge for the sessions that can take it now; queues for the other sessions;
+//! ordinary routing for accounts and other domains.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::account::stored::is_storable;
+use crate::engine::{Effect, Io, Shard, Transaction};
+use crate::feature::Target;
+use crate::link::{EdgeId, Fanout, Origin, Recipient, SessionId, ToEdge};
+use crate::muc::dispatch::{Action, Audience, Close, Step};
+use crate::muc::presence::occupant_id;
+use crate::muc::routing::refusal;
+use crate::tables::Table;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::xep::muc::NS_USER;
+
+/// Listeners in one slice of a step.
+const SLICE: usize = 1024;
+
+/// A client's address, with its session unless stanzas are routed to it.
+type Destination = (Jid, Option<SessionId>);
+
+impl Shard {
+    /// Does a step for the listeners after `after`. Returns the last one that it has done if there may be more.
+    pub(super) fn deliver_step(
+        &mut self,
+        room: &BareJid,
+        stamp: u64,
+        step: &Step,
+        after: Option<Jid>,
+        io: &mut Io<'_>,
+    ) -> Option<Jid> {
+        let clients = step.clients.iter();
+        let mut clients: Vec<Destination> = clients
+            .filter_map(|client| Some((Jid::parse(&client.jid).ok()?, client.session())))
+            .collect();
+        match step.action.as_ref()? {
+            Action::Listen(seat) => step
+                .clients
+                .iter()
+                .for_each(|client| self.listen(room, client, seat, io)),
+            Action::Unlisten(()) => clients.iter().for_each(|(jid, _)| self.unlisten(room, jid, io)),
+            Action::Send(stanza) => {
+                clients.sort_unstable();
+                self.fan_out(stamp, decoded(stanza)?, clients, io);
+            }
+            Action::Broadcast(broadcast) => {
+                let (audience, last) = self.slice_of(room, after, broadcast.audience(), &clients);
+                if !audience.is_empty() {
+                    self.fan_out(stamp, decoded(&broadcast.stanza)?, audience, io);
+                }
+                return last;
+            }
+            Action::Close(close) => return self.close_next(room, stamp, close, io),
+        }
+        None
+    }
+
+    /// Those of the next slice of listeners that a broadcast is for, and the end of the slice if it is full.
+    fn slice_of(
+        &self,
+        room: &BareJid,
+        after: Option<Jid>,
+        audience: Audience,
+        except: &[Destination],
+    ) -> (Vec<Destination>, Option<Jid>) {
+        let mut slice = Vec::new();
+        for (seen, (jid, listener)) in (1..).zip(self.rooms.listeners.after(room, after)) {
+            if audience.includes(&listener.seat) && except.iter().all(|(other, _)| other != jid) {
+                slice.push((jid.clone(), listener.session));
+            }
+            if seen == SLICE {
+                return (slice, Some(jid.clone()));
+            }
+        }
+        (slice, None)
+    }
+
+    /// Gives the next listener of a destroyed room its last presence, and returns it.
+    fn close_next(&mut self, room: &BareJid, stamp: u64, close: &Close, io: &mut Io<'_>) -> Option<Jid> {
+        let (jid, listener) = self.rooms.listeners.after(room, None).next()?;
+        let (jid, session) = (jid.clone(), listener.session);
+        if let (Ok(from), Some(presence)) = (room.with_resource(&listener.seat.nick), decoded(&close.presence)) {
+            let presence = presence
+                .with_appended(&occupant_id(&close.secret, jid.bare_str()))
+                .with_from(from);
+            self.fan_out(stamp, presence, vec![(jid.clone(), session)], io);
+        }
+        self.unlisten(room, &jid, io);
+        Some(jid)
+    }
+
+    /// `clients` are in the order of their addresses.
+    fn fan_out(&mut self, stamp: u64, mut stanza: Stanza, mut clients: Vec<Destination>, io: &mut Io<'_>) {
+        self.rooms.incoming.deliveries += clients.len();
+        stanza.to = None;
+        let stanza = Arc::new(stanza);
+        // A fan-out addresses resources under the stamp after its own.
+        let shared_stamp = stamp - 1;
+        let mut by_edge: BTreeMap<EdgeId, Vec<Recipient>> = BTreeMap::new();
+        clients.retain(|(jid, id)| {
+            let Some(id) = *id else { return true };
+            let Some(place) = self.sessions.find(id).filter(|_| !self.rooms.replay.has_had(id, stamp)) else {
+                return false;
+            };
+            if self.sessions.get(place).is_some_and(|session| session.blocks) && self.blocks_sender(jid, &stanza, io) {
+                return false;
+            }
+            let Some((to, session)) = self.can_share(place, jid).zip(self.sessions.get_mut(place)) else {
+                return true;
+            };
+            let seq = session.outbound.push_shared(&stanza, shared_stamp, None, to);
+            by_edge.entry(session.edge).or_default().push(Recipient {
+                conn: session.conn,
+                seq,
+                to,
+            });
+            false
+        });
+        // First: what the others cause may number more deliveries for these sessions.
+        for (edge, recipients) in by_edge {
+            let fanout = Fanout {
+                stamp: shared_stamp,
+                serial: None,
+                stanza: Arc::clone(&stanza),
+                recipients,
+            };
+            self.ready
+                .push_back(Effect::Edge(edge, ToEdge::Fanout(Box::new(fanout))));
+        }
+        for (jid, id) in clients {
+            let stanza = Arc::new(Stanza::clone(&stanza).with_to(jid.clone()));
+            let mut transaction = Transaction::of(&self.config.entity_of(&jid));
+            if let Some(place) = id.and_then(|id| self.sessions.find(id)) {
+                self.enqueue(&mut transaction, place, Origin::Stored { stamp }, stanza, None, io);
+            } else if id.is_none() && self.note_routed(&mut transaction, stamp, &jid) {
+                self.route_from_room(&mut transaction, &jid, stanza, io);
+            }
+            self.finish(transaction, io);
+        }
+    }
+
+    fn route_from_room(&mut self, transaction: &mut Transaction, to: &Jid, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        if self.config.is_foreign(to) {
+            return self.route_durable(transaction, stanza, io);
+        }
+        let account = to.to_bare();
+        let exists = !self.sessions.of_account(account.as_str()).is_empty() || self.account_exists(&account, io);
+        // XEP-0191 §3.3: an account that blocks looks like none.
+        let is_reachable = exists && !self.blocks_sender(to, &stanza, io);
+        match &stanza.from {
+            Some(from) if stanza.kind.is_request() => {
+                let response = match is_reachable {
+                    true => Some(self.evaluate(from, &account, Target::Other, &stanza, io).0),
+                    false => stanza.error(&StanzaError::service_unavailable()),
+                };
+                response.inspect(|response| self.respond_to_room(transaction, response, io));
+            }
+            Some(from) if is_reachable && !from.is_bare() && self.has_no_session(to) && is_storable(&stanza) => {
+                self.keep_private_message(transaction, &account, &stanza, io);
+            }
+            _ => {
+                let inviter = inviter_of(&stanza);
+                if is_reachable
+                    && inviter
+                        .as_ref()
+                        .is_none_or(|inviter| !self.blocks(&account, inviter, io))
+                {
+                    self.route_durable(transaction, stanza, io);
+                } else if let Some(error) = inviter.and_then(|inviter| unknown_invitee(&stanza, inviter)) {
+                    self.durably(transaction, Arc::new(error), io);
+                }
+            }
+        }
+    }
+
+    /// Gives the account a private message for an occupant whose session has just ended. The room has accepted it, so it is stored even
+    /// beyond the account's quota; no more follow once the room has heard of the exit.
+    fn keep_private_message(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        message: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let message = Arc::new(message.clone().with_to(account));
+        self.route_durable(transaction, Arc::clone(&message), io);
+        let is_kept = transaction
+            .writes
+            .iter()
+            .any(|write| matches!(Table::of_key(write.key()), Some(Table::Queue | Table::Stored)));
+        if !is_kept {
+            let at = self.stamp(io);
+            self.store_again(transaction, account, &message, at, io);
+        }
+    }
+
+    fn has_no_session(&self, client: &Jid) -> bool {
+        client
+            .resource()
+            .is_some_and(|resource| self.sessions.of_resource(client.bare_str(), resource).is_none())
+    }
+
+    fn blocks_sender(&self, recipient: &Jid, stanza: &Stanza, io: &Io<'_>) -> bool {
+        stanza
+            .from
+            .as_ref()
+            .is_some_and(|from| self.blocks(&recipient.to_bare(), from, io))
+    }
+}
+
+fn decoded(stanza: &Bytes) -> Option<Stanza> {
+    Stanza::decode(stanza.clone())
+        .inspect_err(|error| tracing::error!(%error, "a stanza of a room cannot be read"))
+        .ok()
+}
+
+/// The inviter, if the stanza is an invitation.
+fn inviter_of(stanza: &Stanza) -> Option<Jid> {
+    let x = stanza
+        .is_payload("x", NS_USER)
+        .then(|| stanza.payload_element())?
+        .ok()?;
+    Jid::parse(x.child("invite", NS_USER)?.attr("from")?).ok()
+}
+
+/// XEP-0045 §7.8.2: the room's error for an invitation to an account that does not exist.
+fn unknown_invitee(invitation: &Stanza, inviter: Jid) -> Option<Stanza> {
+    let error = StanzaError::item_not_found().with_text(format!("there is no {}", invitation.to.as_ref()?));
+    refusal(
+        &invitation.clone().with_to(invitation.from.clone()?).with_from(inviter),
+        &error,
+    )
+}

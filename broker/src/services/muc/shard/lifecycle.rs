@@ -1,0 +1,79 @@
+//! Lifecycle of rooms' rows: restoring them from a backup, and forgetting an account that has been removed.
+
+use prost::Message;
+
+use super::evaluating::Backlog;
+use crate::engine::{Io, Shard, Transaction};
+use crate::muc::rows::{RoomRow, Tie, directory_key, jid_in, tie_key, ties_prefix};
+use crate::muc::sweep::tie_of;
+use crate::tables::{Table, account_key};
+use heronry_rows::{Key, Rows, RowsError, Value, Write};
+use heronry_xmpp::jid::BareJid;
+
+/// Whether a row of a backup is for [`Shard::restore_room_row`].
+pub(crate) fn is_of_room(key: &[u8]) -> bool {
+    matches!(
+        Table::of_key(key),
+        Some(Table::Room | Table::RoomAffiliation | Table::RoomNick | Table::RoomHats)
+    )
+}
+
+impl Shard {
+    /// Restores a row with its entries in the shard's indexes. `None`: it is damaged.
+    pub(crate) fn restore_room_row(
+        &self,
+        transaction: &mut Transaction,
+        key: &Key,
+        value: &Value,
+        io: &Io<'_>,
+    ) -> Option<()> {
+        let table = Table::of_key(key)?;
+        let mut parts = key.get(3..)?.splitn(2, |byte| *byte == 0);
+        let (room, rest) = (jid_in(parts.next()?)?, parts.next()?);
+        if table == Table::Room {
+            let row = RoomRow::decode(value.clone()).ok()?;
+            if row.is_listed() {
+                transaction.put(directory_key(self.id, &room), &());
+            }
+            if let Some(creator) = &row.creator {
+                transaction.put(tie_key(self.id, creator, Tie::Creator, room.as_str()), &());
+            }
+        } else if self
+            .row_after(transaction, &account_key(Table::Room, room.as_str(), &[]), io)
+            .is_none()
+        {
+            // The backup was made while the rows of a destroyed room were being deleted.
+            return Some(());
+        }
+        if let Some((user, tie)) = tie_of(table, rest) {
+            transaction.put(tie_key(self.id, user, tie, room.as_str()), &());
+        }
+        transaction.writes.push(Write::Put(key.clone(), value.clone()));
+        Some(())
+    }
+
+    /// Has up to `max` rooms of this shard forget an account. Returns how many: fewer than `max` if that was all.
+    pub(crate) fn forget_in_rooms(
+        &mut self,
+        account: &BareJid,
+        max: usize,
+        io: &mut Io<'_>,
+    ) -> Result<usize, RowsError> {
+        let prefix = ties_prefix(self.id, account.as_str());
+        let ties = self.overlay.over(io.rows).scan(&prefix, &prefix, max)?;
+        for (key, _) in &ties {
+            let room = key.get(prefix.len() + 1..).and_then(jid_in);
+            let mut transaction = room.as_ref().map_or_else(Transaction::of_shard, Transaction::of);
+            if let Some(room) = room
+                && let Err(error) = self.in_room(&mut transaction, &room, Backlog::Ignored, io, |room| {
+                    room.forget_user(account.as_str())
+                })
+            {
+                tracing::error!(%error, "a room cannot forget an account that has been removed");
+            }
+            transaction.delete(key.clone());
+            self.finish(transaction, io);
+        }
+        Ok(ties.len())
+    }
+}

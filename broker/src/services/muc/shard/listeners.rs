@@ -1,0 +1,175 @@
+//! Listeners: the clients of this shard that are in rooms of any shard, and how a session that ends exits its rooms.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
+
+use prost::Message;
+
+use super::RoomTask;
+use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
+use crate::link::SessionId;
+use crate::muc::dispatch::{Client, Seat};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{PresenceType, Stanza};
+
+#[derive(Debug, Default)]
+pub(super) struct Listeners {
+    by_room: HashMap<BareJid, BTreeMap<Jid, Listener>>,
+    /// Sessions that have sent presence to a room, until they end.
+    by_session: HashMap<SessionId, Visits>,
+}
+
+#[derive(Debug)]
+pub(super) struct Listener {
+    /// `None`: a client of another domain.
+    pub(super) session: Option<SessionId>,
+    pub(super) seat: Seat,
+}
+
+#[derive(Debug, Default)]
+struct Visits {
+    rooms: Vec<BareJid>,
+    /// The last frame in which the session became unavailable: it is in no room that an earlier frame has entered.
+    unavailable_at: u64,
+}
+
+/// [`Table::RoomListener`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ListenerRow {
+    #[prost(string, tag = "1")]
+    pub(super) room: String,
+    #[prost(message, required, tag = "2")]
+    pub(super) client: Client,
+    #[prost(message, required, tag = "3")]
+    pub(super) seat: Seat,
+}
+
+impl Listeners {
+    /// A session sends presence to a room. Returns whether it is in that room already, or in fewer than `max`.
+    pub(super) fn expect(&mut self, session: SessionId, room: &str, max: usize) -> bool {
+        let rooms = &self.by_session.entry(session).or_default().rooms;
+        rooms.len() < max || rooms.iter().any(|known| known.as_str() == room)
+    }
+
+    /// The listeners of a room, in the order of their addresses.
+    pub(super) fn after(&self, room: &BareJid, after: Option<Jid>) -> impl Iterator<Item = (&Jid, &Listener)> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.by_room
+            .get(room)
+            .map(|listeners| listeners.range(range))
+            .into_iter()
+            .flatten()
+    }
+
+    fn remove(&mut self, room: &BareJid, jid: &Jid) {
+        let Some(listeners) = self.by_room.get_mut(room) else {
+            return;
+        };
+        let session = listeners.remove(jid).and_then(|listener| listener.session);
+        if listeners.is_empty() {
+            self.by_room.remove(room);
+        }
+        if let Some(visits) = session.and_then(|session| self.by_session.get_mut(&session)) {
+            visits.rooms.retain(|known| known != room);
+        }
+    }
+}
+
+impl Shard {
+    pub(super) fn listen(&mut self, room: &BareJid, client: &Client, seat: &Seat, io: &mut Io<'_>) {
+        let row = ListenerRow {
+            room: room.as_str().to_owned(),
+            client: client.clone(),
+            seat: seat.clone(),
+        };
+        let write = Write::Put(self.listener_key(room, &client.jid), row.encode_to_vec().into());
+        self.rooms.incoming.checkpoint.push_back((io.elapsed, write));
+        self.add_listener(room, client, row.seat, io);
+    }
+
+    pub(super) fn unlisten(&mut self, room: &BareJid, jid: &Jid, io: &Io<'_>) {
+        let write = Write::Delete(self.listener_key(room, jid.as_str()));
+        self.rooms.incoming.checkpoint.push_back((io.elapsed, write));
+        self.rooms.listeners.remove(room, jid);
+    }
+
+    /// Adds a listener in memory. If its session has ended or become unavailable meanwhile, it exits the room.
+    pub(super) fn add_listener(&mut self, room: &BareJid, client: &Client, seat: Seat, io: &mut Io<'_>) {
+        let Ok(jid) = Jid::parse(&client.jid) else { return };
+        let (listeners, session) = (&mut self.rooms.listeners, client.session());
+        listeners.remove(room, &jid);
+        listeners
+            .by_room
+            .entry(room.clone())
+            .or_default()
+            .insert(jid.clone(), Listener { session, seat });
+        let Some(session) = session else { return };
+        let visits = self
+            .sessions
+            .find(session)
+            .map(|_| listeners.by_session.entry(session).or_default());
+        if let Some(visits) = visits.filter(|visits| visits.unavailable_at < client.frame) {
+            visits.rooms.reserve_exact(1);
+            return visits.rooms.push(room.clone());
+        }
+        self.exit_room(room, client.clone(), io);
+    }
+
+    /// RFC 6121 §4.6.3: a session exits its rooms when it becomes unavailable in a frame, or when it ends (`None`).
+    pub(crate) fn exit_rooms(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        frame: Option<u64>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let by_session = &mut self.rooms.listeners.by_session;
+        let Some(visits) = by_session.remove(&session.id) else {
+            return;
+        };
+        if let Some(unavailable_at) = frame {
+            by_session.insert(
+                session.id,
+                Visits {
+                    rooms: visits.rooms.clone(),
+                    unavailable_at,
+                },
+            );
+        }
+        let client = Client::of_session(&Jid::from(&session.full), session.id, frame.unwrap_or(u64::MAX));
+        for room in visits.rooms {
+            match frame {
+                Some(_) => self.send_exit(transaction, &room, client.clone(), io),
+                // One batch may end many sessions, and has no space for all their rooms. A new leader finds listeners without a session.
+                None => transaction
+                    .effects
+                    .push(Effect::Room(RoomTask::Exit(room, Box::new(client.clone())))),
+            }
+        }
+    }
+
+    pub(super) fn exit_room(&mut self, room: &BareJid, client: Client, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        self.send_exit(&mut transaction, room, client, io);
+        self.finish(transaction, io);
+    }
+
+    fn send_exit(&mut self, transaction: &mut Transaction, room: &BareJid, client: Client, io: &mut Io<'_>) {
+        let mut exit = Stanza::presence(PresenceType::Unavailable, []).with_to(room);
+        exit.from = Jid::parse(&client.jid).ok();
+        self.send_to_room(transaction, client, &exit, io);
+    }
+
+    fn listener_key(&self, room: &BareJid, jid: &str) -> Key {
+        shard_key(
+            Table::RoomListener,
+            self.id.0,
+            [room.as_str(), jid].join("\0").as_bytes(),
+        )
+    }
+}

@@ -1,0 +1,200 @@
+//! Replay: a new leader reads the listeners of the last checkpoint, and delivers the [incoming](super::incoming) log again.
+//!
+//! Deliveries to a session are in the order of their stamps, so the last stamp that a session has had says where it continues.
+//! Stanzas that are routed leave no such trace: the last one is noted in the batch that routes it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use prost::Message;
+
+use super::evaluating::sweep_key;
+use super::listeners::ListenerRow;
+use super::outgoing::OutgoingRow;
+use crate::engine::session::{WAITING, queue_key};
+use crate::engine::{Io, Shard, Transaction};
+use crate::link::{Origin, SessionId};
+use crate::muc::Result;
+use crate::muc::dispatch::{Client, Dispatch};
+use crate::muc::rows::jid_in;
+use crate::rows::EvaluationRows;
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows};
+use heronry_xmpp::jid::{BareJid, Jid};
+
+/// Rows that are read at once.
+const ROWS: usize = 256;
+
+/// What a former leader has delivered. Empty once the log that it left has been replayed.
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    /// The stamp of its last dispatch.
+    last: u64,
+    /// The stamp of the last step that each session has had.
+    sessions: HashMap<SessionId, u64>,
+    /// The last step and address that it has routed.
+    routed: Option<(u64, Jid)>,
+}
+
+/// [`Replay::routed`] in [`Table::RoomProgress`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct RoutedRow {
+    #[prost(uint64, tag = "1")]
+    stamp: u64,
+    #[prost(string, tag = "2")]
+    jid: String,
+}
+
+impl Replay {
+    pub(super) fn has_had(&self, session: SessionId, stamp: u64) -> bool {
+        self.sessions.get(&session).is_some_and(|last| stamp <= *last)
+    }
+
+    /// The dispatch of this stamp has been delivered. Returns whether it was a former leader's.
+    pub(super) fn passed(&mut self, stamp: u64) -> bool {
+        let was_inherited = stamp <= self.last;
+        if stamp == self.last {
+            *self = Self::default();
+        }
+        was_inherited
+    }
+}
+
+/// The rows that a term begins with.
+#[derive(Default)]
+struct Inherited {
+    listeners: Vec<ListenerRow>,
+    /// The stamp of each incoming dispatch, with that of its last step.
+    stamps: BTreeMap<u64, u64>,
+    /// The sessions that those may be for.
+    sessions: BTreeSet<SessionId>,
+}
+
+impl Inherited {
+    /// The stamp of the step that a delivery stems from, if it is one of the log.
+    fn step_of(&self, origin: Origin) -> Option<u64> {
+        let Origin::Stored { stamp } = origin else { return None };
+        let (_, last) = self.stamps.range(..stamp).next_back()?;
+        (stamp <= *last).then_some(stamp)
+    }
+}
+
+impl Shard {
+    /// A term begins.
+    pub(crate) fn resume_rooms(&mut self, io: &mut Io<'_>) {
+        // The reason is logged.
+        let Ok(inherited) = self.read_rooms(io.rows) else {
+            return;
+        };
+        if let Some((&last, &last_step)) = inherited.stamps.last_key_value() {
+            self.clock = self.clock.max(last_step);
+            self.rooms.replay.last = last;
+            self.rooms.incoming.waiting = inherited.stamps.keys().map(|stamp| (*stamp, None)).collect();
+            for session in &inherited.sessions {
+                self.rewind_session(*session, &inherited, io);
+            }
+        }
+        for row in inherited.listeners {
+            if let Ok(room) = BareJid::parse(&row.room) {
+                self.add_listener(&room, &row.client, row.seat, io);
+            }
+        }
+        for room in self.rooms.sweeping.clone() {
+            self.sweep_room(&room, io);
+        }
+        self.continue_delivery(self.rooms.replay.last, io);
+    }
+
+    fn read_rooms(&mut self, rows: &dyn Rows) -> Result<Inherited> {
+        let (rows, mut inherited) = (EvaluationRows::new(rows), Inherited::default());
+        let table = |table| shard_key(table, self.id.0, &[]);
+        for_each(&rows, &table(Table::RoomListener), |_, row: ListenerRow| {
+            inherited.sessions.extend(row.client.session());
+            inherited.listeners.push(row);
+        })?;
+        for_each(&rows, &table(Table::RoomIncoming), |key, dispatch: Dispatch| {
+            let stamp = key.last_chunk().map_or(0, |stamp| u64::from_be_bytes(*stamp));
+            inherited.stamps.insert(stamp, stamp + dispatch.steps.len() as u64);
+            let clients = dispatch.steps.iter().flat_map(|step| &step.clients);
+            inherited.sessions.extend(clients.filter_map(Client::session));
+        })?;
+        for_each(&rows, &table(Table::RoomOutgoing), |_, row: OutgoingRow| {
+            self.rooms.outgoing.push_back(row.kept);
+        })?;
+        for_each(&rows, &sweep_key(self.id, ""), |room, ()| {
+            self.rooms.sweeping.extend(jid_in(room));
+        })?;
+        let routed = rows
+            .read::<RoutedRow>(&self.routed_key())?
+            .filter(|_| !inherited.stamps.is_empty());
+        self.rooms.replay.routed = routed.and_then(|row| Some((row.stamp, Jid::parse(&row.jid).ok()?)));
+        Ok(inherited)
+    }
+
+    /// Finds where a session continues. Steps after that which wait in the queue of an attached session are taken out and replayed, too:
+    /// earlier ones may have been lost on their way to the edge.
+    fn rewind_session(&mut self, id: SessionId, inherited: &Inherited, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.find(id).and_then(|place| self.sessions.get(place)) else {
+            return;
+        };
+        let mut transaction = Transaction::of(&session.full.bare());
+        let queue = session
+            .drain
+            .iter()
+            .flat_map(|_| self.queue_of(&transaction, session, io));
+        let first_waiting = queue_key(&session.full, id, WAITING);
+        let (waiting, settled): (Vec<_>, Vec<_>) =
+            queue.partition(|(key, _)| session.is_attached() && *key >= first_waiting);
+        let given = session.given.iter().flat_map(|given| given.seen());
+        let had = given
+            .chain(session.outbound.origins())
+            .chain(settled.iter().map(|(_, row)| row.origin()));
+        let last = had.filter_map(|origin| inherited.step_of(origin)).max();
+        for (key, row) in waiting {
+            if inherited.step_of(row.origin()) > last {
+                transaction.delete(key);
+            }
+        }
+        self.rooms.replay.sessions.extend(last.map(|last| (id, last)));
+        self.finish(transaction, io);
+    }
+
+    /// Notes that this transaction routes a step to an address. Returns `false` if a former leader has done that.
+    pub(super) fn note_routed(&self, transaction: &mut Transaction, stamp: u64, jid: &Jid) -> bool {
+        let is_new = self
+            .rooms
+            .replay
+            .routed
+            .as_ref()
+            .is_none_or(|(last, to)| (stamp, jid) > (*last, to));
+        if is_new {
+            transaction.put(
+                self.routed_key(),
+                &RoutedRow {
+                    stamp,
+                    jid: jid.as_str().to_owned(),
+                },
+            );
+        }
+        is_new
+    }
+
+    fn routed_key(&self) -> Key {
+        shard_key(Table::RoomProgress, self.id.0, b"routed")
+    }
+}
+
+/// Visits all rows under a prefix, each with the rest of its key.
+fn for_each<T: Message + Default>(rows: &EvaluationRows<'_>, prefix: &Key, mut visit: impl FnMut(&[u8], T)) -> Result {
+    let mut after = Key::new();
+    loop {
+        let page = rows.page(prefix, &after, ROWS)?;
+        let is_last = page.len() < ROWS;
+        for (rest, row) in page {
+            visit(&rest, row);
+            after = rest;
+        }
+        if is_last {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,401 @@
+//! Node evaluation. One evaluation by a pubsub node: all it may see and cause, and the use cases by what is asked.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use super::address::{NodeAddress, NodeId};
+use super::config::Config as NodeConfig;
+use super::effect::{Notify, PubsubEffect};
+use super::errors;
+use super::limits::Limits;
+use super::payload::Action;
+use super::pressure::Pressure;
+use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key, state_key};
+use crate::account::roster::row::ContactRow;
+use crate::engine::{Config, RefusalReason};
+use crate::link::ShardId;
+use crate::mqtt::topic::AsTopic;
+use crate::pubsub::collection_nodes::notice::Way;
+use crate::pubsub::collection_nodes::relation::{Relatives, Role};
+use crate::pubsub::order_by::{InOrder, OrderReading};
+use crate::rows::EvaluationRows;
+use heronry_rows::{Rows, Timestamp};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::xml::Element;
+
+/// The world of one evaluation. Its own writes show.
+pub(crate) struct Evaluation<'a> {
+    /// Who asks; authenticated.
+    pub(crate) origin: &'a Jid,
+    /// The node that evaluates: its rows are the ones to read and write.
+    pub(crate) address: &'a NodeAddress,
+    /// The shard's time, which no other evaluation of the shard has.
+    pub(crate) now: Timestamp,
+    pub(crate) config: &'a Config,
+    /// What owners' accounts have said about who asks.
+    pub(crate) relations: &'a HashMap<BareJid, RosterRelation>,
+    pub(crate) rows: EvaluationRows<'a>,
+    pub(crate) effects: Vec<NodeEffect>,
+    /// What who asks gets before the answer.
+    pub(crate) replies: Vec<Stanza>,
+    /// The addresses that its notifications carry when they repeat those of a remote node (XEP-0253 §3).
+    pub(super) provenance: Option<Element>,
+    /// Messages made so far: their ids differ.
+    messages: u64,
+    /// How the shards of subscribers keep up.
+    pub(crate) pressure: &'a dyn Fn(ShardId) -> Pressure,
+    /// Why it refuses to notify, when they do not: a name for metrics.
+    pub(crate) strained: Option<RefusalReason>,
+    /// The cluster's feature level.
+    pub(crate) feature_level: u32,
+    /// Which root collection the service has, if anybody is subscribed to it.
+    pub(crate) rooted: Option<u64>,
+    /// Devices that show themselves to the account whose node it is without having a subscription (§9.1.3).
+    pub(crate) directed_presence: Option<&'a BTreeSet<Jid>>,
+    /// What other nodes have said about becoming this one's child or collection.
+    pub(crate) relatives: Relatives,
+    /// The order of the items, once that has been read.
+    pub(crate) order: Option<Arc<[InOrder]>>,
+    /// The node is left with more items than it may have: the answer waits until they are gone.
+    pub(crate) has_surplus: bool,
+    /// The node lets in others than before, and not all who are subscribed have been looked at: nobody may be notified until then.
+    pub(crate) is_closing: bool,
+    /// The earliest deadline that it has written; `u64::MAX`: none.
+    pub(crate) deadline: u64,
+    /// Through how many running totals of aggregators a publish has come here, this one included.
+    pub(crate) totals: u32,
+    /// What it means for MQTT.
+    pub(crate) topic: AsTopic<'a>,
+    /// The checks that a publish is spared.
+    pub(crate) waiver: Waiver,
+}
+
+/// The checks that a publish is spared because its publisher cannot be sent a refusal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Waiver {
+    #[default]
+    None,
+    /// A will does not fail for lack of room in the shard or the node.
+    Room,
+    /// A message that is acknowledged has passed every check before, and is published whatever has changed since.
+    All,
+}
+
+impl Waiver {
+    /// By how much a count of nodes or items may pass its limit. The windows of publishers bound what is acknowledged.
+    pub(super) fn excess_max(self) -> u64 {
+        match self {
+            Self::None => 0,
+            Self::Room => 100_000,
+            Self::All => u64::MAX,
+        }
+    }
+}
+
+/// What somebody is to an account, as the account's roster says (§4.5).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RosterRelation {
+    /// Whether it is subscribed to the account's presence.
+    pub subscribed: bool,
+    /// The roster groups it is in.
+    pub groups: Vec<String>,
+}
+
+impl RosterRelation {
+    /// Whether somebody who is `next` may be let in less than before.
+    pub(crate) fn loses(&self, next: &Self) -> bool {
+        let left = |group| !next.groups.contains(group);
+        self.subscribed && (!next.subscribed || self.groups.iter().any(left))
+    }
+
+    /// What a contact is, as its row says.
+    pub(crate) fn of(contact: ContactRow) -> Self {
+        Self {
+            subscribed: contact.state().discloses(),
+            groups: contact.groups,
+        }
+    }
+}
+
+/// What an evaluation causes besides its rows and its answer, in the order in which it was said.
+#[derive(Clone, Debug)]
+pub(crate) enum NodeEffect {
+    /// A message is routed to its `to` exactly once, whatever dies.
+    Send(Stanza),
+    /// Everybody who is subscribed is notified: in these shards.
+    Notify(Notify, Vec<ShardId>),
+    /// These are notified as far as they are interested: all devices of an account, or one; `true`: some of them may be subscribed, too.
+    NotifyContacts(Notify, Vec<Jid>, bool),
+    /// A subscriber's shard does its part.
+    Durable(ShardId, PubsubEffect),
+}
+
+/// Why a request is not simply carried out.
+#[derive(Clone, Debug)]
+pub(crate) enum Refusal {
+    /// It is not carried out at all.
+    Error(StanzaError),
+    /// It is carried out in part; these elements say what was not (§8.8.2.4, §8.9.2.4).
+    Partly(StanzaError, Box<Element>),
+    /// This account has to say first what it thinks of who asks.
+    Ask(BareJid),
+    /// This node has to say first whether it wants to be a relative.
+    AskNode(NodeId, Role),
+    /// The order of the node's items has to be read first, which are many.
+    ReadOrder(OrderReading),
+}
+
+impl From<StanzaError> for Refusal {
+    fn from(error: StanzaError) -> Self {
+        Self::Error(error)
+    }
+}
+
+/// What is answered: the content of a result, if there is any.
+pub(crate) type Answer = Result<Option<Element>, Refusal>;
+
+/// A node that exists.
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) row: NodeRow,
+    pub(crate) config: NodeConfig,
+    pub(crate) state: StateRow,
+}
+
+impl Node {
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.row.incarnation
+    }
+}
+
+impl<'a> Evaluation<'a> {
+    /// An evaluation upon these rows.
+    pub(crate) fn new(
+        origin: &'a Jid,
+        address: &'a NodeAddress,
+        now: Timestamp,
+        config: &'a Config,
+        relations: &'a HashMap<BareJid, RosterRelation>,
+        rows: &'a dyn Rows,
+    ) -> Self {
+        Self {
+            origin,
+            address,
+            now,
+            config,
+            relations,
+            rows: EvaluationRows::new(rows),
+            effects: Vec::new(),
+            replies: Vec::new(),
+            provenance: None,
+            messages: 0,
+            pressure: &|_| Pressure::default(),
+            strained: None,
+            feature_level: config.feature_level,
+            rooted: None,
+            directed_presence: None,
+            relatives: Relatives::default(),
+            order: None,
+            has_surplus: false,
+            is_closing: false,
+            deadline: u64::MAX,
+            totals: 0,
+            topic: AsTopic::default(),
+            waiver: Waiver::None,
+        }
+    }
+
+    /// Carries out a request.
+    ///
+    /// # Errors
+    /// Why it is not, or not wholly.
+    pub(crate) fn request(&mut self, action: Action) -> Answer {
+        if self.origin.bare_str() != self.address.service.as_str()
+            && heronry_xmpp::sasl::is_anonymous(&self.origin.to_bare())
+        {
+            // §6.1.3.6, and whatever else leaves something behind: the address is somebody else's tomorrow.
+            let leaves = matches!(action, Action::Create { .. } | Action::Subscribe { .. });
+            if leaves {
+                return Err(StanzaError::forbidden()
+                    .with_type(heronry_xmpp::stanza::ErrorType::Cancel)
+                    .into());
+            }
+        }
+        let about_the_node = matches!(
+            action,
+            Action::Info | Action::DefaultOptions | Action::OwnSubscriptions | Action::OwnAffiliation
+        );
+        if about_the_node && self.address.is_of_account() && !self.shows(&self.node()?)? {
+            // XEP-0163 §6.2: nor that it exists.
+            return Err(StanzaError::item_not_found().into());
+        }
+        match action {
+            Action::Create { named, configuration } => self.create(named, configuration.as_ref()),
+            Action::Subscribe { jid, options } => self.subscribe(&jid, options.as_ref()),
+            Action::Unsubscribe { jid, subid } => self.unsubscribe(&jid, subid.as_deref()),
+            Action::Options { jid, subid } => self.options(&jid, subid.as_deref()),
+            Action::SetOptions { jid, subid, form } => self.set_options(&jid, subid.as_deref(), &form),
+            Action::DefaultOptions => self.default_options(),
+            Action::Items(query) => self.items(&query),
+            Action::Publish { items, preconditions } => self.publish(&items, preconditions.as_ref()),
+            Action::Retract { ids, notify } => self.retract(&ids, notify),
+            Action::OwnSubscriptions => self.own_subscriptions(),
+            Action::OwnAffiliation => self.own_affiliation(),
+            Action::Configuration => self.configuration(),
+            Action::Configure { form } => self.configure(form.as_ref()),
+            Action::Delete { redirect } => self.delete_node(redirect),
+            Action::Purge => self.purge(),
+            Action::Subscriptions { page } => self.subscriptions(page),
+            Action::ModifySubscriptions(changes) => self.modify_subscriptions(changes),
+            Action::Associate(children) => self.associate(&children),
+            Action::Affiliations { page } => self.affiliations(page),
+            Action::ModifyAffiliations(changes) => self.modify_affiliations(changes),
+            Action::Archive(query) => self.archive(&query),
+            Action::Info => self.info(),
+            Action::DiscoItems { page } => self.disco_items(page),
+        }
+    }
+
+    pub(crate) fn limits(&self) -> &'a Limits {
+        &self.config.limits.pubsub
+    }
+
+    /// The shard that evaluates.
+    pub(crate) fn shard(&self) -> ShardId {
+        self.config.map.shard_of(self.address.slot())
+    }
+
+    /// The node.
+    ///
+    /// # Errors
+    /// `item-not-found`, or `gone` when it has moved (§6.1.3.11).
+    pub(crate) fn node(&self) -> Result<Node, StanzaError> {
+        if let Some(node) = self.node_if_any()? {
+            return Ok(node);
+        }
+        self.root_if_asked().ok_or_else(StanzaError::item_not_found)
+    }
+
+    /// The node, if there is one.
+    ///
+    /// # Errors
+    /// `gone` when it has moved (§6.1.3.11).
+    pub(crate) fn node_if_any(&self) -> Result<Option<Node>, StanzaError> {
+        let Some(row) = self.rows.read::<NodeRow>(&node_key(self.address))? else {
+            return Ok(None);
+        };
+        if let Some(moved) = &row.moved {
+            return Err(errors::moved(moved));
+        }
+        Ok(Some(Node {
+            config: row.config_within(self.limits()),
+            state: self.rows.read(&state_key(self.address))?.unwrap_or_default(),
+            row,
+        }))
+    }
+
+    /// The node, for an owner who asks.
+    ///
+    /// # Errors
+    /// As [`Self::node`], and `forbidden`.
+    pub(crate) fn owned_node(&self) -> Result<Node, StanzaError> {
+        let node = self.node()?;
+        match self.asks_as(&node)? {
+            Affiliation::Owner => Ok(node),
+            _ => Err(StanzaError::forbidden()),
+        }
+    }
+
+    pub(crate) fn affiliation(&self, node: &Node, entity: &BareJid) -> Result<Affiliation, StanzaError> {
+        let row: Option<AffiliationRow> = self
+            .rows
+            .read(&affiliation_key(self.address, node.incarnation(), entity))?;
+        Ok(row.map_or(Affiliation::None, |row| row.affiliation()))
+    }
+
+    /// Keeps what has changed of the node's state.
+    pub(crate) fn keep_state(&mut self, node: &Node) {
+        self.rows.put(state_key(self.address), &node.state);
+    }
+
+    /// Keeps what has changed of the node itself.
+    pub(crate) fn keep_node(&mut self, node: &Node) {
+        let row = node.row.with_config(&node.config, self.limits(), self.feature_level);
+        self.rows.put(node_key(self.address), &row);
+    }
+
+    /// A number that no other message of this evaluation has, nor of another.
+    pub(crate) fn message_number(&mut self) -> u64 {
+        self.messages += 1;
+        // A thousand messages fit between two stamps of a shard, and so does the year 2500 into 64 bits.
+        self.now.0.saturating_mul(1000).saturating_add(self.messages)
+    }
+
+    /// Sends a message to one address.
+    pub(crate) fn send(&mut self, message: Stanza) {
+        self.effects.push(NodeEffect::Send(message));
+    }
+
+    /// Notifies everybody who is subscribed, to the node and to the collections it is in, and of an account's node the contacts who are
+    /// interested.
+    pub(crate) fn notify(&mut self, node: &Node, message: Stanza, ends: bool) {
+        self.tell_collections(node, &message, &Way::default());
+        self.notify_by(node, message, ends, Way::default());
+    }
+
+    /// The node is gone: subscriptions end, and nobody hears of it.
+    pub(crate) fn end_silently(&mut self, node: &Node, message: Stanza) {
+        if !node.state.followers.is_empty() {
+            let notify = Notify {
+                silent: true,
+                ..self.notification(node, message, true, Way::default())
+            };
+            self.notify_followers(node, notify);
+        }
+    }
+
+    /// Notifies everybody who is subscribed to the node, and wants what comes this way.
+    pub(crate) fn notify_by(&mut self, node: &Node, message: Stanza, ends: bool, way: Way) {
+        let has_followers = !node.state.followers.is_empty();
+        if !has_followers && !self.address.is_of_account() {
+            return;
+        }
+        let notify = self.notification(node, message, ends, way);
+        if self.address.is_of_account() {
+            match self.contacts_to_notify(node) {
+                Ok(contacts) => self.notify_contacts(node, notify.clone(), contacts),
+                Err(error) => tracing::error!(?error, "contacts are not notified"),
+            }
+        }
+        if has_followers {
+            self.notify_followers(node, notify);
+        }
+    }
+
+    /// Notifies these as far as they are interested.
+    pub(crate) fn notify_contacts(&mut self, node: &Node, notify: Notify, contacts: Vec<Jid>) {
+        let has_followers = !node.state.followers.is_empty();
+        self.effects
+            .push(NodeEffect::NotifyContacts(notify, contacts, has_followers));
+    }
+
+    pub(crate) fn notification(&self, node: &Node, message: Stanza, ends: bool, way: Way) -> Notify {
+        Notify {
+            address: self.address.clone(),
+            incarnation: node.incarnation(),
+            number: node.state.sequence,
+            only_available: node.config.presence_based_delivery,
+            ends,
+            silent: false,
+            terms: node.config.terms(self.now),
+            way,
+            stanza: Arc::new(message),
+        }
+    }
+
+    fn notify_followers(&mut self, node: &Node, notify: Notify) {
+        let shards = node.state.followers.iter().map(|at| ShardId(at.shard as u16));
+        self.effects.push(NodeEffect::Notify(notify, shards.collect()));
+    }
+}

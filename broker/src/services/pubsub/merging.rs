@@ -1,0 +1,155 @@
+//! Merging: the answers of all shards to one question become one page.
+//!
+//! Node ids are spread evenly, so each shard is asked for its share of the page and a little more. A shard that turns out to have more nodes where
+//! the page is than it was asked for is asked again, for as many as there can be.
+
+use super::address::{NodeAddress, NodeId};
+use super::gather::{Entries, Question};
+use crate::engine::Config;
+use crate::link::ShardId;
+use crate::pubsub::types::Types;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::xep::rsm::{self, Page, Position};
+use heronry_xmpp::xml::Element;
+
+/// What shards have answered.
+#[derive(Debug)]
+pub(crate) struct Merging {
+    question: Question,
+    /// Nodes of the page at most.
+    max: usize,
+    /// Nodes that each shard is asked for; it says one more when there are more.
+    share: usize,
+    /// Whether shards have been asked again.
+    again: bool,
+    count: usize,
+    found: Entries,
+    /// Of each shard that has more, the last node it has told of.
+    ends: Vec<String>,
+}
+
+impl Merging {
+    /// So many shards are asked.
+    pub(crate) fn new(question: Question, shards: usize, config: &Config) -> Self {
+        let max = question.page_max(config);
+        let even = max.div_ceil(shards.max(1));
+        // Four times the deviation: hardly ever is a shard asked again.
+        let share = if shards > 1 && question != Question::Pending {
+            max.min(even + 4 * even.isqrt() + 2)
+        } else {
+            max
+        };
+        Self {
+            question,
+            max,
+            share,
+            again: false,
+            count: 0,
+            found: Entries::new(),
+            ends: Vec::new(),
+        }
+    }
+
+    /// What each shard is asked.
+    ///
+    /// # Errors
+    /// `bad-request` when the request cannot be read.
+    pub(crate) fn share_of(&self, request: &Stanza) -> Result<Stanza, StanzaError> {
+        if self.share == self.max {
+            return Ok(request.clone());
+        }
+        let position = self.question.page().map(|page| page.position.clone());
+        let page = Page {
+            max: Some(self.share),
+            position: position.unwrap_or_default(),
+        };
+        asking_for(request, &page)
+    }
+
+    /// A shard has answered.
+    pub(crate) fn add(&mut self, part: Element) {
+        let set = part.child("set", rsm::NS);
+        let count = set.and_then(|set| set.child("count", rsm::NS));
+        let count = count.and_then(|count| count.text().parse::<usize>().ok());
+        let entries = self.question.entries_of(part);
+        let end = match self.question.is_backwards() {
+            true => entries.first_key_value(),
+            false => entries.last_key_value(),
+        };
+        if !self.again {
+            self.count += count.unwrap_or(0);
+            if entries.len() > self.share {
+                self.ends.extend(end.map(|(node, _)| node.clone()));
+            }
+        }
+        self.found.extend(entries);
+    }
+
+    /// All have answered: which shards are to be asked again, and what.
+    ///
+    /// # Errors
+    /// As [`Self::share_of`].
+    pub(crate) fn missing(
+        &mut self,
+        request: &Stanza,
+        service: &BareJid,
+        config: &Config,
+    ) -> Result<Vec<(ShardId, Stanza)>, StanzaError> {
+        let (is_backwards, again) = (self.question.is_backwards(), std::mem::replace(&mut self.again, true));
+        if again || self.share == self.max {
+            return Ok(Vec::new());
+        }
+        // One more than the page has: whether there is more is part of the answer.
+        let edge = match is_backwards {
+            true => self.found.keys().nth_back(self.max),
+            false => self.found.keys().nth(self.max),
+        };
+        let lacks = |end: &String| match edge {
+            Some(edge) if is_backwards => end > edge,
+            Some(edge) => end < edge,
+            None => true,
+        };
+        let mut missing = Vec::new();
+        for end in self.ends.iter().filter(|end| lacks(end)) {
+            // Before the root collection, which has no id, there is nothing.
+            let Some(node) = NodeId::new(end) else { continue };
+            let shard = config.map.shard_of(NodeAddress::new(service.clone(), node).slot());
+            let position = match is_backwards {
+                true => Position::Before(end.clone()),
+                false => Position::After(end.clone()),
+            };
+            let page = Page {
+                max: Some(self.max),
+                position,
+            };
+            missing.push((shard, asking_for(request, &page)?));
+        }
+        Ok(missing)
+    }
+
+    /// The page.
+    pub(crate) fn answer(mut self) -> Element {
+        let cut = self.found.len() > self.max;
+        while self.found.len() > self.max {
+            match self.question.is_backwards() {
+                true => self.found.pop_first(),
+                false => self.found.pop_last(),
+            };
+        }
+        let count = matches!(self.question, Question::Nodes(Types::All, _)).then_some(self.count);
+        let paged = cut || self.question.page().is_some();
+        self.question.answer(self.found, count, paged)
+    }
+}
+
+/// The request with another page.
+fn asking_for(request: &Stanza, page: &Page) -> Result<Stanza, StanzaError> {
+    let query = request.payload_element().map_err(|_| StanzaError::bad_request())?;
+    let mut asking = Element::new(query.name().to_owned(), query.ns().to_owned());
+    for attribute in query.attrs().filter(|attribute| attribute.ns().is_empty()) {
+        asking.set_attr(attribute.name().to_owned(), attribute.value());
+    }
+    let others = query.into_children().filter(|child| !child.is("set", rsm::NS));
+    Ok(request.with_payload(&asking.with_children(others).with_child(page.to_element())))
+}

@@ -1,0 +1,106 @@
+//! XEP-0060: Publish-Subscribe.
+//!
+//! A pubsub node is an entity of its own (`docs/decisions/0011-publish-subscribe.md`): [`Evaluation`] is one evaluation by it, a
+//! file for each group of use cases. What it causes is carried out by [`crate::engine`]: subscribers are notified in their
+//! own shards.
+//!
+//! - [`address`], [`payload`], [`config`], [`options`]: what is asked, read;
+//! - `create`, `configure`, `reconfigured`, `publish`, `remove`, `items`, `subscribe`, `subscribers`, `affiliations`, `approval`, `info`: §5 to §8;
+//! - `due`, `offline`, `depart`, `bounces`: what happens to a node by itself;
+//! - [`aggregator`]: nodes whose items are reductions of other nodes' items;
+//! - `gather`, `listing`, `merging`: what is asked of all nodes of a service;
+//! - [`rows`], `index`: rows of nodes and of shards; [`effect`]: what shards owe each other.
+
+mod access;
+pub mod address;
+mod affiliations;
+pub mod aggregator;
+mod approval;
+pub mod archive;
+pub mod attachments;
+mod body;
+mod bounces;
+pub mod chaining;
+pub mod collection_nodes;
+pub mod compare_and_publish;
+pub(crate) mod config;
+mod configure;
+mod create;
+mod depart;
+mod due;
+pub mod effect;
+pub(crate) mod errors;
+mod evaluation;
+mod event;
+pub(crate) mod features;
+pub mod form_discovery;
+mod gather;
+mod index;
+mod info;
+mod items;
+mod limits;
+mod listing;
+mod merging;
+pub mod node_search;
+mod offline;
+mod options;
+pub mod order_by;
+pub mod payload;
+pub mod pep;
+mod pressure;
+mod publish;
+mod reconfigured;
+mod remove;
+pub(crate) mod rows;
+pub(crate) mod shard;
+pub mod since;
+pub mod social_feed;
+mod subscribe;
+mod subscribers;
+pub mod types;
+mod void;
+
+pub(crate) use shard::PubsubService;
+
+pub use access::Creators;
+pub use evaluation::RosterRelation;
+pub use limits::Limits;
+
+pub(crate) use access::Found;
+pub(crate) use address::{NodeAddress, NodeId, node_of_notification};
+pub(crate) use approval::Verdict;
+pub(crate) use body::ATOM;
+pub(crate) use body::of_notification as body_of;
+pub(crate) use config::{AccessModel, Config, NodeType, SendLast};
+pub(crate) use create::default_config;
+pub(crate) use errors::nodeid_required;
+pub(crate) use evaluation::{Answer, Evaluation, Node, NodeEffect, Refusal, Waiver};
+pub(crate) use event::{item_element, items_event};
+pub(crate) use gather::{NS_COMMANDS, Question, described_command, is_get_pending, pending_asked, pending_node};
+pub(crate) use index::{
+    LeftoverRow, NodeCountRow, NodeOfShardRow, deadline_key, entity_at_accounts_prefix, entity_key, entity_prefix,
+    event_key, events_prefix, leftover_key, leftovers_prefix, node_count_key, node_of_account_of_entity,
+    node_of_entity, node_of_shard_key, nodes_prefix, notifying_key, notifyings_prefix, subscriber_key,
+    subscribers_prefix, term_key,
+};
+pub(crate) use info::service_info;
+pub(crate) use listing::Listing;
+pub(crate) use merging::Merging;
+pub(crate) use options::Options;
+pub use payload::node_of;
+pub(crate) use payload::{Action, keeps_payload};
+pub(crate) use pressure::Pressure;
+pub(crate) use rows::{
+    Affiliation, ItemRow, NodeRow, StateRow, SubscriptionRow, node_key, of_node, state_key, subscriber_of,
+};
+
+use heronry_xmpp::spec::Spec;
+
+/// The document.
+pub static SPEC: Spec = Spec {
+    document: "XEP-0060",
+    title: "Publish-Subscribe",
+    version: "1.30.0",
+    host_features: &[],
+    account_features: &[],
+};

@@ -1,0 +1,148 @@
+//! Nodes that are being closed: whoever another access model shuts out is not notified of what is published afterwards (XEP-0060 §14.3).
+//!
+//! The subscriptions of a node are looked at a slice at a time, as fast as slices are committed. Until the last one, requests to the node wait, in their
+//! order, and so does the answer to the one that closes it. What remains to be looked at is a row, so the next leader goes on.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::relations::Known;
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use crate::link::Forward;
+use crate::pubsub::{LeftoverRow, NodeAddress, leftovers_prefix};
+use heronry_rows::{Key, Rows};
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+
+/// Rows of what remains to be done about nodes that a new leader reads at once.
+const ROWS: usize = 256;
+
+/// A node of which not everybody has been looked at.
+#[derive(Debug, Default)]
+pub(super) struct Closing {
+    /// The rows that say what remains.
+    left: BTreeSet<Key>,
+    answers: Vec<(Receipt, Vec<Arc<Stanza>>)>,
+    requests: VecDeque<(Receipt, Forward, Known)>,
+}
+
+impl super::Pubsub {
+    fn waiting_for_closing(&self) -> usize {
+        self.closing.values().map(|closing| closing.requests.len()).sum()
+    }
+}
+
+impl Shard {
+    /// The turn closes a node, and this row says what remains to be looked at.
+    pub(super) fn begin_closing(&mut self, transaction: &mut Transaction, address: &NodeAddress, left: Key) {
+        let closing = self.pubsub.closing.entry(address.clone()).or_default();
+        closing.left.insert(left);
+        transaction.effects.push(Effect::GoOnClosing(address.clone()));
+    }
+
+    /// Answers a request to a node in this turn, or as soon as the node is closed.
+    pub(super) fn answer_of_node(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        receipt: Receipt,
+        replies: Vec<Arc<Stanza>>,
+    ) {
+        match self.pubsub.closing.get_mut(address) {
+            Some(closing) => closing.answers.push((receipt, replies)),
+            None => transaction.answer(receipt, replies),
+        }
+    }
+
+    /// Whether a request has to wait because its node is being closed. Then it is evaluated afterwards.
+    pub(super) fn waits_for_closing(
+        &mut self,
+        address: &NodeAddress,
+        request: (Receipt, Forward, Known),
+        io: &mut Io<'_>,
+    ) -> Option<(Receipt, Forward, Known)> {
+        if !self.pubsub.closing.contains_key(address) {
+            return Some(request);
+        }
+        if self.pubsub.waiting_for_closing() >= self.config.limits.forwards_max {
+            io.count_refusal(RefusalReason::ForwardsFull);
+            let (receipt, forward, _) = request;
+            let error = forward.stanza.error(&StanzaError::resource_constraint());
+            let mut transaction = Transaction::of_node(address);
+            transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+            self.finish(transaction, io);
+        } else if let Some(closing) = self.pubsub.closing.get_mut(address) {
+            closing.requests.push_back(request);
+        }
+        None
+    }
+
+    /// A slice has been committed: looks at the next one.
+    pub(crate) fn go_on_closing(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
+        let Some(closing) = self.pubsub.closing.get(address) else {
+            return;
+        };
+        let Some(key) = closing.left.first().cloned() else {
+            return self.is_closed(address, io);
+        };
+        let row = self.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
+            tracing::error!(%error, "what remains to be done about a pubsub node cannot be read");
+            None
+        });
+        let leftover = row.and_then(|row| LeftoverRow::decode(row).ok());
+        match leftover.filter(|leftover| leftover.recheck.is_some()) {
+            Some(leftover) => self.remove_slice(&key, leftover, io),
+            None => {
+                if let Some(closing) = self.pubsub.closing.get_mut(address) {
+                    closing.left.remove(&key);
+                }
+            }
+        }
+        let mut transaction = Transaction::of_node(address);
+        transaction.effects.push(Effect::GoOnClosing(address.clone()));
+        self.finish(transaction, io);
+    }
+
+    fn is_closed(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
+        let Some(Closing { answers, requests, .. }) = self.pubsub.closing.remove(address) else {
+            return;
+        };
+        let mut transaction = Transaction::of_node(address);
+        for (receipt, replies) in answers {
+            transaction.answer(receipt, replies);
+        }
+        self.finish(transaction, io);
+        for (receipt, forward, known) in requests {
+            self.node_asked(receipt, forward, address.clone(), known, io);
+        }
+    }
+
+    /// A term begins: nodes that were being closed are closed on.
+    pub(super) fn know_closing(&mut self, io: &mut Io<'_>) {
+        let prefix = leftovers_prefix(self.id);
+        let mut from = prefix.clone();
+        loop {
+            let page = match io.rows.scan(&prefix, &from, ROWS) {
+                Ok(page) => page,
+                Err(error) => {
+                    return tracing::error!(%error, "what remains to be done about pubsub nodes cannot be read");
+                }
+            };
+            for (key, row) in &page {
+                let leftover = LeftoverRow::decode(row.clone()).ok();
+                let closes = leftover.filter(|leftover| leftover.recheck.is_some());
+                if let Some(address) = closes.and_then(|leftover| NodeAddress::of_entity(&leftover.entity)) {
+                    let mut transaction = Transaction::of_node(&address);
+                    self.begin_closing(&mut transaction, &address, key.clone());
+                    self.finish(transaction, io);
+                }
+            }
+            match page.last() {
+                Some((key, _)) if page.len() == ROWS => from = [&key[..], &[0]].concat().into(),
+                _ => return,
+            }
+        }
+    }
+}

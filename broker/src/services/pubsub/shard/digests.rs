@@ -1,0 +1,285 @@
+//! Digests: whoever subscribes with `pubsub#digest` (XEP-0060 §16.4.2) gets several notifications in one message, at intervals.
+//!
+//! What waits is rows of the subscriber's shard, so it survives its leaders: a row for each notification, one that knows how many they are, and
+//! one by the time at which they are due. A digest that is full goes at once.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::fanout::Subscriber;
+use super::followers::follower_of;
+use crate::engine::{Io, Shard, Transaction};
+use crate::pubsub::body_of;
+use crate::pubsub::effect::{Notify, SubscriberRow};
+use crate::rows::{Deadlines, Due};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows, Value, Write};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::Stanza;
+
+/// Digests that are sent in one tick.
+const DIGESTS: usize = 256;
+
+/// How many bytes follow the slot and the table in a follower's key before its own name begins.
+const KEY_BEGINS: usize = 3;
+
+/// What waits for one subscription.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct DigestRow {
+    /// The stamp of the last notification that was put here. A new leader delivers notifications again: those up to this one are known.
+    #[prost(uint64, tag = "1")]
+    last: u64,
+    /// When they are sent, in microseconds; 0: nothing waits.
+    #[prost(uint64, tag = "2")]
+    due: u64,
+    #[prost(uint64, tag = "3")]
+    notifications: u64,
+    #[prost(uint64, tag = "4")]
+    bytes: u64,
+    /// The node notifies nobody who is not available.
+    #[prost(bool, tag = "5")]
+    only_available: bool,
+}
+
+/// The rows about digests, by what they are.
+#[derive(Clone, Copy)]
+#[repr(u8)]
+enum Part {
+    /// (follower): [`DigestRow`].
+    Head = 0,
+    /// (time, follower): nothing.
+    Due = 1,
+    /// (follower, stamp): a message.
+    Notification = 2,
+}
+
+/// For whom a row about digests is, from its key.
+pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
+    let (part, rest) = key.get(KEY_BEGINS..)?.split_first()?;
+    let name = match *part {
+        part if part == Part::Head as u8 => rest,
+        part if part == Part::Due as u8 => rest.get(8..)?,
+        part if part == Part::Notification as u8 => rest.split_last_chunk::<8>()?.0.strip_suffix(&[0])?,
+        _ => return None,
+    };
+    follower_of(name).map(|(_, _, jid, _)| jid)
+}
+
+impl Shard {
+    /// A backup has a row about digests: it names the follower as here.
+    pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
+        let key = shard_key(
+            Table::PubsubDigest,
+            self.id.0,
+            key.get(KEY_BEGINS..).unwrap_or_default(),
+        );
+        transaction.writes.push(Write::Put(key, value.clone()));
+    }
+
+    fn digest_key(&self, part: Part, rest: &[&[u8]]) -> Key {
+        shard_key(
+            Table::PubsubDigest,
+            self.id.0,
+            &[&[part as u8], rest.concat().as_slice()].concat(),
+        )
+    }
+
+    /// What waits for a follower; the turn that is under way has not changed it.
+    fn digest(&self, follower: &[u8], io: &Io<'_>) -> Option<DigestRow> {
+        let row = self
+            .overlay
+            .over(io.rows)
+            .row(&self.digest_key(Part::Head, &[follower]));
+        DigestRow::decode(row.ok()??).ok()
+    }
+
+    /// A notification waits for the digest of a follower instead of being delivered; `stanza` is what that one is told.
+    pub(super) fn keep_for_digest(
+        &self,
+        transaction: &mut Transaction,
+        notify: &Notify,
+        stamp: u64,
+        follower: &Subscriber,
+        stanza: &Stanza,
+        io: &Io<'_>,
+    ) {
+        let Some(name) = follower.key.get(KEY_BEGINS..) else {
+            return;
+        };
+        let mut digest = self.digest(name, io).unwrap_or_default();
+        if digest.last >= stamp {
+            return;
+        }
+        let stanza = stanza.encode();
+        let limits = &self.config.limits.pubsub;
+        digest.last = stamp;
+        digest.notifications += 1;
+        digest.bytes += stanza.len() as u64;
+        digest.only_available = notify.only_available;
+        let full =
+            digest.notifications >= limits.page_entries_max as u64 || digest.bytes >= limits.page_bytes_max as u64;
+        let due = match digest.due {
+            _ if full => io.now.0.max(1),
+            0 => io.now.0.saturating_add(follower.options().digest_interval()),
+            due => due,
+        };
+        if due != digest.due {
+            if digest.due > 0 {
+                transaction.delete(self.digest_key(Part::Due, &[&digest.due.to_be_bytes(), name]));
+            }
+            let due_key = self.digest_key(Part::Due, &[&due.to_be_bytes(), name]);
+            transaction.writes.push(Write::Put(due_key, Bytes::new()));
+            digest.due = due;
+        }
+        let notification = self.digest_key(Part::Notification, &[name, &[0], &stamp.to_be_bytes()]);
+        transaction.writes.push(Write::Put(notification, stanza));
+        transaction.put(self.digest_key(Part::Head, &[name]), &digest);
+    }
+
+    /// Sends the digests that are due.
+    pub(super) fn send_digests(&mut self, io: &mut Io<'_>) {
+        let (prefix, rows) = (self.digest_key(Part::Due, &[]), self.overlay.over(io.rows));
+        for Due { at, name, key, .. } in Deadlines::default().due(&prefix, &rows, io.now.0, DIGESTS) {
+            if self.digest(&name, io).is_some_and(|digest| digest.due == at) {
+                self.send_digest(&name, io);
+            } else {
+                // Nothing waits for it.
+                let mut transaction = Transaction::of_shard();
+                transaction.delete(key);
+                self.finish(transaction, io);
+            }
+        }
+    }
+
+    /// Sends what waits for a follower, if anything does.
+    fn send_digest(&mut self, name: &[u8], io: &mut Io<'_>) {
+        let Some((_, _, jid, _)) = follower_of(name) else {
+            return;
+        };
+        // Its account's: what its sessions hear leaves in the order in which it was numbered.
+        let mut transaction = Transaction::of(&jid.to_bare());
+        self.deliver_digest(&mut transaction, &jid, name, io);
+        if !transaction.writes.is_empty() {
+            self.finish(transaction, io);
+        }
+    }
+
+    fn deliver_digest(&mut self, transaction: &mut Transaction, jid: &Jid, name: &[u8], io: &mut Io<'_>) {
+        let only_available = self.digest(name, io).is_some_and(|digest| digest.only_available);
+        let Some(stanza) = self.take_digest(transaction, name, false, io) else {
+            return;
+        };
+        if self.config.is_foreign(jid) {
+            return self.durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
+        }
+        let follower = shard_key(Table::PubsubSubscriber, self.id.0, name);
+        let follower = self.overlay.over(io.rows).row(&follower).ok().flatten();
+        let follower = follower.and_then(|row| SubscriberRow::decode(row).ok());
+        let Some(options) = follower.and_then(|row| row.options) else {
+            return;
+        };
+        let stanza = Arc::new(stanza.with_to(jid.clone()));
+        if !only_available && !options.asks_for_presence() {
+            return self.node_says(transaction, jid, &stanza, io);
+        }
+        let blocked = stanza
+            .from
+            .as_ref()
+            .is_some_and(|from| self.blocks(&jid.to_bare(), from, io));
+        for place in self.shown_as(jid, &options).into_iter().filter(|_| !blocked) {
+            self.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
+        }
+    }
+
+    /// Takes what waits for a follower out of its rows, as one message: as much as fits, unless it is to be `all`; what is left is due now.
+    /// Its id is that of the last notification in it.
+    fn take_digest(&self, transaction: &mut Transaction, name: &[u8], all: bool, io: &Io<'_>) -> Option<Stanza> {
+        let digest = self.digest(name, io).filter(|digest| digest.due > 0)?;
+        let limits = &self.config.limits.pubsub;
+        let waiting = usize::try_from(digest.notifications).unwrap_or(usize::MAX);
+        let most = if all {
+            waiting
+        } else {
+            waiting.min(limits.page_entries_max.max(1))
+        };
+        let prefix = self.digest_key(Part::Notification, &[name, &[0]]);
+        let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, most).ok()?;
+        let (mut stanzas, mut bytes) = (Vec::with_capacity(rows.len()), 0);
+        for (key, row) in rows {
+            if !all && !stanzas.is_empty() && bytes + row.len() > limits.page_bytes_max {
+                break;
+            }
+            bytes += row.len();
+            stanzas.extend(Stanza::decode(row).ok());
+            transaction.delete(key);
+        }
+        let left = digest.notifications.saturating_sub(stanzas.len() as u64);
+        let rest = DigestRow {
+            due: if left > 0 && !stanzas.is_empty() {
+                digest.due + 1
+            } else {
+                0
+            },
+            notifications: left,
+            bytes: digest.bytes.saturating_sub(bytes as u64),
+            ..digest
+        };
+        transaction.delete(self.digest_key(Part::Due, &[&digest.due.to_be_bytes(), name]));
+        if rest.due > 0 {
+            let due = self.digest_key(Part::Due, &[&rest.due.to_be_bytes(), name]);
+            transaction.writes.push(Write::Put(due, Bytes::new()));
+        }
+        transaction.put(self.digest_key(Part::Head, &[name]), &rest);
+        let id = stanzas.last()?.id.clone()?;
+        let (first, others) = stanzas.split_first()?;
+        Some(first.with_children_of(others).with_id(id))
+    }
+
+    /// The last notification of a node, behind what still waits for a subscriber of it; `None`: nothing does.
+    pub(super) fn last_of_digest(
+        &self,
+        transaction: &mut Transaction,
+        subscriptions: &[Subscriber],
+        last: &Stanza,
+        io: &Io<'_>,
+    ) -> Option<Stanza> {
+        let digesting = subscriptions.iter().filter(|follower| follower.options().digest);
+        let mut waited =
+            digesting.filter_map(|follower| self.take_digest(transaction, follower.key.get(KEY_BEGINS..)?, true, io));
+        let waited = waited.next()?.with_children_of([last]);
+        Some(match &last.id {
+            Some(id) => waited.with_id(id.clone()),
+            None => waited,
+        })
+    }
+
+    /// A subscription is over: what waits for it is not sent any more.
+    pub(super) fn forget_digest(&self, transaction: &mut Transaction, follower: &Key, io: &Io<'_>) {
+        let Some(name) = follower.get(KEY_BEGINS..) else { return };
+        if self.digest(name, io).is_some() {
+            self.take_digest(transaction, name, true, io);
+            transaction.delete(self.digest_key(Part::Head, &[name]));
+        }
+    }
+
+    /// Sends at once what waits for a follower: it wants no digests any more, or its node is gone.
+    pub(super) fn end_digest(&mut self, follower: &Key, io: &mut Io<'_>) {
+        if let Some(name) = follower.get(KEY_BEGINS..) {
+            self.send_digest(name, io);
+        }
+    }
+}
+
+/// A notification with a text for people, if anybody knows what its payload says (§12.8).
+pub(super) fn with_body(notification: &Stanza) -> Option<Stanza> {
+    body_of(notification).map(|body| notification.with_appended(&body))
+}
+
+/// Whether notifications differ by subscription (§12.16): not those about the node as a whole.
+pub(super) fn is_about_items(notification: &Stanza) -> bool {
+    notification
+        .payload_element()
+        .is_ok_and(|event| event.children().any(|child| child.name() == "items"))
+}

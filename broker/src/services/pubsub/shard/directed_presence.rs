@@ -1,0 +1,165 @@
+//! A device that shows itself to an account without being subscribed to its presence is notified of the account's open nodes while it does
+//! (XEP-0060 §9.1.3).
+//!
+//! It is a row of the account's shard, so it survives leaders. It goes when the device is unavailable to the account; where nobody was left to say
+//! so, when the next notification finds no such device.
+
+use std::collections::BTreeMap;
+
+use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::pubsub::effect::Finding;
+use crate::pubsub::{NodeAddress, node_count_key};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows, Value, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::PresenceType;
+
+/// The SubID by which their shards speak of them; those of subscriptions are numbers.
+pub(super) const DIRECTED_PRESENCE: &str = "presence";
+
+/// Devices that one account knows. Beyond: the next are not notified.
+const DIRECTED_PRESENCE_MAX: usize = 256;
+
+/// Devices that a new leader reads.
+const ROWS_MAX: usize = 1 << 20;
+
+impl Shard {
+    /// A device has sent presence to an account of its own accord.
+    pub(crate) fn shares_presence_with(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        device: &Jid,
+        kind: PresenceType,
+        io: &Io<'_>,
+    ) {
+        match kind {
+            PresenceType::Unavailable => self.forget_directed_presence(transaction, account, device),
+            PresenceType::Available if self.is_worth_knowing(account, device, io) => {
+                let known = self.pubsub.directed_presence.entry(account.clone()).or_default();
+                if known.len() < DIRECTED_PRESENCE_MAX && known.insert(device.clone()) {
+                    let key = self.directed_presence_key(account, device.as_str());
+                    transaction.writes.push(Write::Put(key, Value::new()));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether an account has nodes, and notifies a device of them for no other reason.
+    fn is_worth_knowing(&self, account: &BareJid, device: &Jid, io: &Io<'_>) -> bool {
+        let has_nodes = || {
+            let nodes = self.overlay.over(io.rows).row(&node_count_key(self.id, account));
+            matches!(nodes, Ok(Some(_)))
+        };
+        let sees = || {
+            self.state_between(account, device, io)
+                .is_ok_and(|state| state.discloses())
+        };
+        self.feature_level >= crate::levels::DIRECTED_PRESENCE
+            && !device.is_bare()
+            && device.bare_str() != account.as_str()
+            && has_nodes()
+            && !sees()
+    }
+
+    /// Whether the account notifies a device for that reason.
+    pub(crate) fn is_sharer(&self, account: &BareJid, device: &Jid) -> bool {
+        self.pubsub
+            .directed_presence
+            .get(account)
+            .is_some_and(|known| known.contains(device))
+    }
+
+    /// It does so no more.
+    pub(crate) fn forget_directed_presence(&mut self, transaction: &mut Transaction, account: &BareJid, device: &Jid) {
+        let Some(known) = self.pubsub.directed_presence.get_mut(account) else {
+            return;
+        };
+        if known.remove(device) {
+            transaction.delete(self.directed_presence_key(account, device.as_str()));
+        }
+        if self
+            .pubsub
+            .directed_presence
+            .get(account)
+            .is_some_and(|known| known.is_empty())
+        {
+            self.pubsub.directed_presence.remove(account);
+        }
+    }
+
+    /// A device that leaves has told this account.
+    pub(crate) fn stops_sharing(&mut self, account: &BareJid, device: &Jid, io: &mut Io<'_>) {
+        if self.pubsub.directed_presence.contains_key(account) {
+            let mut transaction = Transaction::of(account);
+            self.forget_directed_presence(&mut transaction, account, device);
+            self.finish(transaction, io);
+        }
+    }
+
+    /// An account is removed.
+    pub(crate) fn forget_directed_presences(&mut self, transaction: &mut Transaction, account: &BareJid) {
+        for device in self.pubsub.directed_presence.remove(account).into_iter().flatten() {
+            transaction.delete(self.directed_presence_key(account, device.as_str()));
+        }
+    }
+
+    /// A device is notified for that reason, and there is no such device.
+    pub(super) fn directed_presence_is_gone(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        device: &Jid,
+        io: &mut Io<'_>,
+    ) {
+        self.report(
+            transaction,
+            address.clone(),
+            0,
+            device.clone(),
+            DIRECTED_PRESENCE,
+            Finding::Unavailable,
+            io,
+        );
+    }
+
+    /// A device has shown itself to somebody for the first time: it gets the last items that it is interested in.
+    pub(crate) fn want_last_items_of_new(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        account: BareJid,
+        io: &mut Io<'_>,
+    ) {
+        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
+            self.want_last_items_of(transaction, place, vec![account], &interests.nodes, io);
+        }
+    }
+
+    fn directed_presence_key(&self, account: &BareJid, device: &str) -> Key {
+        let rest = [account.as_str().as_bytes(), &[0], device.as_bytes()].concat();
+        shard_key(Table::PubsubDirectedPresence, self.id.0, &rest)
+    }
+
+    /// A term begins.
+    pub(super) fn load_directed_presence(&mut self, io: &Io<'_>) {
+        let prefix = shard_key(Table::PubsubDirectedPresence, self.id.0, &[]);
+        let rows = io.rows.scan(&prefix, &prefix, ROWS_MAX).unwrap_or_else(|error| {
+            tracing::error!(%error, "who shows itself to accounts cannot be read");
+            Vec::new()
+        });
+        self.pubsub.directed_presence = BTreeMap::new();
+        for (key, _) in rows {
+            let read = || {
+                let rest = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
+                let (account, device) = rest.split_once('\0')?;
+                Some((BareJid::parse(account).ok()?, Jid::parse(device).ok()?))
+            };
+            if let Some((account, device)) = read() {
+                self.pubsub.directed_presence.entry(account).or_default().insert(device);
+            }
+        }
+    }
+}

@@ -1,0 +1,446 @@
+//! Pubsub nodes evaluate, and what they cause is carried out.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::asked::Asked;
+use super::directed_presence::DIRECTED_PRESENCE;
+use super::evicting::Evicting;
+use super::relations::{Known, Whom};
+use crate::account::disco;
+use crate::engine::scans::Subject;
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::link::{Durable, Forward};
+use crate::pubsub::chaining;
+use crate::pubsub::effect::{Notify, PubsubEffect};
+use crate::pubsub::order_by::InOrder;
+use crate::pubsub::types::Types;
+use crate::pubsub::{
+    Action, Evaluation, Listing, Merging, NodeAddress, NodeEffect, Question, Refusal, RosterRelation, Verdict,
+    event_key, is_get_pending, leftover_key, pending_asked, subscriber_key,
+};
+use heronry_rows::{Rows, Value, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::xml::Element;
+
+impl Shard {
+    /// A stanza for a pubsub service, for nodes of this shard.
+    pub(crate) fn service_forwarded(&mut self, receipt: Receipt, mut forward: Forward, io: &mut Io<'_>) {
+        let from = forward.stanza.from.as_ref().map(Jid::to_bare);
+        let reply = match self.asked(&mut forward) {
+            // Nodes still take it for who had its address before.
+            Ok(_) if from.is_some_and(|from| self.is_departing(&from)) => {
+                forward.stanza.error(&StanzaError::recipient_unavailable())
+            }
+            Ok(Asked::Node(address)) => return self.node_asked(receipt, forward, address, Known::default(), io),
+            Ok(Asked::All(question)) => return self.list_nodes(receipt, forward, question, io),
+            Ok(Asked::Nothing) => None,
+            Ok(Asked::Service(content)) => Some(forward.stanza.result(content.as_ref())),
+            Err(error) => self.refused(&forward.stanza, &error, io),
+        };
+        // What is told of may be in a batch of any node.
+        let mut transaction = Transaction::of_shard();
+        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        self.finish(transaction, io);
+    }
+
+    /// What is asked of all nodes of a service: the part of this shard; of an account's, all of it.
+    fn list_nodes(&mut self, receipt: Receipt, request: Forward, question: Question, io: &mut Io<'_>) {
+        let Some((origin, service)) = addresses(&request.stanza) else {
+            return;
+        };
+        let (now, config) = (self.stamp(io), Arc::clone(&self.config));
+        let listing = Listing::new(question, origin, service, self.id, now, config);
+        self.scan(receipt, request, Subject::Nodes(Box::new(listing)), io);
+    }
+
+    /// All rows have been looked at: the reply.
+    pub(crate) fn nodes_listed(&self, listing: Listing, request: &Stanza, io: &Io<'_>) -> Option<Stanza> {
+        let (_, service) = addresses(request)?;
+        let (question, part) = listing.answer();
+        if service.local().is_none() {
+            return Some(request.result(Some(&part)));
+        }
+        let mut merging = Merging::new(question.clone(), 1, &self.config);
+        merging.add(part);
+        let list = merging.answer();
+        if self.is_stranger(request, io) && names_no_node(&list) {
+            // One in which there is nothing says that there is an account.
+            return self.refused(request, &StanzaError::service_unavailable(), io);
+        }
+        let list = match question {
+            // A page goes on after a node: resources have no place in it.
+            Question::Nodes(Types::All, None) if !self.is_stranger(request, io) => {
+                list.with_children(self.available_resources(&service))
+            }
+            _ => list,
+        };
+        Some(request.result(Some(&list)))
+    }
+
+    /// The order of a node's items is known: the request is evaluated again.
+    pub(crate) fn order_read(
+        &mut self,
+        receipt: Receipt,
+        request: Forward,
+        address: NodeAddress,
+        order: Arc<[InOrder]>,
+        io: &mut Io<'_>,
+    ) {
+        let known = Known {
+            order: Some(order),
+            ..Known::default()
+        };
+        self.node_asked(receipt, request, address, known, io);
+    }
+
+    /// XEP-0030 §4.1, example 15: the available resources of an account, as items of it.
+    fn available_resources(&self, account: &BareJid) -> impl Iterator<Item = Element> {
+        let places = self.sessions.of_account(account.as_str()).iter();
+        let sessions = places.filter_map(|place| self.sessions.get(*place));
+        let available = sessions.filter(|session| session.priority.is_some());
+        available.map(|session| Element::new("item", disco::NS_ITEMS).with_attr("jid", session.full.as_str()))
+    }
+
+    /// A stanza for a node of this shard.
+    pub(super) fn node_asked(
+        &mut self,
+        receipt: Receipt,
+        forward: Forward,
+        address: NodeAddress,
+        known: Known,
+        io: &mut Io<'_>,
+    ) {
+        let Some((origin, _)) = addresses(&forward.stanza) else {
+            return;
+        };
+        let Some((receipt, forward, known)) = self.waits_for_closing(&address, (receipt, forward, known), io) else {
+            return;
+        };
+        self.store_last_message(&address, io);
+        let mut transaction = Transaction::of_node(&address);
+        if forward.repeat
+            && let Some(replies) = self.executed(address.evaluator(), forward.session, forward.frame, io)
+        {
+            transaction.answer(receipt, replies);
+            return self.finish(transaction, io);
+        }
+        let stanza = Arc::clone(&forward.stanza);
+        let (mut replies, mut has_surplus) = (Vec::new(), false);
+        let answer = self.at_node(
+            &mut transaction,
+            &address,
+            &origin,
+            &known.relations,
+            io,
+            |evaluation| {
+                evaluation.relatives = known.relatives.clone();
+                evaluation.order = known.order.clone();
+                let answer = evaluate(evaluation, &stanza, forward.query.as_deref());
+                replies = std::mem::take(&mut evaluation.replies);
+                has_surplus = evaluation.has_surplus;
+                answer
+            },
+        );
+        let reply = match answer {
+            Err(Refusal::Ask(account)) => {
+                return self.ask_about(receipt, forward, address, known, Whom::Account(account), io);
+            }
+            Err(Refusal::AskNode(node, role)) => {
+                return self.ask_about(receipt, forward, address, known, Whom::Node(node, role), io);
+            }
+            Err(Refusal::ReadOrder(order)) => {
+                return self.scan(receipt, forward, Subject::Order(address, order), io);
+            }
+            Ok(content) if stanza.kind.is_request() => Some(stanza.result(content.as_ref())),
+            Ok(_) => None,
+            Err(Refusal::Error(error)) => self.refused(&stanza, &error, io),
+            Err(Refusal::Partly(error, content)) => stanza.error_about(&content, &error),
+        };
+        let replies: Vec<Arc<Stanza>> = replies.into_iter().chain(reply).map(Arc::new).collect();
+        if has_surplus {
+            return self.begin_evicting(transaction, Evicting::new(receipt, forward, address, replies), io);
+        }
+        if !transaction.writes.is_empty() {
+            let (session, frame, settled) = (forward.session, forward.frame, forward.settled);
+            self.note_executed(
+                &mut transaction,
+                address.evaluator(),
+                session,
+                frame,
+                settled,
+                &replies,
+                io,
+            );
+        }
+        self.answer_of_node(&mut transaction, &address, receipt, replies);
+        self.finish(transaction, io);
+    }
+
+    /// Has a node evaluate something as part of a turn: what it writes and causes is added.
+    pub(crate) fn at_node(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        origin: &Jid,
+        relations: &HashMap<BareJid, RosterRelation>,
+        io: &mut Io<'_>,
+        evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<Option<Element>, Refusal>,
+    ) -> Result<Option<Element>, Refusal> {
+        let now = self.stamp(io);
+        let config = Arc::clone(&self.config);
+        let rows = self.overlay.over(io.rows);
+        let pressure = |shard| self.peers.pressure(shard, io.elapsed);
+        let mut evaluation = Evaluation::new(origin, address, now, &config, relations, &rows);
+        evaluation.pressure = &pressure;
+        evaluation.feature_level = self.feature_level;
+        evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
+        evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
+        evaluation.topic.topics = Some(&self.mqtt.topics);
+        let answer = evaluate(&mut evaluation);
+        if let Some(reason) = evaluation.strained {
+            io.out.push(Output::Count(Event::Refused(reason.name())));
+        }
+        if !matches!(answer, Ok(_) | Err(Refusal::Partly(..))) {
+            return answer;
+        }
+        let for_mqtt = evaluation.topic_outcome()?;
+        if evaluation.changes_avatar() {
+            self.note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
+        }
+        let Evaluation {
+            rows,
+            effects,
+            is_closing,
+            deadline,
+            ..
+        } = evaluation;
+        transaction.writes.extend(rows.into_writes());
+        self.pubsub.deadlines.note(deadline);
+        if is_closing {
+            self.begin_closing(transaction, address, leftover_key(self.id, now.0));
+        }
+        for effect in effects {
+            self.carry_out_for_node(transaction, effect, io);
+        }
+        self.topic_evaluated(transaction, address, for_mqtt, io);
+        answer
+    }
+
+    fn carry_out_for_node(&mut self, transaction: &mut Transaction, effect: NodeEffect, io: &mut Io<'_>) {
+        match effect {
+            NodeEffect::Send(message) => self.durably(transaction, Arc::new(message), io),
+            // Older programs do not know it.
+            NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.feature_level < crate::levels::PEP => {}
+            NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
+            NodeEffect::Notify(mut notify, shards) => {
+                self.assign_serial(&mut notify, io);
+                let effect = PubsubEffect::Notify(notify);
+                if let [shard] = shards[..] {
+                    return self.enqueue_pubsub_effect(transaction, shard, effect, io);
+                }
+                let PubsubEffect::Notify(notify) = &effect else { return };
+                let stamp = self.keep_event(transaction, notify, io);
+                let row = Durable::pubsub_bytes(&effect.encode_with_event(stamp));
+                let effect = Arc::new(effect);
+                for shard in shards {
+                    self.enqueue_durable(
+                        transaction,
+                        shard,
+                        Durable::Pubsub(Arc::clone(&effect)),
+                        row.clone(),
+                        io,
+                    );
+                }
+            }
+            NodeEffect::NotifyContacts(notify, contacts, has_followers) => {
+                self.tell_contacts(transaction, &notify, contacts, has_followers, io);
+            }
+        }
+    }
+
+    /// One row holds the message of a notification for all outboxes; says under which stamp.
+    pub(super) fn keep_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
+        let stamp = self.stamp(io).0;
+        let row = Write::Put(event_key(self.id, stamp), notify.stanza.encode());
+        transaction.writes.push(row);
+        stamp
+    }
+
+    /// Has another shard, or this one, do its part.
+    pub(super) fn enqueue_pubsub_effect(
+        &mut self,
+        transaction: &mut Transaction,
+        shard: crate::link::ShardId,
+        effect: PubsubEffect,
+        io: &mut Io<'_>,
+    ) {
+        let effect = Durable::Pubsub(Arc::new(effect));
+        let row = effect.encode();
+        self.enqueue_durable(transaction, shard, effect, row, io);
+    }
+
+    /// The effect that a row of an outbox holds, or names.
+    pub(crate) fn effect_in_row(&self, row: &Value, io: &Io<'_>) -> Option<Durable> {
+        if let Some(effect) = Durable::mqtt_in(row) {
+            return self.with_publication(effect, io);
+        }
+        let Some(effect) = Durable::pubsub_in(row) else {
+            return Durable::decode(row.clone());
+        };
+        let event = |stamp| {
+            let row = self.overlay.over(io.rows).row(&event_key(self.id, stamp));
+            row.ok().flatten()
+        };
+        let effect = PubsubEffect::decode_with_event(effect, event)?;
+        Some(Durable::Pubsub(Arc::new(effect)))
+    }
+
+    /// A durable effect of pubsub, as part of the turn that notes it.
+    pub(crate) fn pubsub_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        effect: &Arc<PubsubEffect>,
+        io: &mut Io<'_>,
+    ) {
+        match &**effect {
+            PubsubEffect::Notify(_) | PubsubEffect::NotifyContacts { .. } => {
+                let stamp = self.keep_notification(transaction, effect, io);
+                transaction.effects.push(Effect::Notify(stamp, Arc::clone(effect)));
+            }
+            PubsubEffect::Follow {
+                address,
+                incarnation,
+                jid,
+                subid,
+                row,
+            } => {
+                if !row.options.unwrap_or_default().digest {
+                    let follower = subscriber_key(self.id, address, *incarnation, jid, subid);
+                    self.end_digest(&follower, io);
+                }
+                self.keep_follower(transaction, address, *incarnation, jid, subid, row);
+            }
+            PubsubEffect::Unfollow {
+                address,
+                incarnation,
+                jid,
+                subid,
+            } => {
+                let follower = subscriber_key(self.id, address, *incarnation, jid, subid);
+                self.forget_digest(transaction, &follower, io);
+                self.drop_follower(transaction, address, *incarnation, jid, subid);
+            }
+            PubsubEffect::Grant {
+                address,
+                incarnation,
+                owner,
+                contact,
+                roster_relation,
+            } => self.keep_grant(transaction, address, *incarnation, owner, contact, roster_relation, io),
+            PubsubEffect::RelationChanged {
+                address,
+                incarnation,
+                contact,
+                roster_relation,
+            } => {
+                let origin = Jid::from(contact);
+                let heard = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
+                    evaluation.relation_changed(*incarnation, contact, roster_relation)?;
+                    Ok(None)
+                });
+                if let Err(refusal) = heard {
+                    tracing::error!(?refusal, "a pubsub node cannot take what a roster says");
+                }
+            }
+            PubsubEffect::Attached { address, attached } => {
+                let origin = Jid::from(&address.service);
+                let heard = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
+                    evaluation.hear_attached(attached)?;
+                    Ok(None)
+                });
+                if let Err(refusal) = heard {
+                    tracing::error!(?refusal, "a pubsub node cannot take what is attached");
+                }
+            }
+            PubsubEffect::Rooted { address, incarnation } => {
+                self.keep_rooted(transaction, &address.service, *incarnation);
+            }
+            PubsubEffect::CollectionNotice(kin) => {
+                let origin = Jid::from(&kin.address.service);
+                let heard = self.at_node(transaction, &kin.address, &origin, &HashMap::new(), io, |evaluation| {
+                    evaluation.hear_relative(kin)?;
+                    Ok(None)
+                });
+                if let Err(refusal) = heard {
+                    tracing::error!(?refusal, "a pubsub node cannot take what a relative tells it");
+                }
+            }
+            PubsubEffect::Report {
+                address, jid, subid, ..
+            } if subid == DIRECTED_PRESENCE => self.forget_directed_presence(transaction, &address.service, jid),
+            PubsubEffect::Report {
+                address,
+                incarnation,
+                jid,
+                subid,
+                finding,
+            } => {
+                let heard = self.at_node(transaction, address, jid, &HashMap::new(), io, |evaluation| {
+                    evaluation.hear(*incarnation, jid, subid, *finding)?;
+                    Ok(None)
+                });
+                if let Err(refusal) = heard {
+                    tracing::error!(?refusal, "a pubsub node cannot take what is reported to it");
+                }
+            }
+        }
+    }
+}
+
+/// Whether a list of nodes, or of what somebody is to them, is empty.
+fn names_no_node(list: &Element) -> bool {
+    let entries = list
+        .children()
+        .flat_map(|child| [child].into_iter().chain(child.children()));
+    entries.filter_map(|entry| entry.attr("node")).next().is_none()
+}
+
+/// Who says something to which service.
+fn addresses(stanza: &Stanza) -> Option<(Jid, BareJid)> {
+    Some((stanza.from.clone()?, stanza.to.as_ref()?.to_bare()))
+}
+
+/// What a node makes of a stanza.
+pub(super) fn evaluate(
+    evaluation: &mut Evaluation<'_>,
+    stanza: &Stanza,
+    query: Option<&Element>,
+) -> Result<Option<Element>, Refusal> {
+    match stanza.kind {
+        Kind::Iq(type_ @ (IqType::Get | IqType::Set)) => {
+            let query = query.ok_or_else(StanzaError::bad_request)?;
+            if is_get_pending(query) {
+                return evaluation.ask_again().map(|_| Some(pending_asked()));
+            }
+            if chaining::is_command(query) {
+                return evaluation.chain(query);
+            }
+            let action = Action::parse(type_, query, evaluation.limits())?;
+            evaluation.request(action)
+        }
+        Kind::Message(_) if stanza.kind.is_error() => {
+            let error = stanza.stanza_error().unwrap_or_else(StanzaError::undefined_condition);
+            evaluation.came_back(&error)?;
+            Ok(None)
+        }
+        Kind::Message(_) if chaining::subscriber(evaluation.config, stanza).is_some() => evaluation.repeat(stanza),
+        Kind::Message(_) => match Verdict::of(stanza) {
+            Some(verdict) => evaluation.judge(&verdict),
+            None => Ok(None),
+        },
+        Kind::Presence(_) | Kind::Iq(IqType::Result | IqType::Error) => Ok(None),
+    }
+}

@@ -1,0 +1,423 @@
+//! A page of followers is notified: one message for each edge, with the notification once and all who get it there.
+//!
+//! Whoever can take it at once is in that message. Everybody else gets it as any message: it waits in rows, is stored, or is reported to
+//! its node.
+
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::digests;
+use super::replay::Replay;
+use crate::account::delivery::Disposition;
+use crate::account::stored::is_storable;
+use crate::engine::foreign::Outgoing;
+use crate::engine::session::Item;
+use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
+use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
+use crate::pubsub::effect::{Finding, Notify, SubscriberRow};
+use crate::pubsub::{NodeAddress, Options, node_of_notification, subscriber_of, subscribers_prefix};
+use heronry_rows::{Key, Timestamp, Value};
+use heronry_xmpp::jid::{FullJid, Jid};
+use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
+use heronry_xmpp::xml::{CLIENT, Element};
+
+/// The namespace of XEP-0131.
+const NS_SHIM: &str = "http://jabber.org/protocol/shim";
+
+/// A notification for some of those who get it.
+pub(super) struct Page<'a> {
+    notify: &'a Notify,
+    stamp: u64,
+    serial: Option<Serial>,
+    /// Whoever has had one of these is not given this one any more: [`Shard::perhaps_delivered_after`].
+    later: Vec<u64>,
+    /// Who gets it at once, by edge: numbered, and not sent yet.
+    recipients: Vec<(EdgeId, Vec<Recipient>)>,
+    /// Foreign subscribers that get it as it is.
+    foreign: Vec<Jid>,
+    /// What waits for digests.
+    digests: Transaction,
+    /// The notification with a text for people, once somebody has wanted that; `None` inside: there is none.
+    with_body: Option<Option<Stanza>>,
+}
+
+impl<'a> Page<'a> {
+    pub(super) fn new(notify: &'a Notify, stamp: u64, later: Vec<u64>) -> Self {
+        Self {
+            notify,
+            stamp,
+            serial: notify.serial(),
+            later,
+            recipients: Vec::new(),
+            foreign: Vec::new(),
+            digests: Transaction::of_shard(),
+            with_body: None,
+        }
+    }
+
+    /// The notification as it is for these subscriptions of one address, if that is not as for everybody.
+    fn own(&mut self, wanting: &[&Subscriber], several: bool) -> Option<Stanza> {
+        let stanza = &self.notify.stanza;
+        let with_body = if wanting.iter().any(|follower| follower.options().include_body) {
+            self.with_body.get_or_insert_with(|| digests::with_body(stanza)).clone()
+        } else {
+            None
+        };
+        if several && digests::is_about_items(stanza) {
+            return Some(with_body.as_ref().unwrap_or(stanza).with_appended(&headers(wanting)));
+        }
+        with_body
+    }
+
+    /// The stamp of what goes to that address. A session may be notified as its account and as itself: those are two messages.
+    fn stamp_for(&self, jid: &Jid) -> u64 {
+        if jid.is_bare() { self.stamp } else { self.stamp + 1 }
+    }
+
+    fn add(&mut self, edge: EdgeId, recipient: Recipient) {
+        match self.recipients.iter_mut().find(|(known, _)| *known == edge) {
+            Some((_, recipients)) => recipients.push(recipient),
+            None => self.recipients.push((edge, vec![recipient])),
+        }
+    }
+}
+
+impl Shard {
+    /// Notifies a page of followers. Returns where the next page begins, if there may be one.
+    pub(super) fn notify_followers(
+        &mut self,
+        notify: &Notify,
+        stamp: u64,
+        rows: Vec<(Key, Value)>,
+        io: &mut Io<'_>,
+    ) -> Option<Key> {
+        let full = rows.len() == self.config.limits.pubsub.follower_rows;
+        let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation).len();
+        let mut followers = Subscriber::read_all(rows, prefix);
+        let next = if full { leave_for_next(&mut followers) } else { None };
+        self.notify_these(notify, stamp, &followers, io);
+        next
+    }
+
+    /// Notifies followers; those of one address follow each other.
+    pub(super) fn notify_these(&mut self, notify: &Notify, stamp: u64, followers: &[Subscriber], io: &mut Io<'_>) {
+        let mut page = Page::new(notify, stamp, self.perhaps_delivered_after(notify, stamp));
+        for subscriptions in followers.chunk_by(|one, other| one.jid == other.jid) {
+            if !notify.silent {
+                self.notify_subscriber(&mut page, subscriptions, io);
+            }
+        }
+        self.send_page(&mut page, io);
+        self.notify_foreign(notify, stamp, page.foreign, io);
+        if !page.digests.writes.is_empty() {
+            self.finish(page.digests, io);
+        }
+        if notify.ends {
+            let mut transaction = Transaction::of_shard();
+            for follower in followers {
+                let (jid, subid) = (&follower.jid, &follower.subid);
+                if follower.options().digest {
+                    self.end_digest(&follower.key, io);
+                    self.forget_digest(&mut transaction, &follower.key, io);
+                }
+                self.drop_follower(&mut transaction, &notify.address, notify.incarnation, jid, subid);
+            }
+            self.finish(transaction, io);
+        }
+    }
+
+    /// Gives a notification to one subscriber, once for all its subscriptions that want it (XEP-0060 §6.1.6).
+    fn notify_subscriber(&mut self, page: &mut Page<'_>, subscriptions: &[Subscriber], io: &mut Io<'_>) {
+        let Some(jid) = subscriptions.first().map(|follower| &follower.jid) else {
+            return;
+        };
+        // Whoever has to be there gets it where it is; whoever has not gets it as any message.
+        let notify = page.notify;
+        let (mut wanting, mut digesting) = (Vec::new(), Vec::new());
+        let mut places = Vec::new();
+        let mut anyway = false;
+        // Its presence is not known here: its own server decides who is there.
+        let is_foreign = self.config.is_foreign(jid);
+        for follower in subscriptions {
+            let options = follower.options();
+            if notify.ends {
+                anyway = true;
+            } else if follower.row.since >= notify.number || !options.wants(&notify.way) {
+                continue;
+            } else if options.digest {
+                digesting.push(follower);
+                continue;
+            } else if !is_foreign && (notify.only_available || options.asks_for_presence()) {
+                let shown = self.shown_as(jid, &options);
+                if shown.is_empty() {
+                    continue;
+                }
+                places.extend(shown);
+            } else {
+                anyway = true;
+            }
+            wanting.push(follower);
+        }
+        if (wanting.is_empty() && digesting.is_empty()) || self.is_told_elsewhere(notify, jid, io) {
+            return;
+        }
+        // Whoever is told now is not told again in a digest.
+        let waits = digesting.first().copied().filter(|_| wanting.is_empty());
+        wanting.extend(digesting);
+        let mut own = page.own(&wanting, subscriptions.len() > 1);
+        if let Some(follower) = waits {
+            let stanza = own.as_ref().unwrap_or(&notify.stanza);
+            return self.keep_for_digest(&mut page.digests, notify, page.stamp, follower, stanza, io);
+        }
+        let mut transaction = Transaction::of(&jid.to_bare());
+        if notify.ends {
+            own = self.last_of_digest(&mut transaction, subscriptions, &notify.stanza, io);
+        }
+        if is_foreign {
+            match own {
+                Some(own) => self.send_foreign(
+                    &mut transaction,
+                    Outgoing::replayed(own.with_to(jid.clone()), page.stamp),
+                    io,
+                ),
+                None => page.foreign.push(jid.clone()),
+            }
+        } else if anyway {
+            self.bring(&mut transaction, page, jid, own.as_ref(), io);
+        } else {
+            places.sort_unstable();
+            places.dedup();
+            for place in places {
+                self.give_notification(&mut transaction, page, place, jid, own.as_ref(), io);
+            }
+        }
+        self.finish_within(page, transaction, io);
+    }
+
+    /// Ends the turn of one who is notified. What leaves with it comes after what the page has for others: a session hears of its
+    /// deliveries in order.
+    pub(super) fn finish_within(&mut self, page: &mut Page<'_>, transaction: Transaction, io: &mut Io<'_>) {
+        if !transaction.effects.is_empty() {
+            self.send_page(page, io);
+        }
+        if !transaction.effects.is_empty() || !transaction.writes.is_empty() {
+            self.finish(transaction, io);
+        }
+    }
+
+    /// Sends what has been numbered: one message to each edge, behind whatever was numbered before and is about to leave. An edge that hears of a
+    /// later delivery takes the earlier ones for repeats.
+    pub(super) fn send_page(&mut self, page: &mut Page<'_>, io: &mut Io<'_>) {
+        for (to, recipients) in page.recipients.drain(..) {
+            let message = ToEdge::Fanout(Box::new(Fanout {
+                stamp: page.stamp,
+                serial: page.serial,
+                stanza: Arc::clone(&page.notify.stanza),
+                recipients,
+            }));
+            self.ready.push_back(Effect::Edge(to, message));
+        }
+        self.perform_ready(io);
+    }
+
+    /// The available resources of a subscriber that show what a subscription wants.
+    pub(super) fn shown_as(&self, jid: &Jid, options: &Options) -> Vec<SessionIndex> {
+        let wanted = |place: &SessionIndex| {
+            let presence = self.sessions.get(*place).and_then(|session| session.presence.as_ref());
+            presence.is_some_and(|presence| options.takes(show_of(presence).as_deref()))
+        };
+        self.shown_to(jid).into_iter().filter(wanted).collect()
+    }
+
+    /// RFC 6121 §8.5 for a notification: to whoever takes it, stored, dropped, or reported to its node.
+    fn bring(
+        &mut self,
+        transaction: &mut Transaction,
+        page: &mut Page<'_>,
+        jid: &Jid,
+        own: Option<&Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let stanza = own.unwrap_or(&page.notify.stanza);
+        let (Kind::Message(kind), Some(service)) = (stanza.kind, &stanza.from) else {
+            return;
+        };
+        let account = jid.to_bare();
+        if self.blocks(&account, service, io) {
+            return self.undeliverable(transaction, jid, stanza, io);
+        }
+        match self.dispose(kind, jid, &account, io) {
+            Disposition::Deliver(places) => {
+                for place in places {
+                    self.give_notification(transaction, page, place, jid, own, io);
+                }
+            }
+            Disposition::Store if is_storable(stanza) => {
+                let stanza = stanza.clone().with_to(jid.clone());
+                if !self.store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io) {
+                    self.count_lost_stanza(&account, &stanza, io);
+                }
+                self.wake_for_stored(transaction, &account, &stanza, io);
+            }
+            Disposition::Store | Disposition::Ignore => {}
+            Disposition::Bounce(_) => self.undeliverable(transaction, jid, stanza, io),
+        }
+    }
+
+    /// Gives a session a notification: `own` when it is no other's, too.
+    pub(super) fn give_notification(
+        &mut self,
+        transaction: &mut Transaction,
+        page: &mut Page<'_>,
+        place: SessionIndex,
+        jid: &Jid,
+        own: Option<&Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let origin = Origin::of_shared(page.stamp, page.serial, !jid.is_bare());
+        let replay = self.replay_to(transaction, place, page.notify, origin, &page.later, io);
+        if replay == Replay::Skip || own.is_none() && self.shares(page, place, jid) {
+            return;
+        }
+        let stanza = Arc::new(own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone()));
+        if replay == Replay::BeforeQueue {
+            let at = Timestamp(page.stamp_for(jid));
+            return self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
+        }
+        self.give_patiently(transaction, place, page.notify, origin, stanza, io);
+    }
+
+    /// As whom a session can share in a message to its edge, if nothing is in the way: nothing of its account waits to be committed,
+    /// nothing waits in rows, and its device reads fast enough.
+    pub(crate) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
+        let session = self.sessions.get(place)?;
+        let to = addressee(jid, &session.full)?;
+        let understands = session.edge.node == self.config.node || self.feature_level >= crate::levels::FANOUT;
+        let held = !self
+            .pipeline
+            .is_committed(self.pipeline.waits_for(Some(jid.bare_str())));
+        let is_slow = session.drain.is_some() || session.outbound.bytes() >= self.config.limits.session_credit_bytes;
+        (understands && !held && !is_slow && !session.needs_waking()).then_some(to)
+    }
+
+    /// Has a session share in the page's message to its edge, if it can.
+    fn shares(&mut self, page: &mut Page<'_>, place: SessionIndex, jid: &Jid) -> bool {
+        let Some(to) = self.can_share(place, jid) else {
+            return false;
+        };
+        let Some(session) = self.sessions.get_mut(place) else {
+            return false;
+        };
+        let seq = session
+            .outbound
+            .push_shared(&page.notify.stanza, page.stamp, page.serial, to);
+        let conn = session.conn;
+        page.add(session.edge, Recipient { conn, seq, to });
+        true
+    }
+
+    /// §12.4: the node hears that there is nobody.
+    fn undeliverable(&mut self, transaction: &mut Transaction, jid: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
+        let service = stanza.from.as_ref().map(Jid::to_bare);
+        let node = stanza.id.as_deref().and_then(node_of_notification);
+        if let Some((service, node)) = service.zip(node) {
+            let address = NodeAddress::new(service, node);
+            self.report(transaction, address, 0, jid.clone(), "", Finding::Undeliverable, io);
+        }
+    }
+
+    /// A node says something to one address.
+    pub(crate) fn node_says(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Arc<Stanza>, io: &mut Io<'_>) {
+        let Kind::Message(kind) = stanza.kind else { return };
+        let account = to.to_bare();
+        let blocked = stanza.from.as_ref().is_some_and(|from| self.blocks(&account, from, io));
+        if blocked {
+            return self.undeliverable(transaction, to, stanza, io);
+        }
+        let disposition = self.dispose(kind, to, &account, io);
+        let archived = self.archive_and_wake(transaction, &account, &disposition, stanza, None, io);
+        let stanza = archived.as_ref().unwrap_or(stanza);
+        match disposition {
+            Disposition::Deliver(places) => {
+                for place in places {
+                    self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
+                }
+            }
+            Disposition::Store if is_storable(stanza) => {
+                let at = self.stamp(io);
+                if !self.store(transaction, &account, stanza, at, io) {
+                    self.count_lost_stanza(&account, stanza, io);
+                }
+                self.wake_for_stored(transaction, &account, stanza, io);
+            }
+            Disposition::Store | Disposition::Ignore => {}
+            Disposition::Bounce(_) if kind == MessageType::Error => {}
+            Disposition::Bounce(_) => self.undeliverable(transaction, to, stanza, io),
+        }
+    }
+}
+
+/// A full page ends with the last address that is wholly on it: the subscriptions of one address are notified together. Returns where the
+/// next page begins.
+fn leave_for_next(followers: &mut Vec<Subscriber>) -> Option<Key> {
+    let last = followers.last()?;
+    let whole = followers.iter().take_while(|follower| follower.jid != last.jid).count();
+    if whole == 0 {
+        return Some([&last.key[..], &[0]].concat().into());
+    }
+    let next = followers.get(whole).map(|first| first.key.clone());
+    followers.truncate(whole);
+    next
+}
+
+/// How a device of that address is addressed by this one; `None` when it gets what is for another resource.
+fn addressee(jid: &Jid, device: &FullJid) -> Option<Addressee> {
+    if jid.is_bare() {
+        Some(Addressee::Account)
+    } else {
+        (jid.as_str() == device.as_str()).then_some(Addressee::Resource)
+    }
+}
+
+/// A subscription of somebody in this shard.
+pub(super) struct Subscriber {
+    pub(super) key: Key,
+    pub(super) jid: Jid,
+    subid: String,
+    pub(super) row: SubscriberRow,
+}
+
+impl Subscriber {
+    /// The followers of a node, whose rows begin with so many bytes.
+    pub(super) fn read_all(rows: Vec<(Key, Value)>, prefix: usize) -> Vec<Self> {
+        rows.into_iter().filter_map(|row| Self::read(row, prefix)).collect()
+    }
+
+    fn read((key, row): (Key, Value), prefix: usize) -> Option<Self> {
+        let (jid, subid) = key.get(prefix..).and_then(subscriber_of)?;
+        let row = SubscriberRow::decode(row).ok()?;
+        Some(Self { key, jid, subid, row })
+    }
+
+    pub(super) fn options(&self) -> Options {
+        self.row.options.unwrap_or_default()
+    }
+}
+
+/// XEP-0060 §7.1.2.4: for which subscriptions it is.
+fn headers(wanting: &[&Subscriber]) -> Element {
+    let header = |follower: &&Subscriber| {
+        Element::new("header", NS_SHIM)
+            .with_attr("name", "SubID")
+            .with_text(follower.subid.clone())
+    };
+    Element::new("headers", NS_SHIM).with_children(wanting.iter().map(header))
+}
+
+/// RFC 6121 §4.7.2.1.
+fn show_of(presence: &Stanza) -> Option<String> {
+    let root = presence.root_element().ok()?;
+    let show = root.child("show", CLIENT)?.text();
+    Some(show.trim().to_owned())
+}

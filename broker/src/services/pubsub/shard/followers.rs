@@ -1,0 +1,191 @@
+//! Subscribers of a shard: whom of this shard to notify of which nodes, and what their presence has to do with it.
+
+use prost::Message;
+
+use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::pubsub::collection_nodes::notice::Way;
+use crate::pubsub::effect::{Finding, Notify, PubsubEffect, SubscriberRow};
+use crate::pubsub::since::away_since;
+use crate::pubsub::{NodeAddress, subscriber_key, subscriber_of};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows};
+use heronry_xmpp::jid::{BareJid, Jid};
+
+/// Subscriptions of one account that its presence matters for, and that are looked at when it changes.
+const FOLLOWED_MAX: usize = 1024;
+
+/// Subscriptions of one address to one node that are looked at.
+const SUBSCRIPTIONS_MAX: usize = 8;
+
+impl Shard {
+    /// Notifies a subscription from now on.
+    pub(super) fn keep_follower(
+        &self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        incarnation: u64,
+        jid: &Jid,
+        subid: &str,
+        row: &SubscriberRow,
+    ) {
+        transaction.put(subscriber_key(self.id, address, incarnation, jid, subid), row);
+        let followed = self.followed_key(address, incarnation, jid, subid);
+        if row.last_on_presence || row.options.unwrap_or_default().temporary {
+            transaction.put(followed, row);
+        } else {
+            transaction.delete(followed);
+        }
+    }
+
+    /// Notifies it no more.
+    pub(super) fn drop_follower(
+        &self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        incarnation: u64,
+        jid: &Jid,
+        subid: &str,
+    ) {
+        transaction.delete(subscriber_key(self.id, address, incarnation, jid, subid));
+        transaction.delete(self.followed_key(address, incarnation, jid, subid));
+    }
+
+    /// Whether a subscriber of a collection has a notification already, being subscribed to a node that it has passed on its way.
+    pub(super) fn is_told_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
+        notify.way.told.iter().any(|told| {
+            let address = NodeAddress::new(notify.address.service.clone(), told.node.node.clone());
+            let key = subscriber_key(self.id, &address, told.node.incarnation, jid, "");
+            let rows = self.overlay.over(io.rows).scan(&key, &key, SUBSCRIPTIONS_MAX);
+            let way = Way {
+                depth: told.depth,
+                of_nodes: notify.way.of_nodes,
+                told: Vec::new(),
+            };
+            let has_it = |(_, row): (Key, heronry_rows::Value)| {
+                let row = SubscriberRow::decode(row).ok();
+                let was_there = |row: &SubscriberRow| told.number == 0 || row.since < told.number;
+                row.filter(was_there)
+                    .is_some_and(|row| row.options.unwrap_or_default().wants(&way))
+            };
+            rows.unwrap_or_default().into_iter().any(has_it)
+        })
+    }
+
+    fn followed_prefix(&self, account: &str) -> Key {
+        shard_key(Table::PubsubFollowed, self.id.0, &[account.as_bytes(), &[0]].concat())
+    }
+
+    fn followed_key(&self, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
+        let (prefix, incarnation) = (self.followed_prefix(jid.bare_str()), incarnation.to_be_bytes());
+        let (entity, jid) = (address.entity().as_bytes(), jid.as_str().as_bytes());
+        let parts: [&[u8]; 7] = [&prefix, entity, &[0], &incarnation, jid, &[0], subid.as_bytes()];
+        parts.concat().into()
+    }
+
+    /// The subscriptions of an account that its presence matters for.
+    fn followed(&self, account: &BareJid, io: &Io<'_>) -> Vec<(NodeAddress, u64, Jid, String, SubscriberRow)> {
+        let prefix = self.followed_prefix(account.as_str());
+        let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, FOLLOWED_MAX);
+        let rows = rows.unwrap_or_else(|error| {
+            tracing::error!(%error, "what an account is subscribed to cannot be read");
+            Vec::new()
+        });
+        let read = |(key, row): (Key, heronry_rows::Value)| {
+            let (address, incarnation, jid, subid) = follower_of(key.get(prefix.len()..)?)?;
+            let row = SubscriberRow::decode(row).ok()?;
+            Some((address, incarnation, jid, subid, row))
+        };
+        rows.into_iter().filter_map(read).collect()
+    }
+
+    /// A resource has become available: nodes that send it their last item hear of it (XEP-0060 §12.2).
+    pub(crate) fn subscriber_available(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
+        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+            return;
+        };
+        let resource = Jid::from(&full);
+        let presence = self.sessions.get(place).and_then(|session| session.presence.clone());
+        let since = presence.and_then(|presence| away_since(&presence, io.now));
+        let available = Finding::Available {
+            since: since.map_or(0, |since| since.0),
+        };
+        let mut told: Vec<NodeAddress> = Vec::new();
+        for (address, incarnation, jid, _, row) in self.followed(&full.bare(), io) {
+            let is_its = jid.is_bare() || jid == resource;
+            if row.last_on_presence && is_its && !told.contains(&address) {
+                told.push(address.clone());
+                self.report(transaction, address, incarnation, resource.clone(), "", available, io);
+            }
+        }
+    }
+
+    /// A resource has become unavailable, or is about to end: temporary subscriptions of it are over, and of its account if that
+    /// was the last one (§12.5).
+    pub(crate) fn subscriber_unavailable(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        io: &mut Io<'_>,
+    ) {
+        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+            return;
+        };
+        let resource = Jid::from(&full);
+        let account = full.bare();
+        let others = self.sessions.of_account(account.as_str()).iter();
+        let is_last = !others.filter(|other| **other != place).any(|other| {
+            self.sessions
+                .get(*other)
+                .is_some_and(|session| session.priority.is_some())
+        });
+        self.end_temporary(transaction, &resource, is_last, io);
+    }
+
+    /// Ends the temporary subscriptions of a resource, and those of its bare JID if it `is_last`.
+    pub(super) fn end_temporary(
+        &mut self,
+        transaction: &mut Transaction,
+        resource: &Jid,
+        is_last: bool,
+        io: &mut Io<'_>,
+    ) {
+        for (address, incarnation, jid, subid, row) in self.followed(&resource.to_bare(), io) {
+            let is_its = jid == *resource || (is_last && jid.is_bare());
+            if row.options.unwrap_or_default().temporary && is_its {
+                self.report(transaction, address, incarnation, jid, &subid, Finding::Unavailable, io);
+            }
+        }
+    }
+
+    /// Lets a node know of its subscriber.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
+    pub(super) fn report(
+        &mut self,
+        transaction: &mut Transaction,
+        address: NodeAddress,
+        incarnation: u64,
+        jid: Jid,
+        subid: &str,
+        finding: Finding,
+        io: &mut Io<'_>,
+    ) {
+        let shard = self.config.map.shard_of(address.slot());
+        let effect = PubsubEffect::Report {
+            address,
+            incarnation,
+            jid,
+            subid: subid.to_owned(),
+            finding,
+        };
+        self.enqueue_pubsub_effect(transaction, shard, effect, io);
+    }
+}
+
+/// Reads how rows about a follower name it: the node, its incarnation, the subscribed address and the SubID.
+pub(super) fn follower_of(name: &[u8]) -> Option<(NodeAddress, u64, Jid, String)> {
+    let zero = name.iter().position(|byte| *byte == 0)?;
+    let address = NodeAddress::of_entity(std::str::from_utf8(name.get(..zero)?).ok()?)?;
+    let (incarnation, rest) = name.get(zero + 1..)?.split_first_chunk::<8>()?;
+    let (jid, subid) = subscriber_of(rest)?;
+    Some((address, u64::from_be_bytes(*incarnation), jid, subid))
+}

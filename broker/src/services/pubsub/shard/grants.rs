@@ -1,0 +1,225 @@
+//! Roster grants: who is subscribed to a node because an owner's roster lets it in, is subscribed as long as it does
+//! (XEP-0163 §7.1).
+//!
+//! The owner's account keeps a row for each contact and node. One whose subscription has ended otherwise stays until the roster changes: then the
+//! node has nothing to end.
+
+use std::collections::HashMap;
+
+use prost::Message;
+
+use crate::account::roster::row::{ContactRow, contact_key};
+use crate::engine::{Io, Shard, Transaction};
+use crate::feature::Consequence;
+use crate::link::ShardId;
+use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::{NodeAddress, NodeId, RosterRelation, nodes_prefix};
+use crate::tables::{Table, account_key};
+use heronry_rows::{Key, Rows, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+
+/// Nodes that hear of one change, at most. Whoever subscribes to more of one owner's nodes goes on with those.
+const NODES: usize = 4096;
+
+impl Shard {
+    /// An account of this shard has let somebody in at a node. Part of the turn that notes it.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
+    pub(super) fn keep_grant(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        incarnation: u64,
+        owner: &BareJid,
+        contact: &BareJid,
+        said: &RosterRelation,
+        io: &mut Io<'_>,
+    ) {
+        let rest = [address.entity().as_bytes(), &[0], &incarnation.to_be_bytes()].concat();
+        let key = [&grants_prefix(owner, contact)[..], &rest].concat();
+        let roster_relation = self.relation_in_rows(owner, contact, io);
+        if roster_relation != *said {
+            // It has changed since.
+            self.tell_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
+        }
+        if roster_relation.subscribed {
+            transaction.writes.push(Write::Put(key.into(), bytes::Bytes::new()));
+        }
+    }
+
+    /// The roster of an account says something else about a contact.
+    pub(crate) fn send_relation(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        contact: &BareJid,
+        roster_relation: &RosterRelation,
+        io: &mut Io<'_>,
+    ) {
+        if self.relation_in_rows(account, contact, io).loses(roster_relation) {
+            for shard in self.lately_asked(account, contact, io) {
+                // There is no such node: but its shard has nobody else to let in when it has done this.
+                let address = NodeAddress::new(account.clone(), NodeId::nobodys());
+                self.tell_node_in(shard, transaction, address, 0, contact, roster_relation, io);
+            }
+        }
+        self.tell_nodes(
+            transaction,
+            &grants_prefix(account, contact),
+            account,
+            roster_relation,
+            io,
+        );
+        self.tell_own_nodes(transaction, account, contact, roster_relation, io);
+    }
+
+    /// Whether the roster takes from somebody what pubsub nodes may have let him in for.
+    pub(crate) fn takes_from_nodes(&self, account: &BareJid, consequences: &[Consequence], io: &Io<'_>) -> bool {
+        consequences.iter().any(|consequence| match consequence {
+            Consequence::RelationChanged(contact, roster_relation)
+                if self.relation_in_rows(account, contact, io).loses(roster_relation) =>
+            {
+                let prefix = grants_prefix(account, contact);
+                let granted = self.overlay.over(io.rows).scan(&prefix, &prefix, 1);
+                granted.is_ok_and(|granted| !granted.is_empty()) || !self.lately_asked(account, contact, io).is_empty()
+            }
+            _ => false,
+        })
+    }
+
+    /// A contact is in another group of the account's roster: it may gain access to nodes of the account, and is brought their last items
+    /// (XEP-0060 §12.2, 6). The turn's own writes are not in the rows yet.
+    fn tell_own_nodes(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        contact: &BareJid,
+        roster_relation: &RosterRelation,
+        io: &mut Io<'_>,
+    ) {
+        let before = self.relation_in_rows(account, contact, io);
+        let is_new = |group: &String| !before.groups.contains(group);
+        let gains = before.subscribed && roster_relation.subscribed && roster_relation.groups.iter().any(is_new);
+        if !gains || self.feature_level < crate::levels::PEP {
+            return;
+        }
+        let prefix = nodes_prefix(self.id, account);
+        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, NODES) else {
+            return tracing::error!("the nodes of an account cannot be read");
+        };
+        let node = |key: &Key| NodeId::new(std::str::from_utf8(key.get(prefix.len()..)?).ok()?);
+        for node in rows.iter().filter_map(|(key, _)| node(key)) {
+            let address = NodeAddress::new(account.clone(), node);
+            let origin = Jid::from(account);
+            let told = self.at_node(transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
+                evaluation.hear_of_groups(contact, &before, roster_relation)?;
+                Ok(None)
+            });
+            if let Err(refusal) = told {
+                tracing::error!(?refusal, "a pubsub node cannot take what a roster says");
+            }
+        }
+    }
+
+    fn relation_in_rows(&self, account: &BareJid, contact: &BareJid, io: &Io<'_>) -> RosterRelation {
+        let row = self.overlay.over(io.rows).row(&contact_key(account, contact.as_str()));
+        let row = row.ok().flatten().and_then(|row| ContactRow::decode(row).ok());
+        row.map_or_else(RosterRelation::default, RosterRelation::of)
+    }
+
+    /// An account is removed: whom it has let in nobody lets in any more.
+    pub(crate) fn revoke_grants(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
+        let prefix = account_key(Table::PubsubGrant, account.as_str(), &[]);
+        self.tell_nodes(transaction, &prefix, account, &RosterRelation::default(), io);
+    }
+
+    fn tell_nodes(
+        &mut self,
+        transaction: &mut Transaction,
+        prefix: &Key,
+        account: &BareJid,
+        roster_relation: &RosterRelation,
+        io: &mut Io<'_>,
+    ) {
+        let Ok(rows) = self.overlay.over(io.rows).scan(prefix, prefix, NODES) else {
+            return tracing::error!("who was let in by a roster cannot be read");
+        };
+        for (key, _) in rows {
+            let Some((contact, address, incarnation)) = grant_of(&key, account) else {
+                continue;
+            };
+            self.tell_node(transaction, address, incarnation, &contact, roster_relation, io);
+            if !roster_relation.subscribed {
+                transaction.delete(key);
+            }
+        }
+    }
+
+    fn tell_node(
+        &mut self,
+        transaction: &mut Transaction,
+        address: NodeAddress,
+        incarnation: u64,
+        contact: &BareJid,
+        roster_relation: &RosterRelation,
+        io: &mut Io<'_>,
+    ) {
+        let shard = self.config.map.shard_of(address.slot());
+        self.tell_node_in(shard, transaction, address, incarnation, contact, roster_relation, io);
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
+    fn tell_node_in(
+        &mut self,
+        shard: ShardId,
+        transaction: &mut Transaction,
+        address: NodeAddress,
+        incarnation: u64,
+        contact: &BareJid,
+        roster_relation: &RosterRelation,
+        io: &mut Io<'_>,
+    ) {
+        let effect = PubsubEffect::RelationChanged {
+            address,
+            incarnation,
+            contact: contact.clone(),
+            roster_relation: roster_relation.clone(),
+        };
+        self.enqueue_pubsub_effect(transaction, shard, effect, io);
+    }
+
+    /// An account sees somebody's presence from now on: its resources get the last items that they are interested in (XEP-0060 §12.2).
+    pub(crate) fn sees_from_now_on(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        contact: &BareJid,
+        io: &mut Io<'_>,
+    ) {
+        for (place, _) in self.shown_by(account) {
+            let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+            if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
+                self.want_last_items_of(transaction, place, vec![contact.clone()], &interests.nodes, io);
+            }
+        }
+    }
+}
+
+/// What the keys of nodes begin with where an account has let in a contact.
+fn grants_prefix(account: &BareJid, contact: &BareJid) -> Key {
+    account_key(
+        Table::PubsubGrant,
+        account.as_str(),
+        &[contact.as_str().as_bytes(), &[0]].concat(),
+    )
+}
+
+/// Reads a key: the contact, the node and its incarnation.
+fn grant_of(key: &Key, account: &BareJid) -> Option<(BareJid, NodeAddress, u64)> {
+    let prefix = account_key(Table::PubsubGrant, account.as_str(), &[]);
+    let rest = key.get(prefix.len()..)?;
+    let zero = rest.iter().position(|byte| *byte == 0)?;
+    let contact = BareJid::parse(std::str::from_utf8(rest.get(..zero)?).ok()?).ok()?;
+    let (entity, incarnation) = rest.get(zero + 1..)?.split_last_chunk::<8>()?;
+    let address = NodeAddress::of_entity(std::str::from_utf8(entity.strip_suffix(&[0])?).ok()?)?;
+    Some((contact, address, u64::from_be_bytes(*incarnation)))
+}

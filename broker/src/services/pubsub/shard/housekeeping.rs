@@ -1,0 +1,207 @@
+//! Housekeeping. What time does to pubsub nodes: things end, and what is left of nodes is removed, in slices.
+
+use std::collections::HashMap;
+
+use prost::Message;
+
+use crate::engine::{Io, Shard, Transaction};
+use crate::link::Durable;
+use crate::mqtt::peer::MqttEffect;
+use crate::pubsub::collection_nodes::notice::{CollectionNotice, News, Source};
+use crate::pubsub::collection_nodes::rows::{ChildRow, child_of};
+use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::{LeftoverRow, NodeAddress, entity_key, event_key, events_prefix, leftovers_prefix, subscriber_of};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows, Value};
+use heronry_xmpp::jid::Jid;
+
+/// Deadlines looked at in one tick.
+const DEADLINES: usize = 64;
+
+/// Slices of what is left of nodes that are removed in one tick.
+const SLICES: usize = 4;
+
+/// Messages that are removed in one tick when no outbox refers to them any more.
+const EVENTS: usize = 1024;
+
+impl Shard {
+    /// Time has passed.
+    pub(crate) fn tick_pubsub(&mut self, io: &mut Io<'_>) {
+        if self.restoring {
+            // Half of what a node has would be taken for all of it.
+            return;
+        }
+        self.pubsub.slowest.forget(io.elapsed);
+        self.pubsub.behind = self.behind(io.now);
+        self.meet_deadlines(io);
+        self.send_digests(io);
+        self.end_partner_searches(io);
+        self.remove_leftovers(io);
+        self.forget_departed(io);
+        let mut transaction = Transaction::of_shard();
+        self.forget_delivered(&mut transaction, io);
+        self.forget_events(&mut transaction, io);
+        if !transaction.writes.is_empty() {
+            self.finish(transaction, io);
+        }
+    }
+
+    fn meet_deadlines(&mut self, io: &mut Io<'_>) {
+        let prefix = shard_key(Table::PubsubDeadline, self.id.0, &[]);
+        let rows = self.overlay.over(io.rows);
+        for due in self.pubsub.deadlines.due(&prefix, &rows, io.now.0, DEADLINES) {
+            let Some(address) = std::str::from_utf8(&due.name).ok().and_then(NodeAddress::of_entity) else {
+                continue;
+            };
+            let mut transaction = Transaction::of_node(&address);
+            let origin = Jid::from(&address.service);
+            let met = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
+                evaluation.due(due.at)?;
+                Ok(None)
+            });
+            if let Err(refusal) = met {
+                tracing::error!(?refusal, "a pubsub node cannot end what is over");
+            }
+            self.finish(transaction, io);
+        }
+    }
+
+    fn remove_leftovers(&mut self, io: &mut Io<'_>) {
+        let prefix = leftovers_prefix(self.id);
+        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, SLICES) else {
+            return;
+        };
+        for (key, row) in rows {
+            let Ok(leftover) = LeftoverRow::decode(row) else {
+                tracing::error!(key = %key.escape_ascii(), "what is left of a pubsub node cannot be read");
+                continue;
+            };
+            self.remove_slice(&key, leftover, io);
+        }
+    }
+
+    /// Does a slice of what remains to be done about a node.
+    pub(super) fn remove_slice(&mut self, key: &Key, mut leftover: LeftoverRow, io: &mut Io<'_>) {
+        let Some(address) = NodeAddress::of_entity(&leftover.entity) else {
+            return;
+        };
+        let mut transaction = Transaction::of_node(&address);
+        let origin = Jid::from(&address.service);
+        let looked = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
+            evaluation.look_at_slice(&mut leftover)?;
+            Ok(None)
+        });
+        if let Err(refusal) = looked {
+            return tracing::error!(?refusal, "the subscriptions of a pubsub node cannot be looked at");
+        }
+        let slice = self.config.limits.pubsub.leftover_rows;
+        while let Some(prefix) = leftover.prefixes.first().cloned() {
+            let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, slice) else {
+                return;
+            };
+            let all = rows.len() < slice;
+            for (row, value) in rows {
+                if row.get(2) == Some(&(Table::PubsubChild as u8)) {
+                    self.disown_child(
+                        &mut transaction,
+                        &address,
+                        leftover.incarnation,
+                        (&row, prefix.len()),
+                        value,
+                        io,
+                    );
+                }
+                if let Some(entity) = entity_of(&row, prefix.len()) {
+                    transaction.delete(entity_key(self.id, &address, leftover.incarnation, &entity));
+                }
+                transaction.delete(row);
+            }
+            if !all {
+                break;
+            }
+            leftover.prefixes.remove(0);
+            if !transaction.writes.is_empty() {
+                break;
+            }
+        }
+        if leftover.is_done() {
+            transaction.delete(key.clone());
+        } else {
+            transaction.put(key.clone(), &leftover);
+        }
+        self.finish(transaction, io);
+    }
+
+    /// A collection is gone: its child hears that it is in it no more (XEP-0248 §8.2).
+    fn disown_child(
+        &mut self,
+        transaction: &mut Transaction,
+        collection: &NodeAddress,
+        incarnation: u64,
+        (key, prefix): (&Key, usize),
+        value: Value,
+        io: &mut Io<'_>,
+    ) {
+        let child = key.get(prefix..).and_then(child_of);
+        let Some((child, row)) = child.zip(ChildRow::decode(value).ok()) else {
+            return;
+        };
+        let address = NodeAddress::new(collection.service.clone(), child);
+        let shard = self.config.map.shard_of(address.slot());
+        let kin = CollectionNotice {
+            address,
+            incarnation: row.incarnation,
+            from: Source {
+                node: collection.node.clone(),
+                incarnation,
+            },
+            news: News::Disowned,
+        };
+        self.enqueue_pubsub_effect(transaction, shard, PubsubEffect::CollectionNotice(kin), io);
+    }
+
+    /// Removes messages that no outbox refers to any more.
+    fn forget_events(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
+        let prefix = events_prefix(self.id);
+        let Ok(events) = self
+            .overlay
+            .over(io.rows)
+            .scan(&prefix, &self.pubsub.last_removed_event, EVENTS)
+        else {
+            return;
+        };
+        if events.is_empty() {
+            return;
+        }
+        // References grow in each outbox, so the first one in each says which messages are still needed.
+        let Some(pages) = self.outbox_pages(io) else { return };
+        let mut needed = u64::MAX;
+        for (page, full) in pages {
+            let event_of =
+                |row| Durable::pubsub_in(row).map_or_else(|| MqttEffect::event_of(row), PubsubEffect::event_of);
+            match page.iter().find_map(event_of) {
+                Some(first) => needed = needed.min(first),
+                None if full => return,
+                None => {}
+            }
+        }
+        let needed = event_key(self.id, needed);
+        for (key, _) in events.into_iter().take_while(|(key, _)| *key < needed) {
+            self.pubsub.last_removed_event = key.clone();
+            transaction.delete(key);
+        }
+    }
+}
+
+/// Whose affiliation or subscription a row is.
+fn entity_of(key: &Key, prefix: usize) -> Option<heronry_xmpp::jid::BareJid> {
+    let rest = key.get(prefix..)?;
+    let table = key.get(2).copied()?;
+    if table == Table::PubsubAffiliation as u8 {
+        return heronry_xmpp::jid::BareJid::parse(std::str::from_utf8(rest).ok()?).ok();
+    }
+    (table == Table::PubsubSubscription as u8)
+        .then(|| subscriber_of(rest))
+        .flatten()
+        .map(|(jid, _)| jid.to_bare())
+}

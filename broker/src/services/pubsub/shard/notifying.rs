@@ -1,0 +1,354 @@
+//! Subscribers in this shard are notified, a page of them at a time.
+//!
+//! A notification is a row from the batch that notes it until a while after its last page; whoever leads next delivers it again. Its
+//! stamp is the key of what is stored. Edges drop what comes twice by that stamp, or by its serial if it has one.
+//! [`super::turns`] says whose turn it is.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::turns::{Slice, Turns};
+use crate::engine::{Event, Io, Output, Read, Reader, Shard, Transaction};
+use crate::link::{Serial, SessionId};
+use crate::pubsub::effect::{Notify, PubsubEffect};
+use crate::pubsub::{NodeAddress, notifying_key, notifyings_prefix, subscribers_prefix};
+use heronry_rows::{Key, Rows as _, Timestamp, Value, Write};
+
+/// How long a notification is kept after its last page. A link that loses a delivery is known to have done so by then, and that
+/// begins another round of the term.
+const KEEP: Duration = Duration::from_secs(10);
+
+/// Rows that are read at once.
+const ROWS: usize = 256;
+
+/// Notifications whose few followers are read on the shard's own thread, before others have their turn there.
+const AT_ONCE_MAX: usize = 64;
+
+/// Rows that are removed in one tick.
+const REMOVED: usize = 1024;
+
+/// How many later notifications of its node are looked for among what a session has had, before it gets one that a former leader may have
+/// delivered.
+const LATER_MAX: usize = 256;
+
+/// The notifications of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Notifying {
+    pub(super) turns: Turns,
+    /// Nodes with a notification that has a row and no turn yet, and the stamp of the newest.
+    pub(super) committing: HashMap<NodeAddress, u64>,
+    /// Sessions whose queues are not read until inherited notifications are [replayed](super::replay).
+    pub(super) paused: BTreeSet<SessionId>,
+    /// Those up to this stamp were there when the term began: a former leader may have delivered them.
+    inherited: u64,
+    /// The one whose followers are being read, and the ticket of that.
+    reading: Option<(u64, Slice)>,
+    /// The one that was read last, by its stamp: the others are rows only.
+    current: Option<(u64, Arc<PubsubEffect>)>,
+    /// Notifications that are delivered, oldest first.
+    done: VecDeque<Delivered>,
+    /// Series and stamp of those that have a serial and still have their row.
+    by_series: BTreeSet<(u64, u64)>,
+    /// How many pages have been asked for.
+    tickets: u64,
+    /// Bytes of notifications to few followers that have left since an edge last said that it had taken something.
+    pub(super) burst: usize,
+}
+
+/// A notification whose row is kept for the next leader.
+#[derive(Debug)]
+struct Delivered {
+    stamp: u64,
+    series: Option<u64>,
+    since: Duration,
+}
+
+impl Notifying {
+    fn note_delivered(&mut self, stamp: u64, serial: Option<Serial>, since: Duration) {
+        let series = serial.map(|serial| serial.series);
+        self.by_series.extend(series.map(|series| (series, stamp)));
+        self.done.push_back(Delivered { stamp, series, since });
+    }
+}
+
+impl Shard {
+    /// A stamp for a notification. The one after it is its own, too.
+    pub(super) fn stamp_of_notification(&mut self, io: &Io<'_>) -> u64 {
+        let stamp = self.stamp(io).0;
+        self.clock += 1;
+        stamp
+    }
+
+    /// Keeps a notification until it is delivered; says under which stamp.
+    pub(super) fn keep_notification(
+        &mut self,
+        transaction: &mut Transaction,
+        notification: &PubsubEffect,
+        io: &Io<'_>,
+    ) -> u64 {
+        let stamp = self.stamp_of_notification(io);
+        let committing = &mut self.pubsub.notifying.committing;
+        committing.insert(notification.address().clone(), stamp);
+        transaction
+            .writes
+            .push(Write::Put(notifying_key(self.id, stamp), notification.encode()));
+        stamp
+    }
+
+    /// Keeps a notification that was delivered at once, so that the next leader delivers it again.
+    pub(crate) fn keep_delivered(
+        &mut self,
+        transaction: &mut Transaction,
+        stamp: u64,
+        notification: &PubsubEffect,
+        io: &Io<'_>,
+    ) {
+        let row = Write::Put(notifying_key(self.id, stamp), notification.encode());
+        transaction.writes.push(row);
+        self.pubsub
+            .notifying
+            .note_delivered(stamp, notification.serial(), io.elapsed);
+    }
+
+    /// Every subscriber has a notification that has no row, and so the earlier ones of its node. Their rows go: replayed without it, they
+    /// would show a newer session a gap in the node's sequence.
+    pub(crate) fn forget_earlier(&mut self, notification: &PubsubEffect, io: &mut Io<'_>) {
+        let Some(Serial { series, .. }) = notification.serial() else {
+            return;
+        };
+        let by_series = &mut self.pubsub.notifying.by_series;
+        let earlier: Vec<_> = by_series
+            .extract_if((series, 0)..=(series, u64::MAX), |_| true)
+            .collect();
+        for part in earlier.chunks(REMOVED) {
+            let mut transaction = Transaction::of_shard();
+            for (_, stamp) in part {
+                transaction.delete(notifying_key(self.id, *stamp));
+            }
+            self.finish(transaction, io);
+        }
+    }
+
+    /// A notification is committed: it is delivered when its turn has come.
+    pub(crate) fn begin_notifying(&mut self, stamp: u64, notification: Arc<PubsubEffect>, io: &mut Io<'_>) {
+        let notifying = &mut self.pubsub.notifying;
+        let (address, deadline) = (notification.address().clone(), notification.terms().deadline());
+        if notifying.committing.get(&address) == Some(&stamp) {
+            notifying.committing.remove(&address);
+        }
+        if notifying.turns.len() == 0 {
+            notifying.current = Some((stamp, notification));
+        }
+        notifying.turns.add(address, stamp, deadline, io.now.0);
+        self.go_on_with_followers(io);
+    }
+
+    /// Notifications that not everybody has.
+    pub(crate) fn notifications(&self) -> usize {
+        self.pubsub.notifying.turns.len()
+    }
+
+    /// The stamp of the oldest of them.
+    pub(crate) fn oldest_notification(&self) -> Option<u64> {
+        self.pubsub.notifying.turns.oldest()
+    }
+
+    /// Whether so many notifications wait that other shards are to keep theirs.
+    pub(crate) fn has_many_notifications(&self) -> bool {
+        self.notifications() >= self.config.limits.pubsub.notifications_max.max(1)
+    }
+
+    /// For how long the oldest notification has waited that not everybody has.
+    pub(crate) fn behind(&self, now: Timestamp) -> Duration {
+        let oldest = self.pubsub.notifying.turns.oldest();
+        oldest.map_or(Duration::ZERO, |stamp| {
+            Duration::from_micros(now.0.saturating_sub(stamp))
+        })
+    }
+
+    /// A term begins: what a former leader was delivering is delivered again.
+    pub(crate) fn go_on_notifying(&mut self, io: &mut Io<'_>) {
+        self.know_closing(io);
+        self.know_rooted(io);
+        self.load_directed_presence(io);
+        let prefix = notifyings_prefix(self.id);
+        let mut from = prefix.clone();
+        loop {
+            let page = match io.rows.scan(&prefix, &from, ROWS) {
+                Ok(page) => page,
+                Err(error) => return tracing::error!(%error, "notifications cannot be read"),
+            };
+            for (key, row) in &page {
+                let stamp = key.last_chunk::<8>().map_or(0, |stamp| u64::from_be_bytes(*stamp));
+                self.pubsub.notifying.inherited = stamp;
+                match PubsubEffect::decode(row.clone()) {
+                    Some(effect) => {
+                        let (address, deadline) = (effect.address().clone(), effect.terms().deadline());
+                        self.pubsub.notifying.turns.add(address, stamp, deadline, io.now.0);
+                    }
+                    None => tracing::error!(stamp, "a notification cannot be read"),
+                }
+            }
+            match page.last() {
+                Some((key, _)) if page.len() == ROWS => from = [&key[..], &[0]].concat().into(),
+                _ => break,
+            }
+        }
+        if self.is_replaying() {
+            self.pause_queues();
+        }
+        self.go_on_with_followers(io);
+    }
+
+    /// Later notifications of the same node that a former leader may have delivered. Whoever has had one of them and not this one was not
+    /// there for it, and does not get it now: what a node says has one order.
+    pub(super) fn perhaps_delivered_after(&self, notify: &Notify, stamp: u64) -> Vec<u64> {
+        let Notifying { turns, inherited, .. } = &self.pubsub.notifying;
+        turns.later(&notify.address, stamp, *inherited, LATER_MAX)
+    }
+
+    /// Asks for the next page of followers, of the node whose turn it is.
+    fn go_on_with_followers(&mut self, io: &mut Io<'_>) {
+        let mut at_once = 0;
+        while self.pubsub.notifying.reading.is_none()
+            && let Some(slice) = self.pubsub.notifying.turns.next()
+        {
+            let stamp = slice.stamp;
+            let notification = self.notification(stamp, io);
+            let notify = match notification.as_deref() {
+                Some(PubsubEffect::Notify(notify)) => notify,
+                Some(PubsubEffect::NotifyContacts {
+                    notify,
+                    contacts,
+                    has_followers,
+                }) => {
+                    // They are in the row: no followers are read.
+                    self.notify_contacts(notify, contacts, *has_followers, stamp, io);
+                    self.delivered(notify, stamp, io);
+                    self.turn_is_over(slice, None, io);
+                    continue;
+                }
+                _ => {
+                    tracing::error!(stamp, "a notification cannot be read");
+                    self.turn_is_over(slice, None, io);
+                    continue;
+                }
+            };
+            let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);
+            if slice.from.is_none()
+                && at_once < AT_ONCE_MAX
+                && self.may_burst()
+                && let Some(few) = self.few_followers(&prefix, io)
+            {
+                at_once += 1;
+                self.pubsub.notifying.burst += notify.stanza.size();
+                self.notify_followers(notify, stamp, few, io);
+                self.delivered(notify, stamp, io);
+                self.turn_is_over(slice, None, io);
+                continue;
+            }
+            self.pubsub.notifying.tickets += 1;
+            let ticket = self.pubsub.notifying.tickets;
+            io.out.push(Output::Read(Read {
+                reader: Reader::Notifying,
+                ticket,
+                from: slice.from.clone().unwrap_or_else(|| prefix.clone()),
+                prefix,
+                limit: self.config.limits.pubsub.follower_rows,
+            }));
+            self.pubsub.notifying.reading = Some((ticket, slice));
+        }
+    }
+
+    /// Edges keep up. Until they are heard of again, only so much leaves at once as a device can have under way: whoever follows many nodes
+    /// shall not look slow for how they are read.
+    pub(crate) fn edge_keeps_up(&mut self) {
+        self.pubsub.notifying.burst = 0;
+    }
+
+    /// Whether another notification may leave for few followers before an edge has been heard of.
+    pub(super) fn may_burst(&self) -> bool {
+        self.pubsub.notifying.burst < self.config.limits.session_credit_bytes / 2
+    }
+
+    /// The followers of a node, if they are so few that to read them here costs less than to have them read.
+    pub(super) fn few_followers(&mut self, prefix: &Key, io: &Io<'_>) -> Option<Vec<(Key, Value)>> {
+        let limits = &self.config.limits.pubsub;
+        let max = limits.followers_at_once.min(limits.follower_rows.saturating_sub(1));
+        if max == 0 {
+            return None;
+        }
+        self.overlay.few_applied(prefix, max, io.rows).ok()?
+    }
+
+    /// The notification of that stamp. Of all that wait one is in memory.
+    fn notification(&mut self, stamp: u64, io: &Io<'_>) -> Option<Arc<PubsubEffect>> {
+        if let Some((current, notification)) = &self.pubsub.notifying.current
+            && *current == stamp
+        {
+            return Some(Arc::clone(notification));
+        }
+        let row = self.overlay.over(io.rows).row(&notifying_key(self.id, stamp));
+        let row = row.ok().flatten()?;
+        let notification = Arc::new(PubsubEffect::decode(row)?);
+        self.pubsub.notifying.current = Some((stamp, Arc::clone(&notification)));
+        Some(notification)
+    }
+
+    /// A page of followers has been read.
+    pub(crate) fn followers_read(&mut self, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
+        let reading = self.pubsub.notifying.reading.take_if(|(awaited, _)| *awaited == ticket);
+        let Some((_, slice)) = reading else { return };
+        let stamp = slice.stamp;
+        let mut next = None;
+        if let Some(PubsubEffect::Notify(notify)) = self.notification(stamp, io).as_deref() {
+            next = self.notify_followers(notify, stamp, rows, io);
+            if next.is_none() {
+                self.delivered(notify, stamp, io);
+            }
+        }
+        self.turn_is_over(slice, next, io);
+        self.go_on_with_followers(io);
+    }
+
+    /// Everybody in this shard has it.
+    fn delivered(&mut self, notify: &Notify, stamp: u64, io: &mut Io<'_>) {
+        count_notified(notify, stamp, io);
+        self.pubsub.notifying.note_delivered(stamp, notify.serial(), io.elapsed);
+    }
+
+    /// The notification goes on with these followers when its turn comes again, or is over.
+    fn turn_is_over(&mut self, slice: Slice, next: Option<Key>, io: &mut Io<'_>) {
+        let was_replaying = self.is_replaying();
+        self.pubsub.notifying.turns.over(slice, next, io.now.0);
+        if was_replaying && !self.is_replaying() {
+            self.end_replay(io);
+        }
+    }
+
+    /// Whether notifications of a former leader are left.
+    fn is_replaying(&self) -> bool {
+        let Notifying { turns, inherited, .. } = &self.pubsub.notifying;
+        turns.oldest().is_some_and(|oldest| oldest <= *inherited)
+    }
+
+    /// Removes the rows of notifications that nobody can have missed any more.
+    pub(super) fn forget_delivered(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
+        let alone = self.alone;
+        let over = |delivered: &mut Delivered| alone || io.elapsed.saturating_sub(delivered.since) > KEEP;
+        let Notifying { done, by_series, .. } = &mut self.pubsub.notifying;
+        for Delivered { stamp, series, .. } in std::iter::from_fn(|| done.pop_front_if(over)).take(REMOVED) {
+            if series.is_none_or(|series| by_series.remove(&(series, stamp))) {
+                transaction.delete(notifying_key(self.id, stamp));
+            }
+        }
+    }
+}
+
+/// Counts how long it has taken until all had a notification.
+pub(super) fn count_notified(notify: &Notify, stamp: u64, io: &mut Io<'_>) {
+    let published = if notify.terms.at > 0 { notify.terms.at } else { stamp };
+    let lag = Duration::from_micros(io.now.0.saturating_sub(published));
+    io.out.push(Output::Count(Event::Notified(lag)));
+}

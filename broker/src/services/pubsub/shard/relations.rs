@@ -1,0 +1,167 @@
+//! Relation queries. What a pubsub node must hear from elsewhere before it can answer: what an account's roster says
+//! about somebody (XEP-0060 §4.5), and whether another node wants to be its child or its collection (XEP-0248).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use prost::Message;
+
+use crate::account::roster::row::{ContactRow, contact_key};
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use crate::link::{Forward, RelationQuery, ShardId};
+use crate::pubsub::collection_nodes::relation::{Question, Relative, Relatives, Role};
+use crate::pubsub::order_by::InOrder;
+use crate::pubsub::{NodeAddress, NodeId, RosterRelation};
+use heronry_rows::{Rows, Value};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::StanzaError;
+
+/// A request that waits until an account has said what it thinks of who asks.
+#[derive(Debug)]
+pub(super) struct Parked {
+    receipt: Receipt,
+    forward: Forward,
+    address: NodeAddress,
+    known: Known,
+    asked: Whom,
+}
+
+/// What is known of a request to a node: what has been answered already.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Known {
+    pub(super) relations: HashMap<BareJid, RosterRelation>,
+    pub(super) relatives: Relatives,
+    /// The order of the node's items, where the request asks for one.
+    pub(super) order: Option<Arc<[InOrder]>>,
+}
+
+/// Who is asked.
+#[derive(Clone, Debug)]
+pub(super) enum Whom {
+    /// An account, about who asks the node.
+    Account(BareJid),
+    /// A node of the same service, and as what.
+    Node(NodeId, Role),
+}
+
+impl super::Pubsub {
+    /// The account does not answer in time.
+    pub(crate) fn forget_parked(&mut self, number: u64) {
+        self.parked.remove(&number);
+    }
+}
+
+impl Shard {
+    /// Asks somebody, and has the request evaluated again when it has answered.
+    pub(super) fn ask_about(
+        &mut self,
+        receipt: Receipt,
+        forward: Forward,
+        address: NodeAddress,
+        known: Known,
+        asked: Whom,
+        io: &mut Io<'_>,
+    ) {
+        let mut transaction = Transaction::of_node(&address);
+        let about = forward.stanza.from.as_ref().map(Jid::to_bare);
+        let full = self.pubsub.parked.len() >= self.config.limits.forwards_max;
+        let Some(about) = about.filter(|_| !full) else {
+            io.count_refusal(RefusalReason::ForwardsFull);
+            let error = forward.stanza.error(&StanzaError::resource_constraint());
+            transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+            return self.finish(transaction, io);
+        };
+        let number = self.stamp(io).0;
+        let (shard, account, relation) = match &asked {
+            Whom::Account(account) => (self.config.shard_of(account.as_str()), account.clone(), Value::new()),
+            Whom::Node(node, role) => {
+                let node = NodeAddress::new(address.service.clone(), node.clone());
+                let question = Question::new(&node, *role).encode_to_vec();
+                (self.config.map.shard_of(node.slot()), node.service, question.into())
+            }
+        };
+        let ask = RelationQuery {
+            number,
+            account,
+            about,
+            relation,
+        };
+        transaction.effects.push(Effect::RelationQuery(shard, ask));
+        let parked = Parked {
+            receipt,
+            forward,
+            address,
+            known,
+            asked,
+        };
+        self.pubsub.parked.insert(number, parked);
+        self.finish(transaction, io);
+    }
+
+    /// An account or a node of this shard is asked.
+    pub(crate) fn ask_arrives(&mut self, from: ShardId, ask: &RelationQuery, io: &mut Io<'_>) {
+        if let Some((address, role)) = Question::read(ask.relation.clone()).filter(|_| !ask.relation.is_empty()) {
+            let mut transaction = Transaction::of_node(&address);
+            let origin = Jid::from(&ask.about);
+            let mut relative = Relative::default();
+            let answered = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
+                relative = evaluation.answer_relative(role)?;
+                Ok(None)
+            });
+            if let Err(refusal) = answered {
+                return tracing::error!(?refusal, "a pubsub node cannot answer a relative");
+            }
+            let answer = relative.encode_to_vec().into();
+            let effect = Effect::RelationReply(from, ask.number, RosterRelation::default(), answer);
+            transaction.effects.push(effect);
+            return self.finish(transaction, io);
+        }
+        let row = self
+            .overlay
+            .over(io.rows)
+            .row(&contact_key(&ask.account, ask.about.as_str()));
+        let row = row.unwrap_or_else(|error| {
+            tracing::error!(%error, "a roster cannot be read");
+            None
+        });
+        let contact = row.and_then(|row| ContactRow::decode(row).ok());
+        let roster_relation = contact.map_or_else(RosterRelation::default, RosterRelation::of);
+        if roster_relation.subscribed {
+            self.note_asked(&ask.account, &ask.about, from, io);
+        }
+        let mut transaction = Transaction::of(&ask.account);
+        transaction
+            .effects
+            .push(Effect::RelationReply(from, ask.number, roster_relation, Value::new()));
+        self.finish(transaction, io);
+    }
+
+    /// Somebody has answered.
+    pub(crate) fn relation_answered(
+        &mut self,
+        number: u64,
+        roster_relation: RosterRelation,
+        relative: Value,
+        io: &mut Io<'_>,
+    ) {
+        self.peers.answered(number);
+        let Some(parked) = self.pubsub.parked.remove(&number) else {
+            return;
+        };
+        let Parked {
+            receipt,
+            forward,
+            address,
+            mut known,
+            asked,
+        } = parked;
+        match asked {
+            Whom::Account(account) => {
+                known.relations.insert(account, roster_relation);
+            }
+            Whom::Node(node, role) => known.relatives.add(node, role, Relative::read(relative)),
+        }
+        self.node_asked(receipt, forward, address, known, io);
+    }
+}

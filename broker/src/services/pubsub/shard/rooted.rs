@@ -1,0 +1,47 @@
+//! Of which services somebody is subscribed to the root collection (XEP-0248 §8.1): their nodes in this shard tell it what they tell.
+
+use std::collections::BTreeMap;
+
+use crate::engine::{Io, Shard, Transaction};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Value, Write};
+use heronry_xmpp::jid::BareJid;
+
+/// Services that there are, at most.
+const SERVICES_MAX: usize = 4096;
+
+impl Shard {
+    /// Somebody is subscribed to a service's root; `incarnation` 0: nobody is any more.
+    pub(super) fn keep_rooted(&mut self, transaction: &mut Transaction, service: &BareJid, incarnation: u64) {
+        let key = shard_key(Table::PubsubRooted, self.id.0, service.as_str().as_bytes());
+        if incarnation == 0 {
+            self.pubsub.rooted.remove(service);
+            transaction.delete(key);
+        } else {
+            self.pubsub.rooted.insert(service.clone(), incarnation);
+            let row = Value::copy_from_slice(&incarnation.to_be_bytes());
+            transaction.writes.push(Write::Put(key, row));
+        }
+    }
+
+    /// A backup says that somebody was subscribed to a service's root. `None`: it does not say of which.
+    pub(crate) fn restore_rooted(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+        let service = BareJid::parse(std::str::from_utf8(key.get(3..)?).ok()?).ok()?;
+        self.keep_rooted(transaction, &service, u64::from_be_bytes(*value.first_chunk()?));
+        Some(())
+    }
+
+    /// A term begins.
+    pub(super) fn know_rooted(&mut self, io: &Io<'_>) {
+        let prefix = shard_key(Table::PubsubRooted, self.id.0, &[]);
+        let rows = io.rows.scan(&prefix, &prefix, SERVICES_MAX).unwrap_or_else(|error| {
+            tracing::error!(%error, "who is subscribed to root collections cannot be read");
+            Vec::new()
+        });
+        let read = |(key, row): (Key, Value)| {
+            let service = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
+            Some((BareJid::parse(service).ok()?, u64::from_be_bytes(*row.first_chunk()?)))
+        };
+        self.pubsub.rooted = rows.into_iter().filter_map(read).collect::<BTreeMap<_, _>>();
+    }
+}

@@ -1,0 +1,127 @@
+//! Subscribers that do not take their notifications as fast as they come: what becomes of those, and who they are.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::link::Origin;
+use crate::pubsub::effect::{Notify, SlowSubscribers};
+use heronry_xmpp::jid::FullJid;
+use heronry_xmpp::stanza::Stanza;
+
+/// How many devices are known as the slowest. Full: a new one takes the place of the least slow, and its count, which is then too high
+/// rather than too low.
+const SLOWEST_MAX: usize = 8;
+
+/// After so long without another notification that had to wait a device is not slow any more.
+const FORGET: Duration = Duration::from_secs(60);
+
+/// The slowest devices of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Slowest(Vec<(SlowSubscriber, Duration)>);
+
+/// A device that did not take notifications when they came.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlowSubscriber {
+    /// Its address.
+    pub device: FullJid,
+    /// How many notifications, about.
+    pub notifications: u64,
+}
+
+impl Slowest {
+    fn note(&mut self, device: &FullJid, elapsed: Duration) {
+        if let Some((slow, last)) = self.0.iter_mut().find(|(slow, _)| slow.device == *device) {
+            (slow.notifications, *last) = (slow.notifications + 1, elapsed);
+            return;
+        }
+        let mut notifications = 1;
+        if self.0.len() >= SLOWEST_MAX {
+            let least = self
+                .0
+                .iter()
+                .enumerate()
+                .min_by_key(|(_, (slow, _))| slow.notifications);
+            if let Some(place) = least.map(|(place, _)| place) {
+                notifications += self.0.swap_remove(place).0.notifications;
+            }
+        }
+        let device = device.clone();
+        self.0.push((SlowSubscriber { device, notifications }, elapsed));
+    }
+
+    /// Those that are slow no more are forgotten.
+    pub(super) fn forget(&mut self, elapsed: Duration) {
+        self.0.retain(|(_, last)| elapsed.saturating_sub(*last) <= FORGET);
+    }
+}
+
+impl Shard {
+    /// The subscribers that are slowest to take notifications, the slowest first; a few.
+    pub fn slow_subscribers(&self) -> Vec<SlowSubscriber> {
+        let mut slowest: Vec<SlowSubscriber> = self.pubsub.slowest.0.iter().map(|(slow, _)| slow.clone()).collect();
+        slowest.sort_unstable_by_key(|slow| std::cmp::Reverse(slow.notifications));
+        slowest
+    }
+
+    /// Gives a session a notification that it may not be able to take now: then the node's configuration says what becomes of it.
+    pub(super) fn give_patiently(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        notify: &Notify,
+        origin: Origin,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let credit = self.config.limits.session_credit_bytes;
+        let Some(session) = self.sessions.get(place) else {
+            return;
+        };
+        let is_slow = session.is_attached() && session.outbound.bytes() >= credit;
+        let policy = SlowSubscribers::try_from(notify.terms.slow).unwrap_or(SlowSubscribers::Keep);
+        if is_slow {
+            self.pubsub.slowest.note(&session.full, io.elapsed);
+            io.out.push(Output::Count(Event::SlowSubscriber(name(policy))));
+        }
+        match policy {
+            SlowSubscribers::Disconnect if is_slow => self.overwhelmed(transaction, place, &stanza, None, io),
+            SlowSubscribers::Newest => self.enqueue_newest(transaction, place, &notify.address, origin, stanza, io),
+            SlowSubscribers::Keep | SlowSubscribers::Disconnect => {
+                self.enqueue(transaction, place, origin, stanza, None, io);
+            }
+        }
+    }
+}
+
+/// The policy, for metrics.
+const fn name(policy: SlowSubscribers) -> &'static str {
+    match policy {
+        SlowSubscribers::Keep => "keep",
+        SlowSubscribers::Newest => "newest",
+        SlowSubscribers::Disconnect => "disconnect",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slowest_are_known_and_there_is_a_bound_to_them() {
+        let device = |name: &str| FullJid::parse(&format!("{name}@example.org/x")).expect("an address");
+        let mut slowest = Slowest::default();
+        for second in 0..100 {
+            slowest.note(&device("slow"), Duration::from_secs(second));
+            slowest.note(&device(&format!("other-{second}")), Duration::from_secs(second));
+        }
+        assert_eq!(slowest.0.len(), SLOWEST_MAX);
+        let worst = slowest.0.iter().max_by_key(|(slow, _)| slow.notifications);
+        assert_eq!(
+            worst.map(|(slow, _)| (&slow.device, slow.notifications)),
+            Some((&device("slow"), 100))
+        );
+        slowest.forget(Duration::from_secs(200));
+        assert!(slowest.0.is_empty());
+    }
+}

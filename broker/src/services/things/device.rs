@@ -1,0 +1,78 @@
+//! Device: how the service speaks to the account of a thing, whatever nodes it has.
+
+use super::Result;
+use super::evaluation::Evaluation;
+use super::route::Request;
+use super::row::{Row, stored_generation};
+use crate::engine::session::Session;
+use crate::tables::Table;
+use heronry_xmpp::xep::iot::Generation;
+
+/// Written when an account first speaks to the service as a thing, and kept until the account is removed.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct DeviceRow {
+    /// The resource that has registered or accepted the bridge.
+    #[prost(string, tag = "1")]
+    pub(super) resource: String,
+    /// The [`Generation`] in which it has registered.
+    #[prost(uint32, tag = "2")]
+    pub(super) registers_in: u32,
+    /// The [`Generation`] in which it asks for decisions, and may have cached some.
+    #[prost(uint32, optional, tag = "3")]
+    pub(super) asks_in: Option<u32>,
+    /// The name of the generation in which it has accepted the bridge, or `sox`; empty when it has not.
+    #[prost(string, tag = "4")]
+    pub(super) bridge: String,
+    /// The pubsub node at which it takes Sensor-Over-XMPP values to set.
+    #[prost(string, tag = "5")]
+    pub(super) sox_node: String,
+    /// The number of its last [call](super::calls).
+    #[prost(uint32, tag = "6")]
+    pub(super) last_call: u32,
+}
+
+impl Row for DeviceRow {
+    const TABLE: Table = Table::ThingDevice;
+}
+
+impl DeviceRow {
+    pub(super) fn generation(&self) -> Generation {
+        stored_generation(self.registers_in)
+    }
+
+    pub(super) fn speaks_from(&mut self, request: &Request) {
+        self.resource = request.from.resource().unwrap_or_default().to_owned();
+    }
+}
+
+impl<'a> Evaluation<'a> {
+    pub(super) fn device(&self) -> Result<DeviceRow> {
+        Ok(self.get(&self.key::<DeviceRow>(""))?.unwrap_or_default())
+    }
+
+    /// Changes the device's row; returns it as it is then.
+    pub(super) fn change_device(&mut self, change: impl FnOnce(&mut DeviceRow)) -> Result<DeviceRow> {
+        let mut device = self.device()?;
+        change(&mut device);
+        self.put(&self.key::<DeviceRow>(""), &device)?;
+        Ok(device)
+    }
+
+    /// The session with a socket that speaks for the thing: an available one first, then the resource that has registered.
+    pub(super) fn connected(&self) -> Result<Option<&'a Session>> {
+        let resource = self.device()?.resource;
+        let attached = self.sessions().filter(|session| session.is_attached());
+        Ok(attached.max_by_key(|session| {
+            (
+                session.priority.is_some(),
+                session.full.resource() == resource,
+                session.priority,
+            )
+        }))
+    }
+
+    /// That session if it is available; otherwise the thing sleeps.
+    pub(super) fn awake(&self) -> Result<Option<&'a Session>> {
+        Ok(self.connected()?.filter(|session| session.priority.is_some()))
+    }
+}

@@ -1,0 +1,259 @@
+//! Evaluation at one home: the rows that it sees, and the writes and stanzas that it causes. One that ends in an error causes nothing.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::index::Term;
+use super::provisioning::tokens::Proofs;
+use super::route::{Request, service_of};
+use super::row::Row;
+use super::{Limits, Result};
+use crate::engine::Shard;
+use crate::engine::session::Session;
+use crate::rows::{EvaluationRows, decode};
+use crate::tables::{Table, account_key};
+use heronry_rows::{Key, Rows, Value};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::random::Random;
+use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
+use heronry_xmpp::xml::Element;
+
+/// What an operator counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// `registered`, `claimed`, `disowned` or `unregistered`.
+    Registry(&'static str),
+    /// `allowed` or `denied`.
+    Decision(&'static str),
+    /// An owner was asked.
+    Question,
+    /// `relayed`, `twin`, `queued` or `timeout`.
+    Bridge(&'static str),
+    /// A search has examined so many rows of one shard.
+    Searched(usize),
+    /// A request got an error with this condition.
+    Refused(&'static str),
+}
+
+/// How a request is answered.
+pub(super) enum Reply {
+    /// With an empty result.
+    Done,
+    /// With a result.
+    With(Element),
+    /// With a result that is decided again when a failover repeats the request: a remembered one could be older than its rule.
+    Decision(Element),
+    /// With a result, and then these messages. They may be large, so a repeated request is evaluated again, too.
+    Followed(Element, Vec<Stanza>),
+    /// With an error; what the evaluation has caused stands.
+    Refused(StanzaError),
+    /// By a later evaluation.
+    Later,
+}
+
+impl Reply {
+    /// What the sender of the request gets, in order.
+    pub(super) fn into_stanzas(self, request: &Stanza) -> Vec<Stanza> {
+        let result = |payload| request.kind.is_request().then(|| request.result(payload)).into_iter();
+        match &self {
+            Self::Done => result(None).collect(),
+            Self::With(payload) | Self::Decision(payload) => result(Some(payload)).collect(),
+            Self::Followed(payload, messages) => result(Some(payload)).chain(messages.iter().cloned()).collect(),
+            Self::Refused(error) => request.error(error).into_iter().collect(),
+            Self::Later => Vec::new(),
+        }
+    }
+}
+
+/// How many rows of one [quota](Row::quota) there are.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct CountRow {
+    #[prost(uint64, tag = "1")]
+    rows: u64,
+}
+
+impl Row for CountRow {
+    const TABLE: Table = Table::ThingCount;
+}
+
+/// What an evaluation has caused besides its writes.
+#[derive(Default)]
+pub(super) struct Caused {
+    /// Sent as durable effects, in this order.
+    pub(super) stanzas: Vec<Stanza>,
+    pub(super) counted: Vec<Activity>,
+}
+
+/// See the module's description.
+pub(super) struct Evaluation<'a> {
+    pub(super) shard: &'a Shard,
+    pub(super) limits: &'a Limits,
+    pub(super) home: BareJid,
+    /// In the shard's microseconds; no two evaluations have the same.
+    pub(super) now: u64,
+    pub(super) random: &'a mut dyn Random,
+    /// What challenges have shown about the tokens of the request.
+    pub(super) proofs: Proofs,
+    pub(super) caused: Caused,
+    /// Rows are written by [`Self::put`] and [`Self::delete`] only, which keep the index and the counts.
+    pub(super) rows: EvaluationRows<'a>,
+}
+
+impl<'a> Evaluation<'a> {
+    pub(super) fn new(
+        shard: &'a Shard,
+        rows: &'a dyn Rows,
+        home: BareJid,
+        now: u64,
+        random: &'a mut dyn Random,
+    ) -> Self {
+        Self {
+            shard,
+            limits: &shard.config.limits.things,
+            home,
+            now,
+            random,
+            proofs: Proofs::default(),
+            caused: Caused::default(),
+            rows: EvaluationRows::new(rows),
+        }
+    }
+
+    /// The key of a row of this home.
+    pub(super) fn key<R: Row>(&self, rest: impl AsRef<[u8]>) -> Key {
+        account_key(R::TABLE, self.home.as_str(), rest.as_ref())
+    }
+
+    pub(super) fn get<R: Row>(&self, key: &Key) -> Result<Option<R>> {
+        self.rows.read(key)
+    }
+
+    /// Up to `limit` rows of this home whose keys go on with `rest`.
+    pub(super) fn all<R: Row>(&self, rest: impl AsRef<[u8]>, limit: usize) -> Result<Vec<(Key, R)>> {
+        let rows = self.scan(&self.key::<R>(rest), &[], limit)?.into_iter();
+        rows.map(|(key, value)| Ok((key, decode(value)?))).collect()
+    }
+
+    /// Up to `limit` index entries that begin with a term, from the entry `from` on: each with the key of its row.
+    pub(super) fn find(&self, term: &Term, from: &[u8], limit: usize) -> Result<Vec<(Key, Key)>> {
+        self.scan(&term.prefix(self.shard.id), from, limit)
+    }
+
+    pub(super) fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>> {
+        self.rows.scan(prefix, from.max(prefix), limit)
+    }
+
+    /// Writes a row, unless it is as it was. `resource-constraint`, and no change, when it is too large or one too many.
+    pub(super) fn put<R: Row + PartialEq>(&mut self, key: &Key, row: &R) -> Result<()> {
+        let max = self.limits.row_bytes_max;
+        let old = self.get::<R>(key)?;
+        match &old {
+            Some(old) if old == row => return Ok(()),
+            _ if row.encoded_len() > max.max(old.as_ref().map_or(0, R::encoded_len)) => {
+                return Err(
+                    StanzaError::resource_constraint().with_text(format!("more than {max} bytes would be stored"))
+                );
+            }
+            Some(_) => {}
+            None => self.recount(row, 1)?,
+        }
+        self.reindex(key, old.as_ref(), Some(row));
+        self.rows.put(key.clone(), row);
+        Ok(())
+    }
+
+    /// Deletes a row if it is there.
+    pub(super) fn delete<R: Row>(&mut self, key: &Key) -> Result<()> {
+        if let Some(old) = self.get::<R>(key)? {
+            self.recount(&old, -1)?;
+            self.reindex(key, Some(&old), None);
+            self.rows.delete(key.clone());
+        }
+        Ok(())
+    }
+
+    /// Sends a stanza from the service.
+    pub(super) fn send(&mut self, to: impl Into<Jid>, stanza: Stanza) {
+        let stanza = service_of(&self.home).map(|service| stanza.with_from(service).with_to(to));
+        self.caused.stanzas.extend(stanza);
+    }
+
+    /// Sends a message from the service; one to a bare JID is stored while its account is offline.
+    pub(super) fn tell(&mut self, to: impl Into<Jid>, payload: &Element) {
+        self.send(to, Stanza::message(MessageType::Normal, [payload]));
+    }
+
+    /// Answers a request that got [`Reply::Later`].
+    pub(super) fn reply(&mut self, request: &Request, reply: Result<Reply>) {
+        self.caused
+            .stanzas
+            .extend(reply.unwrap_or_else(Reply::Refused).into_stanzas(&request.stanza));
+    }
+
+    pub(super) fn count(&mut self, activity: Activity) {
+        self.caused.counted.push(activity);
+    }
+
+    /// The time that is so much later.
+    pub(super) fn after(&self, time: Duration) -> u64 {
+        self.now
+            .saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
+    }
+
+    /// The lifetime that a client gets for the seconds that it asks for.
+    pub(super) fn lifetime(&self, seconds: u64) -> Duration {
+        Duration::from_secs(seconds).min(self.limits.lifetime_max)
+    }
+
+    /// The sessions of the home's account, the most recently bound last.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = &'a Session> + use<'a> {
+        let sessions = &self.shard.sessions;
+        sessions
+            .of_account(self.home.as_str())
+            .iter()
+            .filter_map(move |place| sessions.get(*place))
+    }
+
+    fn recount<R: Row>(&mut self, row: &R, change: i64) -> Result<()> {
+        let Some(quota) = row.quota(self.limits) else {
+            return Ok(());
+        };
+        let key = self.key::<CountRow>([&[R::TABLE as u8], &quota.group[..]].concat());
+        let rows = self
+            .get::<CountRow>(&key)?
+            .unwrap_or_default()
+            .rows
+            .saturating_add_signed(change);
+        if change > 0 && rows > quota.max as u64 {
+            return Err(StanzaError::resource_constraint()
+                .with_text(format!("no more than {} {} are kept", quota.max, quota.what)));
+        }
+        match rows {
+            0 => self.rows.delete(key),
+            _ => self.rows.put(key, &CountRow { rows }),
+        }
+        Ok(())
+    }
+
+    fn reindex<R: Row>(&mut self, key: &Key, old: Option<&R>, new: Option<&R>) {
+        let [old, new] = [old, new].map(|row| {
+            row.into_iter()
+                .flat_map(|row| row.terms(&self.home))
+                .collect::<BTreeSet<Term>>()
+        });
+        for term in old.difference(&new) {
+            self.rows.delete(term.clone().entry(self.shard.id, key));
+        }
+        for term in new.difference(&old) {
+            self.rows.put_bytes(term.clone().entry(self.shard.id, key), key.clone());
+        }
+    }
+}
+
+/// `policy-violation` when a request has more of something than it may.
+pub(super) fn at_most(max: usize, what: &str, count: usize) -> Result<()> {
+    match count <= max {
+        true => Ok(()),
+        false => Err(StanzaError::policy_violation().with_text(format!("no more than {max} {what} are allowed"))),
+    }
+}

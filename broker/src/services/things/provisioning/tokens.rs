@@ -1,0 +1,247 @@
+//! Tokens (XEP-0324 §3.1.3): short names of certificates. A token is no secret: each use is proven with the certificate's private key.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD as BASE64, URL_SAFE_NO_PAD as BASE64_URL};
+use rsa::pkcs8::DecodePublicKey;
+use rsa::rand_core::{TryCryptoRng, TryRng, utils};
+use rsa::traits::PublicKeyParts;
+use sha2::{Digest, Sha256};
+
+use crate::tables::Table;
+use crate::things::calls::{CallRow, Purpose};
+use crate::things::evaluation::{Evaluation, Reply, at_most};
+use crate::things::index::{By, Term};
+use crate::things::route::{Request, Route};
+use crate::things::row::{Quota, Row};
+use crate::things::{Limits, Result};
+use heronry_rows::Key;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::random::Random;
+use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::{self, Interface};
+use heronry_xmpp::xml::Element;
+
+/// §3.1.3.1: at least a minute.
+const APPLICATION_LIFETIME: Duration = Duration::from_secs(120);
+
+/// Each rule for a token has a copy of its certificate.
+const CERTIFICATE_BYTES_MAX: usize = 4096;
+
+/// What challenges have shown about the tokens of one request.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::services::things) struct Proofs {
+    #[prost(string, repeated, tag = "1")]
+    pub(super) proven: Vec<String>,
+    /// While a challenge is under way, its token is the last of these.
+    #[prost(string, repeated, tag = "2")]
+    pub(super) failed: Vec<String>,
+}
+
+/// A token, by its text; or an application for one, by its sequence number.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::services::things) struct TokenRow {
+    /// DER.
+    #[prost(bytes = "vec", tag = "1")]
+    certificate: Vec<u8>,
+    /// Empty in an application.
+    #[prost(string, tag = "2")]
+    token: String,
+    /// The digest of the answer to an application's challenge.
+    #[prost(bytes = "vec", tag = "3")]
+    expected: Vec<u8>,
+    /// When the application or the certificate expires.
+    #[prost(uint64, tag = "4")]
+    deadline: u64,
+}
+
+impl Row for TokenRow {
+    const TABLE: Table = Table::ThingToken;
+
+    fn terms(&self, _: &BareJid) -> Vec<Term> {
+        let issued = (!self.token.is_empty()).then(|| term(&self.token));
+        issued.into_iter().chain([Term::deadline(self.deadline)]).collect()
+    }
+
+    fn quota(&self, limits: &Limits) -> Option<Quota> {
+        Quota::of(
+            "tokens of one account",
+            [u8::from(self.token.is_empty())],
+            limits.tokens_max,
+        )
+    }
+}
+
+pub(in crate::services::things) fn term(token: &str) -> Term {
+    Term::new(By::Token).text(token)
+}
+
+/// `<getToken/>`: the answer is a challenge.
+pub(in crate::services::things) fn apply(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let certificate = binary(&request.payload)?;
+    at_most(CERTIFICATE_BYTES_MAX, "bytes in a certificate", certificate.len())?;
+    let (challenge, expected) = encrypted_secret(cx, &certificate)?;
+    let number = (cx.now % (1 << 31)).to_string();
+    let application = TokenRow {
+        certificate,
+        token: String::new(),
+        expected,
+        deadline: cx.after(APPLICATION_LIFETIME),
+    };
+    cx.put(&cx.key::<TokenRow>(&number), &application)?;
+    Ok(Reply::With(
+        request
+            .element("getTokenChallenge")
+            .with_attr("seqnr", number)
+            .with_text(challenge),
+    ))
+}
+
+/// `<getTokenChallengeResponse/>`. A certificate always gets the same token, so rules outlive a holder that forgets it.
+pub(in crate::services::things) fn issue(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let key = cx.key::<TokenRow>(iot::required(&request.payload, "seqnr")?);
+    let application = cx.get::<TokenRow>(&key)?.filter(|row| row.token.is_empty());
+    let TokenRow {
+        certificate, expected, ..
+    } = application.ok_or_else(StanzaError::item_not_found)?;
+    cx.delete::<TokenRow>(&key)?;
+    if !proves(&request.payload, &expected) {
+        return Ok(Reply::Refused(iot::malformed(
+            "the response does not match the challenge",
+        )));
+    }
+    let token = format!(
+        "{}:{}",
+        request.to.domain(),
+        BASE64_URL.encode(Sha256::digest(&certificate))
+    );
+    let (_, deadline) = public_key(&certificate, cx.now)?;
+    let row = TokenRow {
+        certificate,
+        token,
+        expected: Vec::new(),
+        deadline,
+    };
+    cx.put(&cx.key::<TokenRow>(&row.token), &row)?;
+    Ok(Reply::With(
+        request.element("getTokenResponse").with_attr("token", row.token),
+    ))
+}
+
+/// `<getCertificate/>`.
+pub(in crate::services::things) fn certificate(
+    cx: &mut Evaluation<'_>,
+    request: &Request,
+    key: &Key,
+) -> Result<Option<Element>> {
+    Ok(cx
+        .get::<TokenRow>(key)?
+        .map(|row| request.element("certificate").with_text(BASE64.encode(row.certificate))))
+}
+
+/// §3.1.3.2: challenges the sender of a request, which passes the challenge on when the token came from another.
+pub(super) fn challenge(cx: &mut Evaluation<'_>, request: &Request, token: &str, certificate: &[u8]) -> Result<()> {
+    cx.proofs.failed.push(token.to_owned());
+    let Ok((challenge, expected)) = encrypted_secret(cx, certificate) else {
+        // The certificate has expired.
+        return evaluate_again(cx, request);
+    };
+    let mut call = CallRow::new(cx, Purpose::Challenge, request)?;
+    call.expected = expected;
+    call.store(cx)?;
+    let payload = request
+        .generation
+        .element(Interface::Tokens, "tokenChallenge")
+        .with_attr("token", token)
+        .with_text(challenge);
+    let stanza = Stanza::iq(IqType::Get, call.id(), Some(&payload));
+    cx.caused
+        .stanzas
+        .push(stanza.with_from(request.to.clone()).with_to(request.from.clone()));
+    Ok(())
+}
+
+/// A challenge is answered, or was not in time: the request is decided with its token, or without.
+pub(in crate::services::things) fn conclude(
+    cx: &mut Evaluation<'_>,
+    call: &CallRow,
+    request: &Request,
+    answer: Option<&Request>,
+) -> Result<()> {
+    call.end(cx)?;
+    if answer.is_some_and(|answer| proves(&answer.payload, &call.expected)) {
+        cx.proofs.proven.extend(cx.proofs.failed.pop());
+    }
+    evaluate_again(cx, request)
+}
+
+/// The base64 text of an element; white space is ignored.
+pub(in crate::services::things) fn binary(element: &Element) -> Result<Vec<u8>> {
+    let text: String = element.text().split_ascii_whitespace().collect();
+    BASE64
+        .decode(text)
+        .map_err(|_| iot::malformed(format!("the text of <{}/> is not base64", element.name())))
+}
+
+fn evaluate_again(cx: &mut Evaluation<'_>, request: &Request) -> Result<()> {
+    let reply = request.route(&cx.shard.config).and_then(|route| match route {
+        Route::Home(_, handler) => handler(cx, request),
+        _ => Err(StanzaError::internal_server_error()),
+    });
+    cx.reply(request, reply);
+    Ok(())
+}
+
+fn proves(response: &Element, expected: &[u8]) -> bool {
+    binary(response).is_ok_and(|secret| Sha256::digest(secret)[..] == *expected)
+}
+
+/// A random secret for the holder of a certificate, in base64 (RSA-OAEP with SHA-1, as clients expect), and its digest.
+fn encrypted_secret(cx: &mut Evaluation<'_>, certificate: &[u8]) -> Result<(String, Vec<u8>)> {
+    let (key, _) = public_key(certificate, cx.now)?;
+    let mut secret = [0; 32];
+    cx.random.fill(&mut secret);
+    let encrypted = key.oaep_encrypt_with_rng::<sha1::Sha1, _>(&mut Padding(&mut *cx.random), &secret);
+    let encrypted = encrypted.map_err(|_| iot::malformed("the key of the certificate cannot encrypt"))?;
+    Ok((BASE64.encode(encrypted), Sha256::digest(secret).to_vec()))
+}
+
+/// The key of a certificate that is valid at this time, and when it expires. Its issuer does not matter: an owner trusts the key.
+fn public_key(certificate: &[u8], now: u64) -> Result<(rsa::PublicKey, u64)> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
+        .map_err(|_| iot::malformed("this is no X.509 certificate in DER"))?;
+    let validity = certificate.validity();
+    let [from, until] = [validity.not_before, validity.not_after]
+        .map(|time| u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1_000_000));
+    if !(from..until).contains(&now) {
+        return Err(StanzaError::not_acceptable().with_text("the certificate has expired, or is not valid yet"));
+    }
+    match rsa::PublicKey::from_public_key_der(certificate.public_key().raw) {
+        Ok(key) if (256..=512).contains(&key.size()) => Ok((key, until)),
+        _ => Err(StanzaError::not_acceptable().with_text("the certificate needs an RSA key of 2048 to 4096 bits")),
+    }
+}
+
+/// The shard's randomness, for OAEP.
+struct Padding<'a>(&'a mut dyn Random);
+
+impl TryRng for Padding<'_> {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> std::result::Result<u32, Infallible> {
+        utils::next_word_via_fill(self)
+    }
+
+    fn try_next_u64(&mut self) -> std::result::Result<u64, Infallible> {
+        utils::next_word_via_fill(self)
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> std::result::Result<(), Infallible> {
+        self.0.fill(bytes);
+        Ok(())
+    }
+}
+
+impl TryCryptoRng for Padding<'_> {}

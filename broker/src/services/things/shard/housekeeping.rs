@@ -1,0 +1,121 @@
+//! Housekeeping of things: deadlines, things that wake, accounts that are removed, rows that are restored.
+
+use crate::engine::{Io, Shard, Transaction};
+use crate::tables::{Table, account_key, shard_key};
+use crate::things::evaluation::Evaluation;
+use crate::things::index::{By, Term};
+use crate::things::row::{KINDS, Kind, home_of};
+use crate::things::{Result, calls, notices};
+use heronry_rows::{Key, Rows, Value, Write};
+use heronry_xmpp::jid::BareJid;
+
+/// Rows that expire, or forget an account, in one turn.
+const ROWS: usize = 64;
+
+impl Shard {
+    /// Meets deadlines that have come. Reads nothing before the next one.
+    pub(crate) fn tick_things(&mut self, io: &mut Io<'_>) {
+        if self.restoring || !self.config.things.enabled {
+            return;
+        }
+        let (prefix, now) = (Term::new(By::Deadline).prefix(self.id), io.now.0.max(self.clock));
+        // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
+        for _ in 0..ROWS {
+            let rows = self.overlay.over(io.rows);
+            let Some(due) = self.things.deadlines.due(&prefix, &rows, now, 1).pop() else {
+                return;
+            };
+            self.maintain(&due.key, &due.value, io, |kind, cx| (kind.expire)(cx, &due.value));
+        }
+    }
+
+    /// A resource of the account has become available, or has resumed its session: it gets what waits for it.
+    pub(crate) fn thing_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
+        if !self.config.things.enabled || !self.has_things(io) || self.is_departing(account) {
+            return;
+        }
+        let waiting = self.transact_at_home(account, io, |cx| {
+            if cx.device()?.resource.is_empty() {
+                return Ok(Vec::new());
+            }
+            notices::deliver(cx)?;
+            calls::all(cx)
+        });
+        for call in waiting.unwrap_or_default() {
+            if let Err(error) = self.transact_at_home(account, io, |cx| calls::resume(cx, call.number)) {
+                tracing::error!(%error, "a request that waits for a thing cannot be sent");
+            }
+        }
+    }
+
+    /// Forgets a slice of what is known of a removed account; says whether nothing is left.
+    pub(crate) fn things_forget(&mut self, account: &BareJid, io: &mut Io<'_>) -> bool {
+        let is_home = self.config.shard_of(account.as_str()) == self.id;
+        let own = KINDS
+            .iter()
+            .filter(|_| is_home)
+            .map(|kind| account_key(kind.table, account.as_str(), &[]));
+        let mut left = ROWS;
+        for prefix in own.chain([Term::mention(account.as_str()).prefix(self.id)]) {
+            let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, left) else {
+                return false;
+            };
+            left -= rows.len();
+            for (found, value) in &rows {
+                let key = if Table::of_key(found) == Some(Table::ThingIndex) {
+                    value
+                } else {
+                    found
+                };
+                self.maintain(found, key, io, |kind, cx| (kind.forget)(cx, key, account));
+            }
+            if left == 0 {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Takes a row of a backup and makes its index entries. `None`: it cannot be read.
+    pub(crate) fn restore_thing(&mut self, key: &Key, value: &Value, io: &mut Io<'_>) -> Option<()> {
+        let terms = (Kind::of(key)?.terms)(value.clone(), &home_of(key).ok()?).ok()?;
+        let entries = terms
+            .into_iter()
+            .map(|term| Write::Put(term.entry(self.id, key), key.clone()));
+        // A batch of its own: with their entries, the rows of a step would not fit into one.
+        let mut transaction = Transaction::of_shard();
+        transaction
+            .writes
+            .extend(entries.chain([Write::Put(key.clone(), value.clone())]));
+        self.things.deadlines.note(0);
+        self.things.in_use = Some(true);
+        self.finish(transaction, io);
+        Some(())
+    }
+
+    /// Does something to the row that `found` has led to. When that fails `found` is deleted: it would hold up all rows behind it.
+    fn maintain(
+        &mut self,
+        found: &Key,
+        key: &Key,
+        io: &mut Io<'_>,
+        work: impl FnOnce(&Kind, &mut Evaluation<'_>) -> Result<()>,
+    ) {
+        let row = Kind::of(key).zip(home_of(key).ok());
+        if row.is_none_or(|(kind, home)| self.transact_at_home(&home, io, |cx| work(kind, cx)).is_err()) {
+            tracing::error!(key = %key.escape_ascii(), "a row of the things service cannot be cleaned up");
+            let mut transaction = Transaction::of_shard();
+            transaction.delete(found.clone());
+            self.finish(transaction, io);
+        }
+    }
+
+    fn has_things(&mut self, io: &Io<'_>) -> bool {
+        *self.things.in_use.get_or_insert_with(|| {
+            let prefix = shard_key(Table::ThingIndex, self.id.0, &[]);
+            !io.rows
+                .scan(&prefix, &prefix, 1)
+                .is_ok_and(|entries| entries.is_empty())
+        })
+    }
+}

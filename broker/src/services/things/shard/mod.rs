@@ -1,0 +1,388 @@
+//! The things service in the engine: a request goes to the shard of its home, and its evaluation becomes a transaction.
+
+mod bookmarks;
+mod housekeeping;
+mod tour;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
+use super::evaluation::{Evaluation, Reply};
+use super::index::{Term, deadline_of};
+use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
+use super::row::home_of;
+use super::{Activity, Listing, Result};
+use crate::engine::scans::Subject;
+use crate::engine::session::Receipt;
+use crate::engine::{Config, Effect, Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::link::{Durable, Forward, SessionId};
+use crate::rows::{Deadlines, unreadable};
+use crate::services::Service;
+use bookmarks::Bookmarks;
+use heronry_rows::{Rows, Write};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{Kind, MessageType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::search::CURSOR;
+use heronry_xmpp::xml::Element;
+use tour::Tour;
+
+/// Rows with the same term that a look-up tries in one shard.
+const NAMESAKES: usize = 8;
+
+/// Rows of a sweep that one turn changes.
+const SWEPT: usize = 32;
+
+/// Bytes of the rows and stanzas of one evaluation, which must fit into an entry of the log.
+const BATCH_BYTES_MAX: usize = 768 << 10;
+
+/// The things service of each domain, and its twins.
+pub(crate) struct ThingsService;
+
+/// What the service keeps in a shard's memory: nothing for each thing.
+#[derive(Debug, Default)]
+pub(crate) struct Things {
+    /// By the frame that waits for it. Full (`searches_max`): `resource-constraint`.
+    tours: HashMap<(SessionId, u64), Tour>,
+    bookmarks: Bookmarks,
+    /// When rows expire.
+    deadlines: Deadlines,
+    /// Whether the shard has an index, once that is read.
+    in_use: Option<bool>,
+}
+
+impl Things {
+    /// Whether the request in this frame is on a tour.
+    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
+        self.tours.contains_key(&(session, frame))
+    }
+}
+
+impl Service for ThingsService {
+    fn domains(&self, config: &Config) -> Vec<Box<str>> {
+        let domains = config.domains.iter().filter(|_| config.things.enabled);
+        domains
+            .map(|domain| format!("{LABEL}{domain}").into_boxed_str())
+            .filter(|service| is_free(config, service))
+            .collect()
+    }
+
+    fn has(&self, config: &Config, to: &Jid) -> bool {
+        let of = to.domain().strip_prefix(LABEL);
+        config.things.enabled && of.is_some_and(|domain| config.serves(domain)) && is_free(config, to.domain())
+    }
+
+    fn sent(
+        &self,
+        shard: &mut Shard,
+        sender: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = shard.sessions.get(sender).filter(|_| !stanza.kind.is_presence()) else {
+            return shard.settle(sender, frame, None, io);
+        };
+        let account = session.full.bare();
+        let forward = Forward {
+            session: session.id,
+            frame,
+            settled: session.inbound.settled,
+            repeat,
+            stanza: Arc::clone(&stanza),
+            query: None,
+        };
+        if let Err(error) = shard.send_to_things(account, forward, io) {
+            count_refusal(&stanza, &error, io);
+            shard.bounce(sender, frame, &stanza, error, io);
+        }
+    }
+
+    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        if let Err(error) = shard.things_forwarded(receipt, &forward, io) {
+            count_refusal(&forward.stanza, &error, io);
+            let mut transaction = Transaction::of_shard();
+            transaction.answer(
+                receipt,
+                forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
+            );
+            shard.finish(transaction, io);
+        }
+    }
+}
+
+impl Shard {
+    fn send_to_things(&mut self, account: BareJid, mut forward: Forward, io: &mut Io<'_>) -> Result<()> {
+        match self.feature_level {
+            // A node that has just started does not know yet.
+            0 => return Err(StanzaError::resource_constraint()),
+            1..crate::levels::THINGS => {
+                return Err(StanzaError::service_unavailable().with_text("things need feature level 8"));
+            }
+            _ => {}
+        }
+        if self.peers.forwards() >= self.config.limits.forwards_max {
+            io.count_refusal(RefusalReason::ForwardsFull);
+            return Err(StanzaError::resource_constraint());
+        }
+        let request = Request::read(Arc::clone(&forward.stanza), None)?;
+        request.check_size(&self.config)?;
+        match request.route(&self.config)? {
+            Route::Home(home, _) => {
+                forward.query = Some(request.payload);
+                let mut transaction = Transaction::of(&account);
+                transaction
+                    .effects
+                    .push(Effect::Forward(self.config.shard_of(home.as_str()), forward));
+                self.finish(transaction, io);
+                Ok(())
+            }
+            route => self.begin_tour(Tour::new(account, forward, request, route, &self.config)?, io),
+        }
+    }
+
+    fn things_forwarded(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) -> Result<()> {
+        let request = Request::read(Arc::clone(&forward.stanza), forward.query.clone())?;
+        if self.is_departing(&request.sender) {
+            // Rows still take it for the removed account that had its address.
+            return Err(StanzaError::recipient_unavailable());
+        }
+        // What it sees may be in a batch of any home.
+        let mut transaction = Transaction::of_shard();
+        let part = match request.route(&self.config)? {
+            Route::Home(home, handler) | Route::After(_, home, handler) => {
+                self.answer_at_home(receipt, forward, &home, &request, handler, io);
+                return Ok(());
+            }
+            Route::List(lister) => {
+                let listing = Listing::new(request, lister, self.id, Arc::clone(&self.config));
+                self.scan(receipt, forward.clone(), Subject::Things(Box::new(listing)), io);
+                return Ok(());
+            }
+            Route::LookUp(terms, finder) => self.look_up_thing(&request, &terms, finder, io)?,
+            Route::Sweep(..) if self.executed_part(forward, io).is_some() => None,
+            Route::Sweep(term, change) => {
+                let before = self.pipeline.waits_for(None);
+                let next = self.sweep_things(&request, &term, change, io)?;
+                if next.is_none() && self.pipeline.waits_for(None) != before {
+                    self.note_executed_part(&mut transaction, forward, &[], io);
+                }
+                next
+            }
+        };
+        transaction.answer(receipt, vec![Arc::new(request.stanza.result(part.as_ref()))]);
+        self.finish(transaction, io);
+        Ok(())
+    }
+
+    fn answer_at_home(
+        &mut self,
+        receipt: Receipt,
+        forward: &Forward,
+        home: &BareJid,
+        request: &Request,
+        handler: Handler,
+        io: &mut Io<'_>,
+    ) {
+        let mut transaction = Transaction::of(home);
+        let (session, frame) = (forward.session, forward.frame);
+        if forward.repeat
+            && let Some(replies) = self.executed(home, session, frame, io)
+        {
+            transaction.answer(receipt, replies);
+            return self.finish(transaction, io);
+        }
+        let reply = self
+            .at_home(&mut transaction, home, io, |cx| handler(cx, request))
+            .unwrap_or_else(Reply::Refused);
+        if let Reply::Refused(error) = &reply {
+            count_refusal(&request.stanza, error, io);
+        }
+        let is_noted = !transaction.writes.is_empty() && !matches!(reply, Reply::Decision(_) | Reply::Followed(..));
+        let replies: Vec<_> = reply.into_stanzas(&request.stanza).into_iter().map(Arc::new).collect();
+        if is_noted {
+            self.note_executed(&mut transaction, home, session, frame, forward.settled, &replies, io);
+        }
+        transaction.answer(receipt, replies);
+        self.finish(transaction, io);
+        if is_noted && home.local().is_none() {
+            // Subscribers need not wait for the next tick.
+            self.tick_things(io);
+        }
+    }
+
+    /// Finders give the same result when they are repeated, so nothing is noted.
+    fn look_up_thing(
+        &mut self,
+        request: &Request,
+        terms: &[Term],
+        finder: Finder,
+        io: &mut Io<'_>,
+    ) -> Result<Option<Element>> {
+        for term in terms {
+            let prefix = term.prefix(self.id);
+            for (_, key) in self
+                .overlay
+                .over(io.rows)
+                .scan(&prefix, &prefix, NAMESAKES)
+                .map_err(unreadable)?
+            {
+                let home = home_of(&key)?;
+                if let Some(found) = self.transact_at_home(&home, io, |cx| finder(cx, request, &key))? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Changes a slice of the rows with a term; returns where the next begins.
+    fn sweep_things(
+        &mut self,
+        request: &Request,
+        term: &Term,
+        change: Sweeper,
+        io: &mut Io<'_>,
+    ) -> Result<Option<Element>> {
+        let prefix = term.prefix(self.id);
+        let cursor = request
+            .payload
+            .attr(CURSOR)
+            .and_then(|cursor| BASE64.decode(cursor).ok());
+        let from = [&prefix[..], &cursor.unwrap_or_default()].concat();
+        let entries = self
+            .overlay
+            .over(io.rows)
+            .scan(&prefix, &from, SWEPT + 1)
+            .map_err(unreadable)?;
+        for (_, key) in entries.iter().take(SWEPT) {
+            self.transact_at_home(&home_of(key)?, io, |cx| change(cx, request, key))?;
+        }
+        Ok(entries
+            .get(SWEPT)
+            .map(|(_, next)| request.element("next").with_text(BASE64.encode(next))))
+    }
+
+    /// The reply to a request whose listing has ended.
+    pub(crate) fn things_listed(listing: Listing, request: &Stanza, io: &mut Io<'_>) -> Stanza {
+        io.out
+            .push(Output::Count(Event::Things(Activity::Searched(listing.examined))));
+        request.result(listing.into_part().as_ref())
+    }
+
+    /// Evaluates something in a transaction of its own.
+    fn transact_at_home<T>(
+        &mut self,
+        home: &BareJid,
+        io: &mut Io<'_>,
+        evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let mut transaction = Transaction::of(home);
+        let result = self.at_home(&mut transaction, home, io, evaluate);
+        self.finish(transaction, io);
+        result
+    }
+
+    /// Evaluates something, and adds what it causes to a transaction.
+    fn at_home<T>(
+        &mut self,
+        transaction: &mut Transaction,
+        home: &BareJid,
+        io: &mut Io<'_>,
+        evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let now = self.stamp(io).0;
+        let rows = self.overlay.over(io.rows);
+        let mut cx = Evaluation::new(self, &rows, home.clone(), now, &mut *io.random);
+        let result = evaluate(&mut cx)?;
+        let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
+        let sizes = writes
+            .iter()
+            .map(Write::size)
+            .chain(caused.stanzas.iter().map(Stanza::size));
+        if sizes.sum::<usize>() > BATCH_BYTES_MAX {
+            return Err(StanzaError::resource_constraint().with_text("too much at once; send it in parts"));
+        }
+        for write in writes {
+            if let (Write::Put(..), Some(deadline)) = (&write, deadline_of(write.key())) {
+                self.things.deadlines.note(deadline);
+            }
+            self.things.in_use = Some(true);
+            transaction.writes.push(write);
+        }
+        for stanza in caused.stanzas {
+            self.durably(transaction, Arc::new(stanza), io);
+        }
+        io.out.extend(
+            caused
+                .counted
+                .into_iter()
+                .map(|activity| Output::Count(Event::Things(activity))),
+        );
+        Ok(result)
+    }
+
+    /// A durable stanza has arrived. Says whether it was the service's: one for a resource, or a notification that has come back.
+    pub(crate) fn route_of_things(
+        &mut self,
+        transaction: &mut Transaction,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some((from, to)) = stanza.from.as_ref().zip(stanza.to.as_ref()) else {
+            return false;
+        };
+        if ThingsService.has(&self.config, to) {
+            if let Some((request, home, handler)) = self.returned(stanza)
+                && self.config.shard_of(home.as_str()) == self.id
+            {
+                // An error is never answered.
+                let _ = self.at_home(transaction, &home, io, |cx| handler(cx, &request));
+            }
+            return true;
+        }
+        let Some(resource) = to
+            .resource()
+            .filter(|_| ThingsService.has(&self.config, from) && self.config.is_account(to))
+        else {
+            return false;
+        };
+        let place = self.sessions.of_resource(to.bare_str(), resource);
+        if let Some(place) = place.filter(|_| !self.blocks(&to.to_bare(), from, io)) {
+            self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
+        } else if let Some(error) = stanza.error(&StanzaError::service_unavailable()).map(Arc::new)
+            && let Some((_, home, _)) = self.returned(&error)
+        {
+            let (shard, row) = (self.config.shard_of(home.as_str()), error.encode());
+            self.enqueue_durable(transaction, shard, Durable::Stanza(error), row, io);
+        }
+        true
+    }
+
+    /// Where the error for a notification ends its subscription.
+    fn returned(&self, error: &Arc<Stanza>) -> Option<(Request, BareJid, Handler)> {
+        if error.kind != Kind::Message(MessageType::Error) {
+            return None;
+        }
+        let request = Request::read(Arc::clone(error), None).ok()?;
+        match request.route(&self.config) {
+            Ok(Route::Home(home, handler)) => Some((request, home, handler)),
+            _ => None,
+        }
+    }
+}
+
+/// A domain or a pubsub service that an operator has given the name keeps it.
+fn is_free(config: &Config, domain: &str) -> bool {
+    !config.serves(domain) && !config.pubsub_services.iter().any(|service| **service == *domain)
+}
+
+fn count_refusal(stanza: &Stanza, error: &StanzaError, io: &mut Io<'_>) {
+    if stanza.kind.is_request() {
+        io.out
+            .push(Output::Count(Event::Things(Activity::Refused(error.condition.name()))));
+    }
+}

@@ -1,0 +1,307 @@
+//! Tours: the sender's shard asks one shard after another, and stops when it has enough.
+//!
+//! A page is the shards' parts in the order of the shards, so nothing is merged and no shard reads rows that are not returned. A claim stops
+//! at the first thing that it gets. A tour is not stored: after a failover the edge repeats its frame.
+//!
+//! A cursor is the number of a shard, a dot, and the position of an item in that shard's [listing](crate::things::listing).
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
+use sha2::{Digest, Sha256};
+
+use super::count_refusal;
+use crate::engine::{Config, Effect, Io, Shard, Transaction};
+use crate::link::{Forward, SessionId, ShardId};
+use crate::things::Result;
+use crate::things::listing::{PAGE_BYTES, POSITIONS, unknown_cursor};
+use crate::things::route::{Request, Route};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::search::{CURSOR, Page};
+use heronry_xmpp::xep::iot::{self, NS_HERONRY};
+use heronry_xmpp::xml::Element;
+
+/// A request on its way through the shards.
+#[derive(Debug)]
+pub(super) struct Tour {
+    /// The entity of the sender's session.
+    account: BareJid,
+    forward: Forward,
+    request: Request,
+    /// What each shard is asked: the request, or what must be known before it.
+    question: Request,
+    /// Where the request goes afterwards.
+    home: Option<BareJid>,
+    shard: u16,
+    progress: Progress,
+    /// Where a page ends so far; empty before the first item of a list. `None`: not all shards know cursors.
+    cursor: Option<String>,
+    bytes: usize,
+    /// The result if the tour ends here.
+    result: Result<Option<Element>>,
+}
+
+/// What the next shard is told of the tour so far.
+#[derive(Debug)]
+enum Progress {
+    LookUp,
+    /// What remains of the page.
+    List(Page),
+    /// Where the shard goes on; empty for its beginning.
+    Sweep(String),
+    /// The shards have answered, and the request is at its home.
+    Home,
+}
+
+impl Tour {
+    pub(super) fn new(
+        account: BareJid,
+        forward: Forward,
+        request: Request,
+        route: Route,
+        config: &Config,
+    ) -> Result<Self> {
+        let (question, home) = match route {
+            Route::After(first, home, _) => {
+                let stanza = Stanza::iq(IqType::Get, "first", Some(&first))
+                    .with_from(request.from.clone())
+                    .with_to(request.to.clone());
+                (Request::read(Arc::new(stanza), Some(Arc::new(first)))?, Some(home))
+            }
+            _ => (request.clone(), None),
+        };
+        let max = config.limits.things.page_max;
+        let progress = match question.route(config)? {
+            Route::List(_) => {
+                let mut page = Page::of(&question.payload)?;
+                page.max_count = Some(page.max_count.unwrap_or(max).min(max));
+                Progress::List(page)
+            }
+            Route::Sweep(..) => Progress::Sweep(String::new()),
+            _ => Progress::LookUp,
+        };
+        let result = match progress {
+            Progress::LookUp => Err(StanzaError::item_not_found()),
+            _ => Ok(None),
+        };
+        Ok(Self {
+            account,
+            forward,
+            request,
+            question,
+            home,
+            shard: 0,
+            progress,
+            cursor: None,
+            bytes: 0,
+            result,
+        })
+    }
+
+    /// Names the request among those of all brokers, and is the same for a repeat.
+    fn id(&self) -> String {
+        let digest = Sha256::new()
+            .chain_update(self.forward.session.to_bytes())
+            .chain_update(self.forward.frame.to_be_bytes())
+            .chain_update(self.request.from.as_str());
+        BASE64_URL.encode(&digest.finalize()[..15])
+    }
+
+    /// The frame with another payload.
+    fn forward(&self, stanza: &Stanza, payload: Element) -> Forward {
+        Forward {
+            stanza: Arc::new(stanza.with_payload(&payload)),
+            query: Some(Arc::new(payload)),
+            ..self.forward.clone()
+        }
+    }
+
+    /// Takes a shard's reply; says whether the tour has enough.
+    fn take(&mut self, reply: &Stanza) -> bool {
+        self.shard += 1;
+        if let Some(error) = reply.stanza_error() {
+            self.result = Err(error);
+            // A page with a gap would be wrong, but another shard may have what is looked up.
+            return !matches!(self.progress, Progress::LookUp);
+        }
+        match (&mut self.progress, reply.payload_element().ok()) {
+            (Progress::Sweep(cursor), next) => {
+                self.shard -= u16::from(next.is_some());
+                *cursor = next.map(|next| next.text()).unwrap_or_default();
+                false
+            }
+            (Progress::Home, _) | (_, None) => false,
+            (Progress::LookUp, found) => {
+                self.result = Ok(found);
+                true
+            }
+            (&mut Progress::List(page), Some(part)) => self.add(part, page),
+        }
+    }
+
+    fn add(&mut self, part: Element, mut page: Page) -> bool {
+        let mut more = part.attr("more") == Some("true");
+        page.offset = page
+            .offset
+            .saturating_sub(iot::integer(&part, "skipped").ok().flatten().unwrap_or(0));
+        let before = self.result.as_mut().ok().and_then(Option::take);
+        let mut list = before.unwrap_or_else(|| {
+            let mut list = Element::new(part.name().to_owned(), part.ns().to_owned());
+            if let Some(count) = part.attr("maxCount") {
+                list.set_attr("maxCount", count);
+            }
+            list
+        });
+        let positions = part.attr(POSITIONS).unwrap_or_default().to_owned();
+        let mut positions = positions.split_whitespace();
+        for item in part.into_children() {
+            self.bytes += item.to_bytes().len();
+            if self.bytes > PAGE_BYTES && !list.nodes().is_empty() {
+                more = true;
+                break;
+            }
+            page.max_count = page.max_count.map(|count| count.saturating_sub(1));
+            list.push_child(item);
+            if let Some(position) = positions.next() {
+                self.cursor = Some(format!("{}.{position}", self.shard - 1));
+            }
+        }
+        self.progress = Progress::List(page);
+        self.result = Ok(Some(list.with_attr("more", more.to_string())));
+        more
+    }
+}
+
+impl Shard {
+    pub(super) fn begin_tour(&mut self, mut tour: Tour, io: &mut Io<'_>) -> Result<()> {
+        if self.things.tours.len() >= self.config.limits.things.searches_max {
+            return Err(StanzaError::resource_constraint().with_text("too many searches are under way"));
+        }
+        self.open_list(&mut tour, io)?;
+        self.visit(tour, io);
+        Ok(())
+    }
+
+    /// Lets a page begin at the request's cursor, or at the bookmark for its offset.
+    fn open_list(&mut self, tour: &mut Tour, io: &Io<'_>) -> Result<()> {
+        let Progress::List(page) = &mut tour.progress else {
+            return Ok(());
+        };
+        let has_cursors = self.feature_level >= crate::levels::THINGS_CURSOR;
+        let cursor = match (tour.question.payload.attr(CURSOR), has_cursors) {
+            (None, false) => return Ok(()),
+            (Some(_), false) => {
+                return Err(StanzaError::feature_not_implemented().with_text("cursors need feature level 10"));
+            }
+            (Some(cursor), true) => cursor.to_owned(),
+            (None, true) => {
+                let bookmark = self.things.bookmarks.take(&tour.question, page.offset, io.elapsed);
+                bookmark.inspect(|_| page.offset = 0).unwrap_or_default()
+            }
+        };
+        if !cursor.is_empty() {
+            let shard = split(&cursor).map(|(shard, _)| shard);
+            tour.shard = shard
+                .filter(|shard| *shard < self.config.map.shards())
+                .ok_or_else(unknown_cursor)?;
+        }
+        tour.cursor = Some(cursor);
+        Ok(())
+    }
+
+    /// Says where the next page begins: in the result if the request has a cursor, otherwise in a bookmark.
+    fn close_list(&mut self, tour: &mut Tour, io: &Io<'_>) {
+        let (Ok(Some(list)), Some(cursor)) = (&mut tour.result, tour.cursor.take()) else {
+            return;
+        };
+        if list.attr("more") != Some("true") {
+            return;
+        }
+        if tour.question.payload.attr(CURSOR).is_some() {
+            list.set_attr(CURSOR, cursor);
+        } else if let Ok(page) = Page::of(&tour.question.payload)
+            && !cursor.is_empty()
+        {
+            let next = page.offset.saturating_add(list.children().count());
+            self.things.bookmarks.put(&tour.question, next, cursor, io.elapsed);
+        }
+    }
+
+    fn visit(&mut self, tour: Tour, io: &mut Io<'_>) {
+        let payload = Element::clone(&tour.question.payload);
+        let payload = match &tour.progress {
+            Progress::List(page) => match &tour.cursor {
+                Some(cursor) => {
+                    let here = split(cursor).filter(|(shard, _)| *shard == tour.shard);
+                    page.onto(payload)
+                        .with_attr(CURSOR, here.map_or("", |(_, position)| position))
+                }
+                None => page.onto(payload),
+            },
+            Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
+            Progress::LookUp | Progress::Home => payload,
+        };
+        let mut transaction = Transaction::of(&tour.account);
+        transaction.effects.push(Effect::Forward(
+            ShardId(tour.shard),
+            tour.forward(&tour.question.stanza, payload),
+        ));
+        self.things
+            .tours
+            .insert((tour.forward.session, tour.forward.frame), tour);
+        self.finish(transaction, io);
+    }
+
+    /// The replies to a frame; `None` while its tour goes on.
+    pub(crate) fn toured(
+        &mut self,
+        session: SessionId,
+        frame: u64,
+        replies: Vec<Arc<Stanza>>,
+        io: &mut Io<'_>,
+    ) -> Option<Vec<Arc<Stanza>>> {
+        if self.things.tours.is_empty() {
+            return Some(replies);
+        }
+        let tour = self.things.tours.remove(&(session, frame));
+        let Some(mut tour) = tour.filter(|tour| !matches!(tour.progress, Progress::Home)) else {
+            return Some(replies);
+        };
+        if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.shard < self.config.map.shards() {
+            self.visit(tour, io);
+            return None;
+        }
+        self.close_list(&mut tour, io);
+        let stanza = &tour.request.stanza;
+        let reply = match (&tour.result, &tour.home) {
+            (Ok(found), Some(home)) => {
+                let attachment = Element::new("attachment", NS_HERONRY)
+                    .with_attr("id", tour.id())
+                    .with_children(found.clone());
+                let forward = tour.forward(stanza, Element::clone(&tour.request.payload).with_child(attachment));
+                let mut transaction = Transaction::of(&tour.account);
+                transaction
+                    .effects
+                    .push(Effect::Forward(self.config.shard_of(home.as_str()), forward));
+                tour.progress = Progress::Home;
+                self.things.tours.insert((session, frame), tour);
+                self.finish(transaction, io);
+                return None;
+            }
+            (Ok(found), None) => Some(stanza.result(found.as_ref())),
+            (Err(error), _) => {
+                count_refusal(stanza, error, io);
+                stanza.error(error)
+            }
+        };
+        Some(reply.map(Arc::new).into_iter().collect())
+    }
+}
+
+/// The shard and the position in a cursor.
+fn split(cursor: &str) -> Option<(u16, &str)> {
+    let (shard, position) = cursor.split_once('.')?;
+    Some((shard.parse().ok()?, position))
+}

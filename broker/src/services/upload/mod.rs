@@ -1,0 +1,205 @@
+//! Upload service (XEP-0363) at `upload.DOMAIN`: grants slots within each account's quota.
+//!
+//! A request is evaluated in its sender's account, so the service has no hot shard. A slot is no row but a signed [`Ticket`] in its PUT URL; the
+//! files themselves are the node's.
+
+mod quota;
+mod ticket;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message as _;
+
+use self::quota::QuotaRow;
+pub use self::ticket::{FileId, SigningKey, Ticket};
+use crate::engine::session::Receipt;
+use crate::engine::{Config, Effect, Io, SessionIndex, Shard, Transaction};
+use crate::link::Forward;
+use crate::services::Service;
+use crate::tables::{Table, account_key};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
+use heronry_xmpp::xep::http_upload::{self, SlotRequest};
+use heronry_xmpp::xml::Element;
+
+/// What makes the service's address of a domain.
+const PREFIX: &str = "upload.";
+
+/// Microseconds in a second.
+const MICROS: u64 = 1_000_000;
+
+/// Settings of the service.
+#[derive(Clone, Debug)]
+pub struct UploadConfig {
+    /// What the URLs of files begin with; no slash at its end.
+    pub url: Box<str>,
+    /// Signs tickets.
+    pub key: SigningKey,
+    /// How long a file is kept.
+    pub retention: Duration,
+    /// How long after its grant an upload may begin.
+    pub slot_lifetime: Duration,
+    /// The largest file. More: `not-acceptable`.
+    pub file_bytes_max: u64,
+    /// Bytes of an account's slots in one `quota_period`. More: `resource-constraint`.
+    pub quota_bytes: u64,
+    /// Slots of an account in one `quota_period`. More: `resource-constraint`.
+    pub quota_files: u32,
+    /// Begins with the first slot after the previous period.
+    pub quota_period: Duration,
+}
+
+/// The upload service of each domain.
+pub(crate) struct UploadService;
+
+impl Service for UploadService {
+    fn domains(&self, config: &Config) -> Vec<Box<str>> {
+        let domains = config.domains.iter().filter(|_| config.upload.is_some());
+        domains.map(|domain| format!("{PREFIX}{domain}").into()).collect()
+    }
+
+    fn has(&self, config: &Config, to: &Jid) -> bool {
+        config.upload.is_some()
+            && to
+                .domain()
+                .strip_prefix(PREFIX)
+                .is_some_and(|domain| config.serves(domain))
+    }
+
+    fn sent(
+        &self,
+        shard: &mut Shard,
+        sender: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        if is_get(&stanza) && stanza.is_payload("request", http_upload::NS) {
+            shard.answer_slot_request(sender, frame, repeat, &stanza, io);
+        } else {
+            let reply = stateless_reply(&shard.config, &stanza);
+            shard.settle(sender, frame, reply, io);
+        }
+    }
+
+    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        let reply = stateless_reply(&shard.config, &forward.stanza);
+        let mut transaction = Transaction::of_shard();
+        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        shard.finish(transaction, io);
+    }
+}
+
+impl Shard {
+    fn answer_slot_request(
+        &mut self,
+        sender: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.sessions.get(sender) else {
+            return;
+        };
+        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        if repeat && self.answer_again(sender, frame, &account, io) {
+            return;
+        }
+        let mut transaction = Transaction::of(&account);
+        let reply = match self.grant_slot(&mut transaction, &account, request, io) {
+            Ok(slot) => Arc::new(request.result(Some(&slot))),
+            Err(error) => return self.bounce(sender, frame, request, error, io),
+        };
+        self.note_executed(
+            &mut transaction,
+            &account,
+            id,
+            frame,
+            settled,
+            std::slice::from_ref(&reply),
+            io,
+        );
+        self.answer_to(&mut transaction, sender, frame, reply, io);
+        transaction.effects.push(Effect::Done(id, frame));
+        self.finish(transaction, io);
+    }
+
+    /// Charges the account's quota, and returns `<slot/>`.
+    fn grant_slot(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) -> Result<Element, StanzaError> {
+        let issued = self.stamp(io).0;
+        let now = issued / MICROS;
+        let config = self
+            .config
+            .upload
+            .as_ref()
+            .filter(|_| self.feature_level >= crate::levels::UPLOADS);
+        let config =
+            config.ok_or_else(|| StanzaError::service_unavailable().with_text("uploads need feature level 8"))?;
+        // Anonymous sessions, components and remote servers have no account here.
+        let registered = self
+            .account(account, io)
+            .map_err(|_| StanzaError::internal_server_error())?;
+        registered.ok_or_else(|| StanzaError::forbidden().with_text("only registered accounts may upload"))?;
+        let request = SlotRequest::parse(&request.payload_element().map_err(|_| StanzaError::bad_request())?)?;
+        if request.size > config.file_bytes_max {
+            return Err(http_upload::file_too_large(config.file_bytes_max));
+        }
+        let retained = now.saturating_add(config.retention.as_secs());
+        let expires = request.expire_before.map_or(retained, |at| retained.min(at / MICROS));
+        if expires <= now {
+            return Err(StanzaError::bad_request().with_text("expire-before is in the past"));
+        }
+
+        let key = account_key(Table::UploadQuota, account.as_str(), &[]);
+        let quota = self
+            .row_after(transaction, &key, io)
+            .and_then(|row| QuotaRow::decode(row).ok());
+        let quota = quota.unwrap_or_default().charge(request.size, config, now)?;
+        let ticket = Ticket {
+            file: FileId::new(expires, io.random).to_string(),
+            filename: request.filename,
+            size: request.size,
+            content_type: request.content_type,
+            owner: account.as_str().to_owned(),
+            issued,
+            put_before: now.saturating_add(config.slot_lifetime.as_secs()),
+        };
+        let signed = config.key.sign(&ticket).ok_or_else(StanzaError::resource_constraint)?;
+        transaction.put(key, &quota);
+        let get = format!("{}/{}/{}", config.url, ticket.file, ticket.encoded_filename());
+        Ok(http_upload::slot(&format!("{get}?ticket={signed}"), &get))
+    }
+}
+
+/// Whether it is an iq of type get to the service itself.
+fn is_get(stanza: &Stanza) -> bool {
+    stanza.kind == Kind::Iq(IqType::Get) && stanza.to.as_ref().is_some_and(|to| to.as_str() == to.domain())
+}
+
+/// The reply to anything but a request for a slot.
+fn stateless_reply(config: &Config, stanza: &Stanza) -> Option<Stanza> {
+    if matches!(stanza.kind, Kind::Presence(_)) {
+        return None;
+    }
+    let query = is_get(stanza).then(|| stanza.payload_element().ok()).flatten();
+    let query = query
+        .as_ref()
+        .map(|query| (query.name(), query.ns(), query.attr("node")));
+    let result = match (query, &config.upload) {
+        (Some(("query", NS_INFO, None)), Some(upload)) => http_upload::info(upload.file_bytes_max),
+        (Some(("query", NS_ITEMS, None)), _) => Element::new("query", NS_ITEMS),
+        (Some(("query", NS_INFO | NS_ITEMS, Some(_))), _) => return stanza.error(&StanzaError::item_not_found()),
+        _ => return stanza.error(&StanzaError::service_unavailable()),
+    };
+    Some(stanza.result(Some(&result)))
+}
