@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::account::commands::administration::access_lists::AccessLists;
-use crate::account::external_services;
-use crate::account::push;
-use crate::account::registration::keys;
 use crate::archive;
 use crate::component::{self, Component};
+use crate::engine::account::commands::administration::access_lists::AccessLists;
+use crate::engine::account::external_services;
+use crate::engine::account::push;
+use crate::engine::account::registration::keys;
 use crate::feature::Feature;
 use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};

@@ -2,29 +2,32 @@
 //!
 //! An extension has its elements in [`heronry_xmpp::xep`], its handler in the folder of the entity that answers, and its line here.
 
-pub(crate) use crate::account::commands::{self, administration};
-use crate::account::gateway_inbox::GatewayInbox;
-use crate::account::push::Push;
-use crate::account::stored_retrieval::StoredRetrieval;
-use crate::account::{
-    amp, blocking, blocking_reports, carbons, disco, entity_time, last_activity, ping, private_xml, registration,
-    roster, session_establishment, stored, vcard_temp, version,
-};
-use crate::account::{avatars, external_services, gateway_store, multicast, vcard4};
 use crate::archive::{AccountArchive, preferences};
+pub(crate) use crate::engine::account::commands::{self, administration};
+use crate::engine::account::gateway_inbox::GatewayInbox;
+use crate::engine::account::push::Push;
+use crate::engine::account::stored_retrieval::StoredRetrieval;
+use crate::engine::account::{
+    amp, blocking, blocking_reports, carbons, disco, entity_time, external_services, gateway_store, last_activity,
+    multicast, ping, private_xml, registration, roster, session_establishment, stored, version,
+};
 use crate::feature::Feature;
+pub(crate) use crate::pubsub::collection_nodes::DEPTH_MAX as COLLECTION_DEPTH_MAX;
+pub(crate) use crate::pubsub::pep::avatars::SPEC as AVATAR_CONVERSION;
+use crate::pubsub::pep::{self, avatars, vcard_temp, vcard4};
 use crate::pubsub::{
-    self, archive, attachments, collection_nodes, compare_and_publish, form_discovery, node_search, order_by, pep,
-    since, social_feed, types,
+    self, archive, attachments, collection_nodes, compare_and_publish, form_discovery, node_search, order_by, since,
+    social_feed, types,
+};
+pub(crate) use crate::services::{
+    ServiceCollector, ServiceTask, is_service, route_durable, service_domains, services_of,
 };
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stream;
-use heronry_xmpp::xep::carbons as forwarding;
 use heronry_xmpp::xep::{
-    bind2, bosh, caps, contact_addresses, csi, data_forms, data_policy, date_time, delay, fast, hints, host_meta,
-    http_upload, rsm, sasl_upgrade, sasl2, sm, stanza_ids,
+    bind2, bosh, caps, carbons as forwarding, contact_addresses, csi, data_forms, data_policy, date_time, delay, fast,
+    hints, host_meta, http_upload, invitations, rsm, sasl_upgrade, sasl2, signed_forms, sm, stanza_ids, stream_limits,
 };
-use heronry_xmpp::xep::{invitations, signed_forms, stream_limits};
 
 /// The features that answer requests. This order *is* the order of processing.
 pub static FEATURES: &[&dyn Feature] = &[
@@ -126,8 +129,31 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         .chain(crate::federation::specs())
         .chain(shared)
         .chain(pubsub)
-        .chain(crate::muc::SPECS)
-        .chain(&crate::things::SPECS)
+        .chain(crate::services::specs())
         .chain(MESSAGES.iter().copied())
         .chain(FEATURES.iter().map(|feature| feature.spec()))
 }
+
+/// What the nodes of an account can do (XEP-0163 §6.1).
+pub(crate) fn node_features() -> impl Iterator<Item = &'static &'static str> {
+    let features = [
+        pubsub::features::OF_NODES,
+        pep::SPEC.account_features,
+        compare_and_publish::SERVICE_FEATURES,
+        order_by::SERVICE_FEATURES,
+        attachments::SERVICE_FEATURES,
+        social_feed::SERVICE_FEATURES,
+    ];
+    features.into_iter().flatten()
+}
+
+/// What the host answers to any sender. Its other requests are for its own accounts.
+pub(crate) const PUBLIC_REQUESTS: [&str; 7] = [
+    disco::NS_INFO,
+    disco::NS_ITEMS,
+    entity_time::NS,
+    last_activity::NS,
+    ping::NS,
+    vcard4::NS,
+    version::NS,
+];

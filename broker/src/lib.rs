@@ -35,5 +35,11 @@ pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
 
-pub use engine::{account, component};
+pub use engine::component;
 pub use services::*;
+
+/// What an account does: roster, presence, messages, and the extensions that it answers.
+pub mod account {
+    pub use crate::engine::account::*;
+    pub use crate::pubsub::pep::{avatars, vcard_temp, vcard4};
+}

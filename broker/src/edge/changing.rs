@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::account::commands::administration::keys;
-use crate::account::registration;
+use crate::engine::account::commands::administration::keys;
+use crate::engine::account::registration;
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::random::Random;
 use heronry_xmpp::sasl::{DeriveKeys, ScramHash};

@@ -5,7 +5,7 @@
 //! the shard they are on their way: it keeps them like everything that is not released, and its credit counts them. So what
 //! waits is bounded well below the credit, counting what was dropped for something newer: that is released only in its turn.
 
-use crate::account::chat_state;
+use crate::engine::account::chat_state;
 use crate::link::Delivery;
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza};
 

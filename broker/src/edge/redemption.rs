@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use super::negotiating::Negotiating;
 use super::{Io, Output};
-use crate::account::registration::keys::{KeyAddress, KeyRequest};
 use crate::engine::Account;
+use crate::engine::account::registration::keys::{KeyAddress, KeyRequest};
 use crate::link::{Conn, ToShard};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{DeriveKeys, PasswordJob, ScramHash, ScramKeys};

@@ -11,8 +11,9 @@ use prost::Message;
 
 use super::endings::Subject;
 use super::former_leader::FormerLeaders;
-use super::{Effect, Io, Output, Role, SessionIndex, Shard, Transaction};
-use crate::account::presence;
+use super::hooks::{ClientIndex, Clients};
+use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction};
+use crate::engine::account::presence;
 use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
 use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
 use crate::tables::Table;
@@ -106,21 +107,21 @@ impl CatchingUp {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Starts over in `term`.
     pub(super) fn begin(&mut self, term: Term, io: &mut Io<'_>) -> Result<(), RowsError> {
         self.forget();
-        self.overload = super::Overload::after_failover(io.elapsed);
-        if self.kept.is_succeeded(self.term) {
-            self.kept.forget_sessions();
+        self.engine.overload = super::Overload::after_failover(io.elapsed);
+        if self.engine.kept.is_succeeded(self.engine.term) {
+            self.engine.kept.forget_sessions();
         }
-        self.restoring = self.is_restoring(io)?;
-        self.read_federation_queues(io)?;
-        self.load_mqtt(io)?;
+        self.engine.restoring = self.read_restoring(io)?;
+        self.engine.read_federation_queues(io)?;
+        self.clients().load(io)?;
         let mut rows = BTreeMap::new();
         let mut queued = BTreeSet::new();
         let mut unavailables = Vec::new();
-        for slot in self.config.map.slots_of(self.id) {
+        for slot in self.engine.config.map.slots_of(self.engine.id) {
             for_each_session(io.rows, slot, |session, found| {
                 rows.insert(session, found);
             })?;
@@ -130,13 +131,16 @@ impl Shard {
             for_each_unavailable(io.rows, slot, |account, session| unavailables.push((account, session)))?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
-        let waiting: BTreeSet<EdgeId> = attached.map(Found::edge).chain(self.mqtt.sessions.edges()).collect();
-        let deadline = io.elapsed + self.config.limits.attach_timeout;
-        self.term = term;
-        self.sessions_bound = 0;
-        self.role = Role::CatchingUp(Box::new(CatchingUp {
+        let waiting: BTreeSet<EdgeId> = attached
+            .map(Found::edge)
+            .chain(self.hooks.client_index().edges())
+            .collect();
+        let deadline = io.elapsed + self.engine.config.limits.attach_timeout;
+        self.engine.term = term;
+        self.engine.sessions_bound = 0;
+        self.engine.role = Role::CatchingUp(Box::new(CatchingUp {
             deadline,
-            deadline_max: io.elapsed + self.config.limits.forward_timeout,
+            deadline_max: io.elapsed + self.engine.config.limits.forward_timeout,
             waiting: waiting.clone(),
             rows,
             queued,
@@ -151,7 +155,7 @@ impl Shard {
             term,
             message: ToEdge::Lead,
         });
-        if self.feature_level >= crate::levels::SUCCESSION {
+        if self.engine.feature_level >= crate::levels::SUCCESSION {
             io.out.push(Output::Replica {
                 to: None,
                 term,
@@ -165,20 +169,6 @@ impl Shard {
         Ok(())
     }
 
-    /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
-    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, when other
-    /// shards wait no longer either. To be called before each [`tick`](Self::tick).
-    pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
-        if let Role::CatchingUp(catching_up) = &mut self.role
-            && catching_up.waiting.iter().copied().any(lives)
-        {
-            let later = catching_up
-                .deadline_max
-                .min(elapsed + self.config.limits.attach_timeout);
-            catching_up.deadline = catching_up.deadline.max(later);
-        }
-    }
-
     /// An edge says what it holds.
     pub(super) fn attach(
         &mut self,
@@ -188,7 +178,7 @@ impl Shard {
         last: bool,
         io: &mut Io<'_>,
     ) {
-        let Role::CatchingUp(catching_up) = &mut self.role else {
+        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
@@ -213,7 +203,7 @@ impl Shard {
                 };
                 io.out.push(Output::Edge {
                     to: edge,
-                    term: self.term,
+                    term: self.engine.term,
                     message,
                 });
                 continue;
@@ -225,14 +215,14 @@ impl Shard {
             let queued = catching_up.queued.contains(&id);
             for delivery in &attachment.unreleased {
                 // Whatever is accepted from now on comes later.
-                self.clock = self.clock.max(delivery.at.0);
+                self.engine.clock = self.engine.clock.max(delivery.at.0);
             }
             let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
             let mut session = Session::attached(edge, attachment, managed, io.elapsed);
             session.handed_over = found.row.handed_over;
             session.bound_at = found.row.bound_at;
             session.drain = queued.then(|| Box::new(Drain::inherited()));
-            let place = self.sessions.insert(session, io.elapsed);
+            let place = self.engine.sessions.insert(session, io.elapsed);
             catching_up.regained.extend(was_lost.then_some(place));
         }
         if last {
@@ -247,7 +237,7 @@ impl Shard {
         for attachment in sessions {
             let (session, conn) = (attachment.session, attachment.conn);
             self.end_now(&Subject::Session(session), io);
-            if self.sessions.at(session, edge, conn).is_some() {
+            if self.engine.sessions.at(session, edge, conn).is_some() {
                 continue;
             }
             let message = ToEdge::Close {
@@ -256,13 +246,13 @@ impl Shard {
             };
             io.out.push(Output::Edge {
                 to: edge,
-                term: self.term,
+                term: self.engine.term,
                 message,
             });
             match self.lost_at(session, edge, conn) {
                 // The device can go on with it.
                 Some(place) => self.recover(place, attachment, io),
-                None if self.sessions.find(session).is_none() => {
+                None if self.engine.sessions.find(session).is_none() => {
                     self.left_at_edge(&attachment.full, attachment.unreleased, io);
                 }
                 None => {}
@@ -272,13 +262,13 @@ impl Shard {
 
     /// Leads, once nobody is waited for.
     pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
-        let Role::CatchingUp(catching_up) = &mut self.role else {
+        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
         if !catching_up.waiting.is_empty() || self.waits_for_former_leaders(io) {
             return;
         }
-        let Role::CatchingUp(catching_up) = &mut self.role else {
+        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
         let CatchingUp {
@@ -306,42 +296,48 @@ impl Shard {
                 regained: Vec::new(),
             },
         );
-        self.role = Role::Leading;
+        self.engine.role = Role::Leading;
         let mut lost = Vec::new();
-        let grace = io.now.0 + u64::try_from(self.config.limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
+        let grace =
+            io.now.0 + u64::try_from(self.engine.config.limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
         for (id, mut found) in rows {
             let asking = found.row.detached_until == 0 && asking.contains(&(found.edge(), found.conn()));
             if asking {
                 // Its connection does not know of it yet: until it asks again, nothing can be delivered there.
                 found.row.detached_until = grace;
             }
-            let place = self.sessions.insert(unattached(id, found, io.elapsed), io.elapsed);
-            match self.sessions.get(place).and_then(Session::detached_until) {
-                Some(until) => self.sessions.ends_at(place, until),
+            let place = self
+                .engine
+                .sessions
+                .insert(unattached(id, found, io.elapsed), io.elapsed);
+            match self.engine.sessions.get(place).and_then(Session::detached_until) {
+                Some(until) => self.engine.sessions.ends_at(place, until),
                 None => lost.push(place),
             }
         }
-        if self.sessions.len() > 0 {
-            self.heard.begin(io.elapsed + self.config.limits.forward_timeout);
+        if self.engine.sessions.len() > 0 {
+            self.engine
+                .heard
+                .begin(io.elapsed + self.engine.config.limits.forward_timeout);
         }
-        if !self.alone {
-            self.federation.await_reports(io.elapsed);
+        if !self.engine.alone {
+            self.engine.federation.await_reports(io.elapsed);
         }
-        self.read_blocks(io);
-        self.read_notices(io);
-        self.read_access_lists(io);
+        self.engine.read_blocks(io);
+        self.administration().read_notices(io);
+        self.engine.read_access_lists(io);
         io.out.push(Output::AllEdges {
-            term: self.term,
+            term: self.engine.term,
             message: ToEdge::Leading,
         });
-        io.out.push(Output::AllPeers { term: self.term });
+        io.out.push(Output::AllPeers { term: self.engine.term });
         for place in lost {
-            let Some(session) = self.sessions.get(place) else {
+            let Some(session) = self.engine.sessions.get(place) else {
                 continue;
             };
             if session.is_resumable() {
                 let (id, edge, conn) = (session.id, session.edge, session.conn);
-                let here = self.kept.attachment(id, edge).filter(|known| known.conn == conn);
+                let here = self.engine.kept.attachment(id, edge).filter(|known| known.conn == conn);
                 if let Some(attachment) = here.or_else(|| former_leaders.attachment(id, conn)) {
                     self.recover(place, attachment, io);
                     continue;
@@ -350,7 +346,7 @@ impl Shard {
             self.end_unattached(place, io);
         }
         for place in regained {
-            let Some(session) = self.sessions.get(place) else {
+            let Some(session) = self.engine.sessions.get(place) else {
                 continue;
             };
             let account = session.full.bare();
@@ -368,11 +364,10 @@ impl Shard {
         for (account, session) in unavailables {
             self.repeat_unavailable(&account, session, io);
         }
-        self.attach_mqtt_clients(&asking, io);
-        self.capabilities.begin(io.elapsed);
-        self.resume_rooms(io);
-        self.go_on_forgetting(io);
-        self.go_on_notifying(io);
+        self.engine.capabilities.begin(io.elapsed);
+        self.engine.go_on_forgetting(io);
+        self.services().begin_term(&asking, io);
+        self.go_on_ending(io);
         self.send_outboxes(io);
         self.go_on_draining(io);
     }
@@ -380,25 +375,40 @@ impl Shard {
     /// Drains again what a former leader was draining.
     fn go_on_draining(&mut self, io: &mut Io<'_>) {
         let places: Vec<_> = self
+            .engine
             .sessions
             .iter()
             .filter(|(_, session)| session.is_attached())
             .map(|(p, _)| p)
             .collect();
         for place in places {
-            let Some(session) = self.sessions.get(place) else {
+            let Some(session) = self.engine.sessions.get(place) else {
                 continue;
             };
             let (id, drains, takes) = (session.id, session.drain.is_some(), session.takes_bare());
             let account = session.full.bare();
             if takes {
-                self.drain_stored(&account, place, io);
+                self.engine.drain_stored(&account, place, io);
             }
             if drains {
                 let mut transaction = Transaction::of(&account);
                 transaction.effects.push(Effect::Read(id));
                 self.finish(transaction, io);
             }
+        }
+    }
+}
+
+impl Engine {
+    /// See [`Shard::await_living_edges`](crate::shard::Shard::await_living_edges).
+    pub(crate) fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
+        if let Role::CatchingUp(catching_up) = &mut self.role
+            && catching_up.waiting.iter().copied().any(lives)
+        {
+            let later = catching_up
+                .deadline_max
+                .min(elapsed + self.config.limits.attach_timeout);
+            catching_up.deadline = catching_up.deadline.max(later);
         }
     }
 }

@@ -5,14 +5,15 @@
 //! each lane has passed what was in it, and does so [`HOPS_MAX`] times. Then it has the messages committed that are
 //! only in the memory of sessions.
 
-use super::{Io, Shard, Transaction};
-use crate::account::stored::is_storable;
+use super::{Hooks, Io, Router, Transaction};
+use crate::engine::account::stored::is_storable;
 use crate::engine::session::{Item, QueueRow, queue_key};
+use crate::extensions;
 use crate::link::ShardId;
 
 /// Lanes that a message passes at most. A publish with QoS 2 that is stored for an XMPP subscriber passes three, and
 /// each collection above its node adds one; the rest is for aggregators, chained nodes and errors.
-pub const HOPS_MAX: usize = crate::pubsub::collection_nodes::DEPTH_MAX as usize + 8;
+pub const HOPS_MAX: usize = extensions::COLLECTION_DEPTH_MAX as usize + 8;
 
 /// Sessions that one step looks at.
 const SESSIONS: u32 = 2048;
@@ -39,27 +40,32 @@ impl Lane {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     pub(super) fn backlog(&mut self, io: &mut Io<'_>) -> Vec<Lane> {
-        self.forget_done_effects(io);
-        let last = self.stamp(io).0;
-        let logs = [self.oldest_notification(), self.oldest_dispatch()].map(|oldest| Lane {
-            done: oldest.map_or(last, |stamp| stamp.saturating_sub(1)),
+        self.engine.forget_done_effects(io);
+        let last = self.engine.stamp(io).0;
+        let logs = self.hooks.logs(self.engine).map(|log| Lane {
+            done: log.oldest.map_or(last, |stamp| stamp.saturating_sub(1)),
             last,
         });
-        let outboxes = (0..self.config.map.shards()).map(|to| self.outbox_lane(ShardId(to), io));
-        logs.into_iter().chain(outboxes).collect()
+        let outboxes = (0..self.engine.config.map.shards()).map(|to| self.engine.outbox_lane(ShardId(to), io));
+        logs.chain(outboxes).collect()
     }
 
     /// Gives rows to the messages that are under way to devices and would be stored if their session ended. Returns the
     /// number of the session with which the next step begins.
     pub(super) fn keep_unconfirmed(&mut self, from: u32, io: &mut Io<'_>) -> Option<u32> {
         let (mut number, mut bytes) = (from, 0);
-        while number - from < SESSIONS && bytes < KEPT_BYTES && self.sessions.is_beyond(number) {
-            let id = self.sessions.numbered(number..number + 1).next().map(|found| found.id);
+        while number - from < SESSIONS && bytes < KEPT_BYTES && self.engine.sessions.is_beyond(number) {
+            let id = self
+                .engine
+                .sessions
+                .numbered(number..number + 1)
+                .next()
+                .map(|found| found.id);
             number += 1;
-            let place = id.and_then(|id| self.sessions.find(id));
-            let Some(session) = place.and_then(|place| self.sessions.get_mut(place)) else {
+            let place = id.and_then(|id| self.engine.sessions.find(id));
+            let Some(session) = place.and_then(|place| self.engine.sessions.get_mut(place)) else {
                 continue;
             };
             let (full, counted) = (&session.full, session.managed.is_some());
@@ -76,6 +82,6 @@ impl Shard {
                 self.finish(transaction, io);
             }
         }
-        self.sessions.is_beyond(number).then_some(number)
+        self.engine.sessions.is_beyond(number).then_some(number)
     }
 }

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::endings::Subject;
-use super::{BatchNo, Effect, Io, Output, Role, SessionIndex, Sessions, Shard, Transaction};
+use super::{BatchNo, Effect, Hooks, Io, Output, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::engine::session::{Queued, Session};
 use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
@@ -128,36 +128,36 @@ fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Deli
     safe.map(|queued| queued.delivery.clone()).collect()
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// The session's edge is gone: what was under way to it in an earlier round is so again, and ends with it.
     pub(super) fn restore_kept(&mut self, place: SessionIndex) {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };
-        for delivery in self.kept.under_way.get(&session.id).into_iter().flatten() {
+        for delivery in self.engine.kept.under_way.get(&session.id).into_iter().flatten() {
             session.outbound.restore(delivery.clone());
         }
-        if !self.alone {
-            self.kept.lost.insert(session.id, session.full.clone());
+        if !self.engine.alone {
+            self.engine.kept.lost.insert(session.id, session.full.clone());
         }
     }
 
     /// Every session without an edge has been dealt with: when that is committed, nothing needs to be kept.
     pub(super) fn keep_until_committed(&mut self) {
-        let until = self.pipeline.waits_for(None);
-        self.kept.until = Some(until);
-        if self.pipeline.is_committed(until) {
-            self.kept.committed(until);
+        let until = self.engine.pipeline.waits_for(None);
+        self.engine.kept.until = Some(until);
+        if self.engine.pipeline.is_committed(until) {
+            self.engine.kept.committed(until);
         }
     }
 
     /// Another replica begins to lead in `term`.
     pub(super) fn succeeded_by(&mut self, replica: EdgeId, term: Term, io: &mut Io<'_>) {
-        if term > self.term && self.kept.successor.is_none_or(|(_, known)| known < term) {
-            let former = self.kept.successor.replace((replica, term));
-            if former.is_some_and(|(_, former)| former > self.term && former.term < term.term) {
+        if term > self.engine.term && self.engine.kept.successor.is_none_or(|(_, known)| known < term) {
+            let former = self.engine.kept.successor.replace((replica, term));
+            if former.is_some_and(|(_, former)| former > self.engine.term && former.term < term.term) {
                 // That one may have led, and knows better.
-                self.kept.forget_sessions();
+                self.engine.kept.forget_sessions();
             }
             self.tell_successor(io);
         }
@@ -165,9 +165,9 @@ impl Shard {
 
     /// Tells whoever leads next what was under way here, once it is over here.
     pub(super) fn tell_successor(&mut self, io: &mut Io<'_>) {
-        let successor = self.kept.successor.filter(|(_, term)| *term > self.term);
-        let has_kept = !self.kept.under_way.is_empty() || self.kept.sessions.len() > 0;
-        let Some((to, term)) = successor.filter(|_| self.is_following() && has_kept) else {
+        let successor = self.engine.kept.successor.filter(|(_, term)| *term > self.engine.term);
+        let has_kept = !self.engine.kept.under_way.is_empty() || self.engine.kept.sessions.len() > 0;
+        let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_kept) else {
             return;
         };
         let mut say = |sessions, last| {
@@ -178,7 +178,7 @@ impl Shard {
             });
         };
         let (mut part, mut bytes) = (Vec::new(), 0);
-        for (session, deliveries) in &self.kept.under_way {
+        for (session, deliveries) in &self.engine.kept.under_way {
             bytes += deliveries.iter().map(|delivery| delivery.stanza.size()).sum::<usize>();
             part.push(UnderWay {
                 session: *session,
@@ -195,10 +195,12 @@ impl Shard {
     /// A former leader of the shard says what it had under way. As long as edges attach it is kept for the sessions of those that do not;
     /// afterwards it is for those that ended without it.
     pub(super) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
-        match &mut self.role {
+        match &mut self.engine.role {
             Role::Following => return,
             Role::CatchingUp(catching_up) => {
-                sessions.into_iter().for_each(|under_way| self.kept.add(under_way));
+                sessions
+                    .into_iter()
+                    .for_each(|under_way| self.engine.kept.add(under_way));
                 if last {
                     catching_up.told_by(former);
                 }
@@ -208,11 +210,11 @@ impl Shard {
         }
         for UnderWay { session, deliveries } in sessions {
             self.end_now(&Subject::Session(session), io);
-            let Some(full) = self.kept.lost.remove(&session) else {
+            let Some(full) = self.engine.kept.lost.remove(&session) else {
                 continue;
             };
-            match self.sessions.find(session) {
-                Some(place) if self.sessions.get(place).is_some_and(Session::is_lost) => {
+            match self.engine.sessions.find(session) {
+                Some(place) if self.engine.sessions.get(place).is_some_and(Session::is_lost) => {
                     self.add_under_way(place, &deliveries, io);
                 }
                 // Whoever has said since what the session had, had this, too.
@@ -238,7 +240,7 @@ impl Shard {
         let unattended: Vec<Delivery> = unreleased
             .into_iter()
             .filter(|delivery| match delivery.origin {
-                Origin::Frame { session, frame } => self.executed(&account, session, frame, io).is_none(),
+                Origin::Frame { session, frame } => self.engine.executed(&account, session, frame, io).is_none(),
                 // Answers are for who asked and is gone; what has a row comes from it; what has a serial is never stored.
                 Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
             })
@@ -248,13 +250,15 @@ impl Shard {
         }
         let mut transaction = Transaction::of(&account);
         let origins = unattended.iter().map(|delivery| delivery.origin);
-        self.note_delivered(&mut transaction, &account, origins, io);
+        self.engine.note_delivered(&mut transaction, &account, origins, io);
         let mut stored = false;
         for delivery in &unattended {
-            stored |= self.undelivered(&mut transaction, &account, &delivery.stanza, delivery.at, io);
+            stored |= self
+                .engine
+                .undelivered(&mut transaction, &account, &delivery.stanza, delivery.at, io);
         }
         if stored {
-            self.offer_stored(&mut transaction, &account);
+            self.engine.offer_stored(&mut transaction, &account);
         }
         self.finish(transaction, io);
     }
@@ -267,6 +271,7 @@ mod tests {
     use super::*;
     use crate::engine::Config;
     use crate::link::{Addressee, NodeId, ShardId};
+    use crate::shard::Shard;
     use crate::shard::tests::terms::step;
     use heronry_rows::Timestamp;
     use heronry_xmpp::stanza::{MessageType, Stanza};
@@ -289,7 +294,7 @@ mod tests {
             counter: 1,
             shard: 0,
         };
-        shard.kept.add(UnderWay {
+        shard.engine.kept.add(UnderWay {
             session,
             deliveries: vec![delivery],
         });

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use super::hooks::Nodes;
+use super::{Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
 use crate::feature::{Audience, Consequence, Said};
 use crate::link::{SessionFlags, ToEdge};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, PresenceType, Stanza};
+use heronry_xmpp::xml::Element;
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Adds to the turn what an evaluation of `account` causes; `asking` is the session of the device that asked, if one did.
     pub(crate) fn carry_out(
         &mut self,
@@ -22,14 +24,12 @@ impl Shard {
         for consequence in consequences {
             match consequence {
                 Consequence::Push(to, content) => {
-                    let Timestamp(id) = self.stamp(io);
-                    let push = Stanza::iq(IqType::Set, format!("push-{id:x}"), Some(&content));
-                    self.address(transaction, account, asking, to, &push, io);
+                    self.engine.push_change(transaction, account, asking, to, &content, io)
                 }
-                Consequence::Deliver(to, stanza) => self.address(transaction, account, asking, to, &stanza, io),
+                Consequence::Deliver(to, stanza) => self.engine.address(transaction, account, asking, to, &stanza, io),
                 Consequence::Remember(said) => {
                     if let Some(place) = asking {
-                        self.remember(transaction, place, |flags| match said {
+                        self.engine.remember(transaction, place, |flags| match said {
                             Said::Roster => flags.roster = true,
                             Said::Blocklist => flags.blocklist = true,
                             Said::Carbons(wanted) => flags.carbons = wanted,
@@ -38,53 +38,71 @@ impl Shard {
                         });
                     }
                 }
-                Consequence::Send(stanza) => self.durably(transaction, Arc::new(stanza), io),
+                Consequence::Send(stanza) => self.engine.durably(transaction, Arc::new(stanza), io),
                 Consequence::Show(to) => {
                     self.show_clients(transaction, account, PresenceType::Available, &to, io);
-                    for (_, presence) in self.shown_by(account) {
-                        self.tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
+                    for (_, presence) in self.engine.shown_by(account) {
+                        self.engine
+                            .tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
                     }
-                    if self.reaches(&to) {
+                    if self.engine.reaches(&to) {
                         transaction
                             .effects
                             .push(Effect::WelcomeForeign(account.clone(), to.to_bare()));
                     }
                 }
-                Consequence::Lost(loss, messages) => self.count_loss(loss, account.as_str(), messages, io),
+                Consequence::Lost(loss, messages) => self.engine.count_loss(loss, account.as_str(), messages, io),
                 Consequence::Hide(from) => self.hide(transaction, account, &from, io),
-                Consequence::Withdraw(from) => self.withdraw(transaction, account, &from, io),
+                Consequence::Withdraw(from) => self.engine.withdraw(transaction, account, &from, io),
                 Consequence::Probe(contact) => {
-                    for (_, presence) in self.shown_by(account) {
-                        self.tell(transaction, presence, Vec::new(), vec![contact.clone()], None, io);
+                    for (_, presence) in self.engine.shown_by(account) {
+                        self.engine
+                            .tell(transaction, presence, Vec::new(), vec![contact.clone()], None, io);
                     }
                 }
-                Consequence::RelationChanged(contact, roster_relation) => {
-                    self.send_relation(transaction, account, &contact, &roster_relation, io);
+                Consequence::RelationChanged(..) | Consequence::Blocked(..) => {
+                    self.nodes().access_changed(transaction, account, &consequence, io);
                 }
-                Consequence::Blocked(address, blocked) => {
-                    self.tell_nodes_of_block(transaction, account, &address, blocked, io);
-                }
-                Consequence::Sees(contact) => self.sees_from_now_on(transaction, account, &contact, io),
+                Consequence::Sees(contact) => self.engine.sees_from_now_on(transaction, account, &contact, io),
                 // Taken out by whoever can answer later.
                 Consequence::Gather(_)
                 | Consequence::PublishAvatar(_)
                 | Consequence::ReadRoster(_)
                 | Consequence::Results(_) => {}
                 Consequence::Audit(audit) => io.out.push(Output::Audit(Box::new(audit))),
-                Consequence::UsesArchive => self.note_uses(transaction, account, |uses| uses.archive = true, io),
-                Consequence::UsesPush(any) => self.note_uses(transaction, account, |uses| uses.push = any, io),
+                Consequence::UsesArchive => self
+                    .engine
+                    .note_uses(transaction, account, |uses| uses.archive = true, io),
+                Consequence::UsesPush(any) => self.engine.note_uses(transaction, account, |uses| uses.push = any, io),
                 Consequence::CountService(what) => io.out.push(Output::Count(Event::Service(what))),
-                Consequence::Registration(effect) => self.enqueue_registration(transaction, *effect, io),
+                Consequence::Registration(effect) => self.engine.enqueue_registration(transaction, *effect, io),
                 Consequence::Blocks(any) => {
-                    self.note_blocks(transaction, account, any, io);
-                    for place in self.sessions.of_account(account.as_str()).to_vec() {
-                        if let Some(session) = self.sessions.get_mut(place) {
+                    self.engine.note_blocks(transaction, account, any, io);
+                    for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
+                        if let Some(session) = self.engine.sessions.get_mut(place) {
                             session.blocks = any;
                         }
                     }
                 }
             }
         }
+    }
+}
+
+impl Engine {
+    /// Pushes a change of a roster or a blocklist to resources of its account.
+    pub(crate) fn push_change(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        asking: Option<SessionIndex>,
+        to: Audience,
+        change: &Element,
+        io: &mut Io<'_>,
+    ) {
+        let Timestamp(id) = self.stamp(io);
+        let push = Stanza::iq(IqType::Set, format!("push-{id:x}"), Some(change));
+        self.address(transaction, account, asking, to, &push, io);
     }
 
     /// Gives a stanza to those resources of the account that want such, committed with the turn.

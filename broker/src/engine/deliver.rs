@@ -3,19 +3,20 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Io, Loss, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::account::gateway_inbox::is_for_inbox;
-use crate::account::stored::{is_storable, stored_count_key};
+use super::hooks::Nodes;
+use super::{Effect, Engine, Hooks, Io, Loss, RefusalReason, Router, SessionIndex, Transaction};
+use crate::engine::account::gateway_inbox::is_for_inbox;
+use crate::engine::account::stored::{is_storable, stored_count_key};
 use crate::engine::session::{Drain, Item, QueueRow, Receipt, WAITING, queue_key};
-use crate::link::{Origin, ToEdge};
-use crate::pubsub::NodeAddress;
+use crate::link::address::NodeAddress;
+use crate::link::{Addressee, Origin, ToEdge};
 use crate::tables::Table;
 use heronry_rows::Key;
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
-impl Shard {
+impl Engine {
     /// Gives a session a stanza. `owed` is who wants to hear that it is safe, and up to where that sender's frames are settled.
     pub(crate) fn enqueue(
         &mut self,
@@ -35,7 +36,7 @@ impl Shard {
         }
         let at = self.stamp(io);
         // A stanza that causes a push notification is committed with it, so that a repeat causes no other.
-        let is_pushed = self.wake_session(transaction, place, &stanza, io);
+        let is_pushed = self.pushes().wake_session(transaction, place, &stanza, io);
         let Some(session) = self.sessions.get_mut(place) else {
             return;
         };
@@ -88,7 +89,7 @@ impl Shard {
             let full = session.full.clone();
             self.count_loss(Loss::Superseded, full.as_str(), 1, io);
         }
-        self.wake_session(transaction, place, &stanza, io);
+        self.pushes().wake_session(transaction, place, &stanza, io);
         self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
     }
 
@@ -146,7 +147,7 @@ impl Shard {
             self.enqueue(transaction, place, Origin::None, stanza, None, io);
         } else {
             let at = self.stamp(io);
-            self.wake_session(transaction, place, &stanza, io);
+            self.pushes().wake_session(transaction, place, &stanza, io);
             self.deliver_from_row(
                 transaction,
                 place,
@@ -303,48 +304,6 @@ impl Shard {
         }
     }
 
-    /// The edge tells how far deliveries have come.
-    pub(super) fn progress(
-        &mut self,
-        place: SessionIndex,
-        received: u64,
-        released: u64,
-        voided: &[u64],
-        io: &mut Io<'_>,
-    ) {
-        self.edge_keeps_up();
-        let Some(session) = self.sessions.get_mut(place) else {
-            return;
-        };
-        for seq in voided {
-            session.outbound.void(*seq);
-        }
-        let receipts = session.outbound.received(received);
-        let done = session.outbound.release(released);
-        let (id, account) = (session.id, session.full.bare());
-        let more = session.drain.as_ref().is_some_and(|drain| drain.reading.is_none());
-        if !self.alone {
-            // On one node what was answered is known to have been: sender and recipient share its fate.
-            let given = done.iter().map(|queued| queued.delivery.origin);
-            self.sessions.note_given(place, given, io.elapsed);
-        }
-        let mut transaction = Transaction::of(&account);
-        for receipt in receipts
-            .into_iter()
-            .chain(done.iter().filter_map(|queued| queued.receipt))
-        {
-            transaction.answer(receipt, Vec::new());
-        }
-        let rows: Vec<Key> = done.into_iter().filter_map(|queued| queued.row).collect();
-        self.remove_keys(&mut transaction, &account, &rows, io);
-        if more {
-            transaction.effects.push(Effect::Read(id));
-        }
-        if !transaction.writes.is_empty() || !transaction.effects.is_empty() {
-            self.finish(transaction, io);
-        }
-    }
-
     /// Deletes rows of what has reached its device, or is kept elsewhere now.
     pub(super) fn remove_keys(&mut self, transaction: &mut Transaction, account: &BareJid, keys: &[Key], io: &Io<'_>) {
         let (mut unstored, mut bytes) = (0, 0);
@@ -371,6 +330,74 @@ impl Shard {
     }
 }
 
+impl<H: Hooks> Router<'_, H> {
+    /// The edge tells how far deliveries have come.
+    pub(super) fn progress(
+        &mut self,
+        place: SessionIndex,
+        received: u64,
+        released: u64,
+        voided: &[u64],
+        io: &mut Io<'_>,
+    ) {
+        self.nodes().edge_keeps_up();
+        let Some(session) = self.engine.sessions.get_mut(place) else {
+            return;
+        };
+        for seq in voided {
+            session.outbound.void(*seq);
+        }
+        let receipts = session.outbound.received(received);
+        let done = session.outbound.release(released);
+        let (id, account) = (session.id, session.full.bare());
+        let more = session.drain.as_ref().is_some_and(|drain| drain.reading.is_none());
+        if !self.engine.alone {
+            // On one node what was answered is known to have been: sender and recipient share its fate.
+            let given = done.iter().map(|queued| queued.delivery.origin);
+            self.engine.sessions.note_given(place, given, io.elapsed);
+        }
+        let mut transaction = Transaction::of(&account);
+        for receipt in receipts
+            .into_iter()
+            .chain(done.iter().filter_map(|queued| queued.receipt))
+        {
+            transaction.answer(receipt, Vec::new());
+        }
+        let rows: Vec<Key> = done.into_iter().filter_map(|queued| queued.row).collect();
+        self.engine.remove_keys(&mut transaction, &account, &rows, io);
+        if more {
+            transaction.effects.push(Effect::Read(id));
+        }
+        if !transaction.writes.is_empty() || !transaction.effects.is_empty() {
+            self.finish(transaction, io);
+        }
+    }
+}
+
 pub(super) fn is_stored(key: &Key) -> bool {
     key.get(2) == Some(&(Table::Stored as u8))
+}
+
+impl Engine {
+    /// As whom a session can share in a message to its edge, if nothing is in the way: nothing of its account waits to be committed,
+    /// nothing waits in rows, and its device reads fast enough.
+    pub(crate) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
+        let session = self.sessions.get(place)?;
+        let to = addressee(jid, &session.full)?;
+        let understands = session.edge.node == self.config.node || self.feature_level >= crate::levels::FANOUT;
+        let held = !self
+            .pipeline
+            .is_committed(self.pipeline.waits_for(Some(jid.bare_str())));
+        let is_slow = session.drain.is_some() || session.outbound.bytes() >= self.config.limits.session_credit_bytes;
+        (understands && !held && !is_slow && !session.needs_waking()).then_some(to)
+    }
+}
+
+/// How a device of that address is addressed by this one; `None` when it gets what is for another resource.
+fn addressee(jid: &Jid, device: &FullJid) -> Option<Addressee> {
+    if jid.is_bare() {
+        Some(Addressee::Account)
+    } else {
+        (jid.as_str() == device.as_str()).then_some(Addressee::Resource)
+    }
 }

@@ -11,10 +11,10 @@ use prost::Message;
 use super::deliver::is_stored;
 use super::endings::Detach;
 use super::executed::executed_key;
-use super::{BatchNo, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
-use crate::account::delivery::Disposition;
-use crate::account::last_activity;
-use crate::account::stored::{Lateness, is_storable, lateness};
+use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
+use crate::engine::account::delivery::Disposition;
+use crate::engine::account::last_activity;
+use crate::engine::account::stored::{Lateness, is_storable, lateness};
 use crate::engine::session::{Drain, Item, QueueRow, Queued, Session, Stage, queue_key, queue_prefix, session_key};
 use crate::link::{SessionId, ToEdge};
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
@@ -26,7 +26,7 @@ use heronry_xmpp::stream::StreamError;
 /// Rows of a session's queue that are looked at when it ends; `session_queue_bytes_max` keeps them far fewer.
 const QUEUE_ROWS: usize = 65_536;
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// The edge says that a session's socket is gone.
     pub(super) fn socket_gone(&mut self, detach: &Detach, io: &mut Io<'_>) {
         let Detach {
@@ -37,54 +37,94 @@ impl Shard {
             ref voided,
             clean,
         } = *detach;
-        let Some(place) = self.sessions.at(session, edge, conn) else {
+        let Some(place) = self.engine.sessions.at(session, edge, conn) else {
             let message = ToEdge::Detached { conn };
             return io.out.push(Output::Edge {
                 to: edge,
-                term: self.term,
+                term: self.engine.term,
                 message,
             });
         };
         self.progress(place, 0, released, voided, io);
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
         let goes_on = session.is_resumable() && !clean;
-        self.wake_for_unconfirmed(&mut transaction, place, io);
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
         if goes_on {
-            self.detach(&mut transaction, place, io);
+            self.engine.detach(&mut transaction, place, io);
         } else {
-            self.end(&mut transaction, place, if clean { "closed" } else { "lost" }, io);
+            self.engine
+                .end(&mut transaction, place, if clean { "closed" } else { "lost" }, io);
         }
-        let (urgent, concerns_nobody) = (self.pipeline.urgent, clean && transaction.effects.is_empty());
+        self.report_departures(&mut transaction, io);
+        let (urgent, concerns_nobody) = (self.engine.pipeline.urgent, clean && transaction.effects.is_empty());
         transaction.to_edge(edge, ToEdge::Detached { conn });
         self.finish(transaction, io);
         if concerns_nobody {
-            self.pipeline.urgent = urgent;
+            self.engine.pipeline.urgent = urgent;
         }
-    }
-
-    /// The newest batch that is to be proposed without delay. Later ones are logouts that no device waits for: they may wait a moment
-    /// to share the commit of another batch.
-    pub fn urgent_batch(&self) -> BatchNo {
-        self.pipeline.urgent
     }
 
     /// The edge is gone, and the socket with it.
     pub(super) fn socket_lost(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
         let goes_on = session.is_resumable();
-        self.wake_for_unconfirmed(&mut transaction, place, io);
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
         if goes_on {
-            self.detach(&mut transaction, place, io);
+            self.engine.detach(&mut transaction, place, io);
         } else {
-            self.end(&mut transaction, place, "edge-lost", io);
+            self.engine.end(&mut transaction, place, "edge-lost", io);
         }
         self.finish(transaction, io);
+    }
+
+    /// Another connection binds the session's resource: what its device has not confirmed waits for that one.
+    pub(super) fn replace(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
+        self.engine.close(transaction, place, StreamError::conflict());
+        self.engine
+            .end_for(transaction, place, "replaced", Heir::SameResource, io);
+    }
+
+    /// No edge has attached a session to this term, and nobody knows how far it had come.
+    pub(super) fn give_up_session(&mut self, place: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get_mut(place) else {
+            return;
+        };
+        if let Some(drain) = &mut session.drain {
+            drain.detached_until = None;
+        }
+        if session.is_resumable() && self.engine.alone {
+            return self.lose(place, io);
+        }
+        let mut transaction = Transaction::of(&session.full.bare());
+        self.restore_kept(place);
+        self.engine.end(&mut transaction, place, "edge-lost", io);
+        self.finish(transaction, io);
+    }
+
+    /// Ends a detached session whose time is over; says whether there was one.
+    pub(super) fn end_overdue(&mut self, io: &mut Io<'_>) -> bool {
+        let place = self.engine.sessions.overdue(io.now.0);
+        let Some((place, session)) = place.and_then(|place| Some((place, self.engine.sessions.get(place)?))) else {
+            return false;
+        };
+        self.engine.gone.note(session);
+        let mut transaction = Transaction::of(&session.full.bare());
+        self.engine.end(&mut transaction, place, "not-resumed", io);
+        self.finish(transaction, io);
+        true
+    }
+}
+
+impl Engine {
+    /// See [`Shard::urgent_batch`](crate::shard::Shard::urgent_batch).
+    pub(crate) fn urgent_batch(&self) -> BatchNo {
+        self.pipeline.urgent
     }
 
     /// The session goes on without a socket.
@@ -198,12 +238,6 @@ impl Shard {
         self.end(transaction, place, reason, io);
     }
 
-    /// Another connection binds the session's resource: what its device has not confirmed waits for that one.
-    pub(super) fn replace(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        self.close(transaction, place, StreamError::conflict());
-        self.end_for(transaction, place, "replaced", Heir::SameResource, io);
-    }
-
     fn close(&mut self, transaction: &mut Transaction, place: SessionIndex, error: StreamError) {
         let Some(session) = self.sessions.get(place) else {
             return;
@@ -242,7 +276,7 @@ impl Shard {
         let heir = if took { heir } else { Heir::Account };
         let is_succeeded = heir == Heir::Account && self.is_succeeded(place);
         self.broadcast_unavailable(transaction, place, io);
-        self.exit_rooms(transaction, place, None, io);
+
         let Some(mut session) = self.sessions.remove(place) else {
             return;
         };
@@ -423,36 +457,6 @@ impl Shard {
         if let Some(place) = taker {
             self.expect_stored(transaction, place);
         }
-    }
-
-    /// No edge has attached a session to this term, and nobody knows how far it had come.
-    pub(super) fn give_up_session(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get_mut(place) else {
-            return;
-        };
-        if let Some(drain) = &mut session.drain {
-            drain.detached_until = None;
-        }
-        if session.is_resumable() && self.alone {
-            return self.lose(place, io);
-        }
-        let mut transaction = Transaction::of(&session.full.bare());
-        self.restore_kept(place);
-        self.end(&mut transaction, place, "edge-lost", io);
-        self.finish(transaction, io);
-    }
-
-    /// Ends a detached session whose time is over; says whether there was one.
-    pub(super) fn end_overdue(&mut self, io: &mut Io<'_>) -> bool {
-        let place = self.sessions.overdue(io.now.0);
-        let Some((place, session)) = place.and_then(|place| Some((place, self.sessions.get(place)?))) else {
-            return false;
-        };
-        self.gone.note(session);
-        let mut transaction = Transaction::of(&session.full.bare());
-        self.end(&mut transaction, place, "not-resumed", io);
-        self.finish(transaction, io);
-        true
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Io, SessionIndex, Shard, Transaction};
+use super::{Hooks, Io, Router, SessionIndex, Transaction};
 use crate::engine::session::Session;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stream::StreamError;
@@ -13,7 +13,7 @@ use heronry_xmpp::stream::StreamError;
 /// How long a connected device may leave unconfirmed what it was sent and keep its session when there is no room for another.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(30);
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Makes room for another session of the account; says whether there is any. What devices have not confirmed is kept.
     pub(super) fn make_room_for_session(
         &mut self,
@@ -21,11 +21,14 @@ impl Shard {
         account: &BareJid,
         io: &mut Io<'_>,
     ) -> bool {
-        while self.sessions.of_account(account.as_str()).len() >= self.config.limits.sessions_per_account_max {
+        while self.engine.sessions.of_account(account.as_str()).len()
+            >= self.engine.config.limits.sessions_per_account_max
+        {
             let Some(place) = self.first_to_go(account, io) else {
                 return false;
             };
-            self.expel(transaction, place, StreamError::connection_timeout(), "displaced", io);
+            self.engine
+                .expel(transaction, place, StreamError::connection_timeout(), "displaced", io);
         }
         true
     }
@@ -33,11 +36,11 @@ impl Shard {
     /// The session that lost its socket first; without any, the connected one that has left something unconfirmed for longest, if that is
     /// too long.
     fn first_to_go(&self, account: &BareJid, io: &Io<'_>) -> Option<SessionIndex> {
-        let places = self.sessions.of_account(account.as_str()).iter().copied();
+        let places = self.engine.sessions.of_account(account.as_str()).iter().copied();
         let earliest = |since: &dyn Fn(&Session) -> Option<u64>| {
             let dated = places
                 .clone()
-                .filter_map(|place| Some((since(self.sessions.get(place)?)?, place)));
+                .filter_map(|place| Some((since(self.engine.sessions.get(place)?)?, place)));
             dated.min_by_key(|(since, _)| *since)
         };
         if let Some((_, place)) = earliest(&Session::detached_since) {

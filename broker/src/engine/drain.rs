@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::{Effect, Io, Output, Read, Reader, SessionIndex, Shard, Transaction};
-use crate::account::stored::{StoredRow, stamp_of, stored_prefix};
+use super::{Effect, Engine, Io, Output, Read, Reader, SessionIndex, Transaction};
+use crate::engine::account::stored::{StoredRow, stamp_of, stored_prefix};
 use crate::engine::session::{Drain, Item, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix};
 use crate::link::{Origin, SessionId};
 use heronry_rows::{Key, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::payload::message_has_expired;
 
-impl Shard {
+impl Engine {
     /// Has the account's stored messages brought to this resource.
     pub(crate) fn drain_stored(&mut self, account: &BareJid, place: SessionIndex, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(account);
@@ -273,4 +273,31 @@ fn successor(key: &Key) -> Key {
     let mut next = key.to_vec();
     next.push(0);
     next.into()
+}
+
+impl Engine {
+    /// The replay begins.
+    pub(crate) fn pause_queues(&mut self) {
+        let sessions = self.sessions.iter().map(|(_, session)| session);
+        let draining = sessions.filter(|session| session.is_attached() && session.drain.is_some());
+        self.paused = draining.map(|session| session.id).collect();
+    }
+
+    /// Whether a session's queue may still get rows at its front.
+    pub(crate) fn is_queue_paused(&self, session: SessionId) -> bool {
+        self.paused.contains(&session)
+    }
+
+    /// Every inherited notification has had its turns.
+    pub(crate) fn end_replay(&mut self, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        transaction.effects.push(Effect::ResumeQueues);
+        self.finish(transaction, io);
+    }
+
+    /// The replay is committed.
+    pub(crate) fn resume_queues(&mut self) {
+        let paused = std::mem::take(&mut self.paused);
+        self.ready.extend(paused.into_iter().map(Effect::Read));
+    }
 }

@@ -9,10 +9,12 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use super::{Administer, BatchNo, Io, Output, SessionIndex, Shard};
+use super::hooks::{Cause, Clients};
+use super::{Administer, BatchNo, Engine, Hooks, Io, Output, Router, Service, SessionIndex};
 use crate::engine::session::Receipt;
+use crate::extensions::ServiceTask;
+use crate::link::mqtt::{Action, Request};
 use crate::link::{Conn, EdgeId, Forward, SessionId};
-use crate::mqtt::{self, link::Action};
 use crate::rows::Counted;
 use heronry_xmpp::jid::BareJid;
 
@@ -40,7 +42,9 @@ pub(crate) enum Ending {
     /// No edge has attached the session to this term.
     Unattached(SessionId),
     /// A step that ends an MQTT connection or session.
-    Mqtt(mqtt::Task),
+    Service(ServiceTask),
+    /// An MQTT client disconnects.
+    Client(EdgeId, Conn, Box<Request>),
     /// An operator's request with its ticket, behind the clients that it ends.
     Administer(u64, Box<Administer>),
     /// An administrator's order (XEP-0133), likewise.
@@ -94,67 +98,60 @@ impl Endings {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Carries out endings in their turn.
     pub(crate) fn end_in_turn(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
-        for (subject, ending) in endings {
-            self.endings.order.push_back(subject.clone());
-            let waiting = self.endings.waiting.entry(subject).or_default();
-            waiting.reserve_exact(1);
-            waiting.push(ending);
-        }
+        self.engine.queue_endings(endings);
+        self.go_on_ending(io);
+    }
+
+    /// Ends the many clients of these accounts in slices, and takes up the request again afterwards.
+    pub(super) fn end_clients_first(&mut self, request: Ending, accounts: &[&str], cause: Cause, io: &mut Io<'_>) {
+        self.clients().end_before(request, accounts, cause);
         self.go_on_ending(io);
     }
 
     /// Carries out at once what waits for a subject.
     pub(super) fn end_now(&mut self, subject: &Subject, io: &mut Io<'_>) {
-        for ending in self.endings.waiting.remove(subject).unwrap_or_default() {
+        for ending in self.engine.endings.waiting.remove(subject).unwrap_or_default() {
             self.carry_out_ending(ending, io);
+            self.perform_ready(io);
         }
     }
 
     /// A device of the account binds or resumes: its former connections end first.
     pub(super) fn end_before_login(&mut self, account: &BareJid, io: &mut Io<'_>) {
-        if self.endings.waiting.is_empty() {
+        if self.engine.endings.waiting.is_empty() {
             return;
         }
-        for place in self.sessions.of_account(account.as_str()).to_vec() {
-            if let Some(session) = self.sessions.get(place) {
+        for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
+            if let Some(session) = self.engine.sessions.get(place) {
                 self.end_now(&Subject::Session(session.id), io);
             }
         }
     }
 
     /// An MQTT connection wants something. Its end takes its turn; a new one follows what waits for its client.
-    pub(super) fn mqtt_request(
-        &mut self,
-        edge: EdgeId,
-        conn: Conn,
-        request: Box<mqtt::link::Request>,
-        io: &mut Io<'_>,
-    ) {
+    pub(super) fn mqtt_request(&mut self, edge: EdgeId, conn: Conn, request: Box<Request>, io: &mut Io<'_>) {
         if matches!(request.action, Some(Action::Disconnect(_))) {
             let client = Subject::Client(request.client.as_str().into());
-            return self.end_in_turn([(client, Ending::Mqtt(mqtt::Task::Request(edge, conn, request)))], io);
+            return self.end_in_turn([(client, Ending::Client(edge, conn, request))], io);
         }
-        if !self.endings.waiting.is_empty() && matches!(request.action, Some(Action::Connect(_) | Action::Resume(_))) {
+        if !self.engine.endings.waiting.is_empty()
+            && matches!(request.action, Some(Action::Connect(_) | Action::Resume(_)))
+        {
             self.end_now(&Subject::Client(request.client.as_str().into()), io);
         }
-        self.run_mqtt(mqtt::Task::Request(edge, conn, request), io);
-    }
-
-    /// Whether a request waits for the end of the account's clients. No client of it connects meanwhile.
-    pub(crate) fn is_closing(&self, account: &str) -> bool {
-        !self.endings.waiting.is_empty() && self.endings.waiting.contains_key(&Subject::Account(account.into()))
+        self.clients().request(edge, conn, *request, io);
     }
 
     /// A term begins, and no edge has attached a session. If it must wait for its turn, it has no socket meanwhile.
     pub(super) fn end_unattached(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };
         let id = session.id;
-        if self.kept.has_under_way(id) {
+        if self.engine.kept.has_under_way(id) {
             // Former leaders are about to hear that this is safe.
             return self.carry_out_ending(Ending::Unattached(id), io);
         }
@@ -164,23 +161,26 @@ impl Shard {
 
     /// Batches have been committed: the next slice may begin.
     pub(super) fn endings_committed(&mut self, io: &mut Io<'_>) {
-        if self.pipeline.is_committed(self.endings.batch) && std::mem::take(&mut self.endings.work) >= SLICE {
+        if self.engine.pipeline.is_committed(self.engine.endings.batch)
+            && std::mem::take(&mut self.engine.endings.work) >= SLICE
+        {
             self.go_on_ending(io);
         }
     }
 
     /// Time has passed: sessions may be overdue, and a slice that wrote nothing hears of no commit.
     pub(super) fn tick_endings(&mut self, io: &mut Io<'_>) {
-        if self.pipeline.is_committed(self.endings.batch) {
-            self.endings.work = 0;
+        if self.engine.pipeline.is_committed(self.engine.endings.batch) {
+            self.engine.endings.work = 0;
         }
-        self.endings.may_be_overdue = true;
+        self.engine.endings.may_be_overdue = true;
         self.go_on_ending(io);
     }
 
     /// Does a slice. Within an effect the work of an ending would be done later and not be counted: it waits for the tick.
-    fn go_on_ending(&mut self, io: &mut Io<'_>) {
-        while !self.performing && !self.endings.is_full() {
+    pub(super) fn go_on_ending(&mut self, io: &mut Io<'_>) {
+        self.perform_ready(io);
+        while !self.engine.performing && !self.engine.endings.is_full() {
             let (rows, outputs) = (Counted::new(io.rows), io.out.len());
             let mut counted = Io {
                 rows: &rows,
@@ -189,49 +189,68 @@ impl Shard {
                 random: &mut *io.random,
                 out: &mut *io.out,
             };
-            match self.endings.pop() {
+            match self.engine.endings.pop() {
                 Some(ending) => self.carry_out_ending(ending, &mut counted),
-                None if self.endings.may_be_overdue
-                    && (self.end_overdue(&mut counted) || self.expire_client(&mut counted)) => {}
+                None if self.engine.endings.may_be_overdue
+                    && (self.end_overdue(&mut counted) || self.clients().expire_one(&mut counted)) => {}
                 None => return self.release_endings(),
             }
+            self.perform_ready(&mut counted);
             let sizes = io.out[outputs..].iter().map(|output| match output {
                 Output::Propose { batch, .. } => batch.writes.len(),
                 _ => 1,
             });
-            self.endings.work += 1 + rows.read() + sizes.sum::<usize>();
-            self.endings.batch = self.pipeline.waits_for(None);
+            self.engine.endings.work += 1 + rows.read() + sizes.sum::<usize>();
+            self.engine.endings.batch = self.engine.pipeline.waits_for(None);
         }
-        if self.endings.is_full() {
+        if self.engine.endings.is_full() {
             // Logouts may share the commit of a later batch, but not while others wait for it.
-            self.pipeline.urgent = self.pipeline.urgent.max(self.endings.batch);
+            self.engine.pipeline.urgent = self.engine.pipeline.urgent.max(self.engine.endings.batch);
         }
     }
 
     /// Nothing waits: the memory of a crowd is given back.
     fn release_endings(&mut self) {
-        self.endings.may_be_overdue = false;
-        self.endings.order.shrink_to(16);
-        self.endings.waiting.shrink_to(16);
+        self.engine.endings.may_be_overdue = false;
+        self.engine.endings.order.shrink_to(16);
+        self.engine.endings.waiting.shrink_to(16);
     }
 
     fn carry_out_ending(&mut self, ending: Ending, io: &mut Io<'_>) {
         match ending {
             Ending::Detach(detach) => self.socket_gone(&detach, io),
             Ending::EdgeLost(session, edge, conn) => {
-                if let Some(place) = self.sessions.at(session, edge, conn) {
+                if let Some(place) = self.engine.sessions.at(session, edge, conn) {
                     self.socket_lost(place, io);
                 }
             }
             Ending::Unattached(session) => {
-                if let Some(place) = self.sessions.find(session) {
+                if let Some(place) = self.engine.sessions.find(session) {
                     self.give_up_session(place, io);
                 }
             }
-            Ending::Mqtt(task) => self.run_mqtt(task, io),
+            Ending::Service(task) => self.services().perform(task, io),
+            Ending::Client(edge, conn, request) => self.clients().request(edge, conn, *request, io),
             Ending::Administer(ticket, request) => self.administer(ticket, *request, io),
-            Ending::Order(receipt, order) => self.ordered(receipt, &order, io),
+            Ending::Order(receipt, order) => self.administration().ordered(receipt, &order, io),
             Ending::Admit => {}
         }
+    }
+}
+
+impl Engine {
+    /// Queues endings. They begin with the next [`Router::end_in_turn`] or tick.
+    pub(crate) fn queue_endings(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>) {
+        for (subject, ending) in endings {
+            self.endings.order.push_back(subject.clone());
+            let waiting = self.endings.waiting.entry(subject).or_default();
+            waiting.reserve_exact(1);
+            waiting.push(ending);
+        }
+    }
+
+    /// Whether a request waits for the end of the account's clients. No client of it connects meanwhile.
+    pub(crate) fn is_closing(&self, account: &str) -> bool {
+        !self.endings.waiting.is_empty() && self.endings.waiting.contains_key(&Subject::Account(account.into()))
     }
 }

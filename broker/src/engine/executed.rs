@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Io, Shard, Transaction};
+use super::{Engine, Io, Transaction};
 use crate::engine::session::FRAMES_MAX;
 use crate::link::{Forward, Origin, SessionId};
 use crate::rows::Deadlines;
@@ -49,7 +49,7 @@ fn archived_key(account: &BareJid, session: SessionId) -> Key {
     [&executed_key(account, session)[..], b"a"].concat().into()
 }
 
-impl Shard {
+impl Engine {
     /// What the entity of that name answered to that frame, if its evaluation wrote something.
     pub(crate) fn executed(
         &self,

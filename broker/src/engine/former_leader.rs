@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use super::attach::CatchingUp;
-use super::{Io, Output, Role, Shard};
+use super::{Hooks, Io, Output, Role, Router};
 use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
 
 /// How long after the beginning of a term a former leader that has not said what it had under way is waited for.
@@ -51,13 +51,13 @@ impl FormerLeaders {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Whether the shard has to wait for former leaders before it leads: sessions are missing that one of them may know. Asks them.
     pub(super) fn waits_for_former_leaders(&mut self, io: &mut Io<'_>) -> bool {
-        let Role::CatchingUp(catching_up) = &mut self.role else {
+        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return false;
         };
-        if self.alone || self.feature_level < crate::levels::LOST_SESSIONS {
+        if self.engine.alone || self.engine.feature_level < crate::levels::LOST_SESSIONS {
             return false;
         }
         let CatchingUp {
@@ -74,7 +74,7 @@ impl Shard {
         let former = former.clone();
         let mut missing: BTreeMap<EdgeId, Vec<SessionId>> = BTreeMap::new();
         for (edge, session) in catching_up.missing() {
-            if self.kept.attachment(session, edge).is_none() {
+            if self.engine.kept.attachment(session, edge).is_none() {
                 missing.entry(edge).or_default().push(session);
             }
         }
@@ -83,7 +83,7 @@ impl Shard {
         }
         if !former.is_empty() {
             catching_up.former_leaders.asked = Some(former.len());
-            catching_up.former_leaders.until = io.elapsed + self.config.limits.attach_timeout;
+            catching_up.former_leaders.until = io.elapsed + self.engine.config.limits.attach_timeout;
         }
         for to in former {
             let parts = missing
@@ -94,7 +94,7 @@ impl Shard {
                 let last = parts.peek().is_none();
                 io.out.push(Output::Replica {
                     to: Some(to),
-                    term: self.term,
+                    term: self.engine.term,
                     message: ToReplica::Missing { edge, sessions, last },
                 });
             }
@@ -122,7 +122,7 @@ impl Shard {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for attachment in missing
             .iter()
-            .filter_map(|session| self.kept.attachment(*session, edge))
+            .filter_map(|session| self.engine.kept.attachment(*session, edge))
         {
             let under_way = attachment.unreleased.iter().map(|delivery| delivery.stanza.size());
             bytes += under_way.sum::<usize>();
@@ -137,14 +137,14 @@ impl Shard {
 
     /// A former leader attaches sessions in place of their edge. `last`: it knows of no others. Once this one leads it is too late.
     pub(super) fn attached_by_former(&mut self, sessions: Vec<Attachment>, last: bool, io: &mut Io<'_>) {
-        let Role::CatchingUp(catching_up) = &mut self.role else {
+        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
         let leaders = &mut catching_up.former_leaders;
         for attachment in sessions {
             for delivery in &attachment.unreleased {
                 // Whatever is accepted from now on comes later.
-                self.clock = self.clock.max(delivery.at.0);
+                self.engine.clock = self.engine.clock.max(delivery.at.0);
             }
             leaders.attached.insert(attachment.session, attachment);
         }

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::account::anonymous;
-use crate::account::registration::by_owner;
-use crate::account::roster;
-use crate::account::subscription::states::Verb;
-use crate::account::{amp, blocking, commands, multicast};
+use super::hooks::{Archives, Nodes};
+use super::{Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::component::relay;
+use crate::engine::account::registration::by_owner;
+use crate::engine::account::subscription::states::Verb;
+use crate::engine::account::{amp, anonymous, blocking, commands, multicast, roster};
 use crate::engine::session::{Numbered, Receipt};
+use crate::extensions;
 use crate::feature::{self, Consequence, Target};
 use crate::link::{Forward, Origin, SessionId, ShardId};
-use crate::services::{self, Service};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
@@ -27,27 +26,27 @@ enum Route {
     /// An account of this cluster, or a foreign address.
     Account(BareJid),
     /// Another kind of entity of this cluster.
-    Service(&'static dyn Service),
+    Service,
     /// A domain that cannot be reached.
     Remote,
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Takes a frame's number; says whether the frame is to be evaluated.
     pub(super) fn number(&mut self, place: SessionIndex, frame: u64, settled: u64, io: &mut Io<'_>) -> bool {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(place) else {
             return false;
         };
         session.inbound.settled = session.inbound.settled.max(settled);
         match session.inbound.number(frame) {
             Numbered::Next => true,
             Numbered::Known => {
-                self.accepted.push(place);
+                self.engine.accepted.push(place);
                 false
             }
             Numbered::Wrong => {
                 let mut transaction = Transaction::of(&session.full.bare());
-                self.expel(
+                self.engine.expel(
                     &mut transaction,
                     place,
                     StreamError::internal_server_error(),
@@ -69,13 +68,13 @@ impl Shard {
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         // Presence that the former leader heard all of is said once.
         let said_before = repeat || session.inbound.is_resent(frame);
         let repeat = repeat || session.inbound.is_repeat(frame);
-        if repeat && self.visits_shards(session.id, frame) {
+        if repeat && self.engine.gatherings.awaits(session.id, frame) {
             // Answers of shards name no more than the frame: a second run would take those of the first.
             return;
         }
@@ -83,25 +82,27 @@ impl Shard {
             return self.domain_sent(place, frame, repeat, stanza, io);
         }
         let stanza = stamped(stanza, &session.full);
-        if let Some(error) = anonymous::refusal(&self.config, &session.full, &stanza) {
-            return self.bounce(place, frame, &stanza, error, io);
+        if let Some(error) = anonymous::refusal(&self.engine.config, &session.full, &stanza) {
+            return self.engine.bounce(place, frame, &stanza, error, io);
         }
-        if self.config.bars(&stanza) {
+        if self.engine.config.bars(&stanza) {
             io.count_refusal(RefusalReason::AccessList);
-            return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+            return self
+                .engine
+                .bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
         }
         if session.blocks
             && let Some(to) = &stanza.to
-            && self.blocks(&session.full.bare(), to, io)
+            && self.engine.blocks(&session.full.bare(), to, io)
         {
-            return self.bounce(place, frame, &stanza, blocking::blocked(), io);
+            return self.engine.bounce(place, frame, &stanza, blocking::blocked(), io);
         }
-        if let Some(relayed) = self.relayed(&stanza) {
-            return self.forward_to_address(place, frame, repeat, relayed, io);
+        if let Some(relayed) = self.engine.relayed(&stanza) {
+            return self.engine.forward_to_address(place, frame, repeat, relayed, io);
         }
         let stanza = match amp::accepted(stanza) {
-            Ok(stanza) => self.with_avatar(stanza, io),
-            Err(refusal) => return self.settle(place, frame, Some(*refusal), io),
+            Ok(stanza) => self.engine.with_avatar(stanza, io),
+            Err(refusal) => return self.engine.settle(place, frame, Some(*refusal), io),
         };
         match self.route(&stanza) {
             Route::Own => match stanza.kind {
@@ -114,9 +115,11 @@ impl Shard {
                 // RFC 6121 §3.1.2: a request to a resource is one to its account. So are the other three, which §8.5.3.2.2 would have ignored where
                 // there is no such resource: then the two rosters would not agree.
                 Some(verb) => self.subscription_sent(place, frame, repeat, verb, &account, &stanza, io),
-                None => self.send(place, frame, repeat, &account, stanza, io),
+                None => self
+                    .engine
+                    .send::<H::Archives>(place, frame, repeat, &account, stanza, io),
             },
-            Route::Service(service) => service.sent(self, place, frame, repeat, stanza, io),
+            Route::Service => self.services().sent(place, frame, repeat, stanza, io),
             Route::Remote => self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io),
         }
     }
@@ -129,22 +132,24 @@ impl Shard {
                 // So is a probe, which is never an error (RFC 6121 §4.3).
                 (Kind::Presence(PresenceType::Probe), Some(from)) => Route::Account(from.to_bare()),
                 // XEP-0163 §3: so is what is for its nodes.
-                (Kind::Iq(_), Some(from)) if self.is_for_nodes(stanza) => Route::Account(from.to_bare()),
+                (Kind::Iq(_), Some(from)) if self.engine.is_for_nodes::<H>(stanza) => Route::Account(from.to_bare()),
                 _ => Route::Own,
             };
         };
-        if !self.config.serves(to.domain()) {
-            return match services::at(&self.config, to) {
-                Some(service) => Route::Service(service),
-                None if self.reaches(to) => Route::Account(to.to_bare()),
-                None => Route::Remote,
+        if !self.engine.config.serves(to.domain()) {
+            return if extensions::is_service(&self.engine.config, to) {
+                Route::Service
+            } else if self.engine.reaches(to) {
+                Route::Account(to.to_bare())
+            } else {
+                Route::Remote
             };
         }
         if to.local().is_none() {
             return Route::Host;
         }
         let own = stanza.from.as_ref().is_some_and(|from| from.bare_str() == to.as_str());
-        if own && stanza.kind.is_iq() && !self.is_for_nodes(stanza) {
+        if own && stanza.kind.is_iq() && !self.engine.is_for_nodes::<H>(stanza) {
             Route::Own
         } else {
             Route::Account(to.to_bare())
@@ -165,7 +170,7 @@ impl Shard {
             Kind::Iq(_) => self.own_iq(place, frame, repeat, target, stanza, io),
             // RFC 6120 §10.5.1: the domain itself has no use for messages, and for presence none that anybody hears of.
             Kind::Message(_) => self.goes_nowhere(place, frame, stanza, &StanzaError::service_unavailable(), io),
-            Kind::Presence(_) => self.settle(place, frame, None, io),
+            Kind::Presence(_) => self.engine.settle(place, frame, None, io),
         }
     }
 
@@ -181,6 +186,7 @@ impl Shard {
         if !stanza.kind.is_request() {
             // RFC 6120 §10.3.3: a result nobody waits for is ignored.
             let Some((id, account)) = self
+                .engine
                 .sessions
                 .get(place)
                 .map(|session| (session.id, session.full.bare()))
@@ -191,46 +197,51 @@ impl Shard {
             if target == Target::Own {
                 self.capabilities_answered(&mut transaction, place, stanza, io);
             }
-            self.route_push_answer(&mut transaction, stanza, io);
+            self.engine.pushes().route_push_answer(&mut transaction, stanza, io);
             transaction.effects.push(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let (id, settled, full) = (session.id, session.inbound.settled, session.full.clone());
         let account = full.bare();
         let receipt = Receipt {
-            shard: self.id,
+            shard: self.engine.id,
             session: id,
             frame,
         };
         if repeat
             && roster::is_request(stanza)
-            && let Some(replies) = self.executed(&account, id, frame, io)
+            && let Some(replies) = self.engine.executed(&account, id, frame, io)
         {
             // Whoever led before may not have heard that all nodes know of it.
             let mut transaction = Transaction::of(&account);
             let (answer, late) = (Effect::Answer(receipt, replies), nodes_not_told(receipt, stanza));
-            self.answer_when_all_is_heard(&mut transaction, answer, late, io);
+            self.engine.answer_when_all_is_heard(&mut transaction, answer, late, io);
             return self.finish(transaction, io);
         }
-        if repeat && self.answer_again(place, frame, &account, io) {
+        if repeat && self.engine.answer_again(place, frame, &account, io) {
             return;
         }
         let mut transaction = Transaction::of(&account);
-        if self.config.registration && by_owner::is_removal(&full, stanza) {
-            return self.remove_own(place, frame, stanza, io);
+        if self.engine.config.registration && by_owner::is_removal(&full, stanza) {
+            return self.registrar().remove_own(place, frame, stanza, io);
         }
-        let (reply, writes, mut consequences) = self.evaluate(&full.into(), &account, target, stanza, io);
+        let (reply, writes, mut consequences) = self.engine.evaluate(&full.into(), &account, target, stanza, io);
         let mut replies = Vec::new();
         match consequences.pop() {
-            Some(Consequence::Gather(asked)) => return self.order(place, frame, repeat, *asked, stanza, io),
-            Some(Consequence::ReadRoster(reading)) => return self.read_roster(place, frame, *reading, stanza, io),
+            Some(Consequence::Gather(asked)) => {
+                return self.administration().order(place, frame, repeat, *asked, stanza, io);
+            }
+            Some(Consequence::ReadRoster(reading)) => {
+                return self.engine.read_roster(place, frame, *reading, stanza, io);
+            }
             Some(Consequence::Results(results)) => replies = results,
             Some(Consequence::PublishAvatar(image)) => {
-                if let Err(error) = self.publish_avatar(&account, image.as_ref(), io) {
-                    return self.bounce(place, frame, stanza, error, io);
+                let published = self.nodes().publish_photo(&account, image.as_ref(), io);
+                if let Err(error) = published {
+                    return self.engine.bounce(place, frame, stanza, error, io);
                 }
             }
             last => consequences.extend(last),
@@ -238,7 +249,7 @@ impl Shard {
         let reply = Arc::new(reply);
         if !writes.is_empty() {
             transaction.writes = writes;
-            self.note_executed(
+            self.engine.note_executed(
                 &mut transaction,
                 &account,
                 id,
@@ -248,19 +259,41 @@ impl Shard {
                 io,
             );
         }
-        if self.takes_from_nodes(&account, &consequences, io) {
+        if self.nodes().lose_access(&account, &consequences, io) {
             self.carry_out(&mut transaction, &account, Some(place), consequences, io);
             let (answer, late) = (Effect::Answer(receipt, vec![reply]), nodes_not_told(receipt, stanza));
-            self.answer_when_heard(&mut transaction, answer, late);
+            self.engine.answer_when_heard(&mut transaction, answer, late);
             return self.finish(transaction, io);
         }
         replies.push(reply);
-        self.answers_to(&mut transaction, place, frame, replies, io);
+        self.engine.answers_to(&mut transaction, place, frame, replies, io);
         self.carry_out(&mut transaction, &account, Some(place), consequences, io);
         transaction.effects.push(Effect::Done(id, frame));
         self.finish(transaction, io);
     }
 
+    /// The recipient's side has taken responsibility for a frame of one of our sessions.
+    pub(crate) fn answered(&mut self, session: SessionId, frame: u64, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) {
+        let Some((session, replies)) = self.collect(session, frame, replies, io) else {
+            return;
+        };
+        let Some(place) = self.engine.sessions.find(session) else {
+            return;
+        };
+        if replies.is_empty() {
+            return self.engine.settle(place, frame, None, io);
+        }
+        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+            return;
+        };
+        let mut transaction = Transaction::of(&account);
+        self.engine.answers_to(&mut transaction, place, frame, replies, io);
+        transaction.effects.push(Effect::Done(session, frame));
+        self.finish(transaction, io);
+    }
+}
+
+impl Engine {
     /// Answers a frame as it was answered before, if it was carried out then.
     pub(crate) fn answer_again(&mut self, place: SessionIndex, frame: u64, account: &BareJid, io: &mut Io<'_>) -> bool {
         let Some(id) = self.sessions.get(place).map(|session| session.id) else {
@@ -306,7 +339,7 @@ impl Shard {
     }
 
     /// Gives the stanza to the account it is for.
-    pub(crate) fn send(
+    pub(crate) fn send<A: Archives>(
         &mut self,
         place: SessionIndex,
         frame: u64,
@@ -333,7 +366,7 @@ impl Shard {
             Ok(is_first) => is_first,
             Err(error) => return self.bounce(place, frame, &stanza, error, io),
         };
-        let archived = self.archive_sent(&mut transaction, place, (frame, repeat), &stanza, io);
+        let archived = A::sent(self, &mut transaction, place, (frame, repeat), &stanza, io);
         self.carbons_of_sent(&mut transaction, place, frame, archived.as_ref().unwrap_or(&stanza), io);
         transaction.effects.push(Effect::Forward(
             to,
@@ -380,51 +413,6 @@ impl Shard {
             query: None,
         };
         transaction.effects.push(Effect::Forward(to, forward));
-        self.finish(transaction, io);
-    }
-
-    /// Whether a frame is a request to several shards that waits for some of them. Its answer also settles a repeat of it.
-    /// Each kind that [`Self::answered`] gathers is here.
-    fn visits_shards(&self, session: SessionId, frame: u64) -> bool {
-        self.multicasts.awaits(session, frame)
-            || self.commands.awaits(session, frame)
-            || self.rooms.awaits(session, frame)
-            || self.things.awaits(session, frame)
-            || self.pubsub.awaits(session, frame)
-    }
-
-    /// The recipient's side has taken responsibility for a frame of one of our sessions.
-    pub(crate) fn answered(&mut self, session: SessionId, frame: u64, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) {
-        let Some((session, replies)) = self.multicasts.gather(session, frame, replies) else {
-            return;
-        };
-        if self.mqtt_message_answered(session, frame, &replies, io) {
-            return;
-        }
-        if self.command_answered(session, frame, &replies, io) {
-            return;
-        }
-        let Some(replies) = self.rooms_gathered(session, frame, replies) else {
-            return;
-        };
-        let Some(replies) = self.toured(session, frame, replies, io) else {
-            return;
-        };
-        let Some(replies) = self.gathered(session, frame, replies, io) else {
-            return;
-        };
-        let Some(place) = self.sessions.find(session) else {
-            return;
-        };
-        if replies.is_empty() {
-            return self.settle(place, frame, None, io);
-        }
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
-            return;
-        };
-        let mut transaction = Transaction::of(&account);
-        self.answers_to(&mut transaction, place, frame, replies, io);
-        transaction.effects.push(Effect::Done(session, frame));
         self.finish(transaction, io);
     }
 

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::{Io, Loss, SessionIndex, Shard, Transaction};
-use crate::account::amp::Rules;
-use crate::account::delivery;
-use crate::account::stored::{is_storable, stored_key};
+use super::{Engine, Io, Loss, SessionIndex, Transaction};
+use crate::engine::account::amp::Rules;
+use crate::engine::account::delivery;
+use crate::engine::account::stored::{is_storable, stored_key};
 use crate::engine::session::{Session, SessionRow, session_key};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-impl Shard {
+impl Engine {
     /// The session that gets what is for the account itself (RFC 6121 §8.5.2.1.1).
     pub(crate) fn most_available(&self, account: &BareJid) -> Option<SessionIndex> {
         delivery::most_available(&self.resources(account))

@@ -7,11 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::transaction::Effect;
-use super::{Io, RefusalReason, Shard, Transaction};
-use crate::link::{Durable, ShardId};
-use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::node_count_key;
-use heronry_rows::Rows;
+use super::{Engine, Hooks, Io, RefusalReason, Router, Transaction};
+use crate::link::ShardId;
 use heronry_xmpp::jid::BareJid;
 
 /// Answers that wait.
@@ -51,7 +48,7 @@ impl Heard {
     }
 }
 
-impl Shard {
+impl Engine {
     /// A pubsub node of that shard is told that a roster knows somebody, and may let it in.
     pub(crate) fn note_asked(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
         let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
@@ -70,17 +67,20 @@ impl Shard {
     }
 
     /// The shards whose nodes may just be letting in somebody upon what the account's roster said before.
-    pub(crate) fn lately_asked(&self, account: &BareJid, about: &BareJid, io: &Io<'_>) -> Vec<ShardId> {
+    pub(crate) fn lately_asked(
+        &self,
+        account: &BareJid,
+        about: &BareJid,
+        has_nodes: bool,
+        io: &Io<'_>,
+    ) -> Vec<ShardId> {
         if io.elapsed < self.heard.inherited_until {
             return (0..self.config.map.shards()).map(ShardId).collect();
         }
         let is_it = |asked: &&Asked| asked.account == *account && asked.about == *about;
         let mut shards: Vec<ShardId> = self.heard.asked.iter().filter(is_it).map(|asked| asked.by).collect();
         // The account's own nodes need not ask.
-        let nodes = self.overlay.over(io.rows).row(&node_count_key(self.id, account));
-        if !matches!(nodes, Ok(None)) {
-            shards.push(self.id);
-        }
+        shards.extend(has_nodes.then_some(self.id));
         shards.sort_unstable();
         shards.dedup();
         shards
@@ -89,7 +89,7 @@ impl Shard {
     /// Answers when all nodes that this turn tells of a roster have heard of it.
     pub(crate) fn answer_when_heard(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
         let told = transaction.effects.iter().filter_map(|effect| match effect {
-            Effect::Durable { to, number, effect } if is_about_roster(effect) => Some((*to, *number)),
+            Effect::Durable { to, number, effect } if effect.is_about_roster() => Some((*to, *number)),
             _ => None,
         });
         let after: BTreeMap<ShardId, u64> = told.collect();
@@ -112,7 +112,9 @@ impl Shard {
             .effects
             .push(Effect::WhenHeard(after, Box::new((answer, late))));
     }
+}
 
+impl<H: Hooks> Router<'_, H> {
     /// That is committed.
     pub(super) fn wait_until_heard(
         &mut self,
@@ -120,7 +122,7 @@ impl Shard {
         (answer, late): (Effect, Effect),
         io: &mut Io<'_>,
     ) {
-        self.heard.waiting.push_back(Waiting {
+        self.engine.heard.waiting.push_back(Waiting {
             again: Some(after.keys().copied().collect()),
             after,
             since: io.elapsed,
@@ -132,21 +134,27 @@ impl Shard {
 
     /// Some shard has done something.
     pub(super) fn answer_what_is_heard(&mut self, io: &mut Io<'_>) {
-        if self.heard.waiting.is_empty() {
+        if self.engine.heard.waiting.is_empty() {
             return;
         }
-        for mut waiting in std::mem::take(&mut self.heard.waiting) {
-            waiting.after.retain(|shard, number| !self.has_done(*shard, *number));
+        for mut waiting in std::mem::take(&mut self.engine.heard.waiting) {
+            waiting
+                .after
+                .retain(|shard, number| !self.engine.has_done(*shard, *number));
             if waiting.after.is_empty()
                 && let Some(shards) = waiting.again.take()
             {
-                let owed = shards.into_iter().map(|shard| (shard, self.last_durable(shard, io)));
-                waiting.after = owed.filter(|(shard, number)| !self.has_done(*shard, *number)).collect();
+                let owed = shards
+                    .into_iter()
+                    .map(|shard| (shard, self.engine.last_durable(shard, io)));
+                waiting.after = owed
+                    .filter(|(shard, number)| !self.engine.has_done(*shard, *number))
+                    .collect();
             }
             if waiting.after.is_empty() {
-                self.ready.push_back(waiting.answer);
+                self.engine.ready.push_back(waiting.answer);
             } else {
-                self.heard.waiting.push_back(waiting);
+                self.engine.heard.waiting.push_back(waiting);
             }
         }
         self.perform_ready(io);
@@ -154,15 +162,11 @@ impl Shard {
 
     /// A shard may have no leader for long.
     pub(super) fn answer_late(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
-        while let Some(waiting) = self.heard.waiting.pop_front_if(|waiting| waiting.since < oldest) {
+        let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
+        while let Some(waiting) = self.engine.heard.waiting.pop_front_if(|waiting| waiting.since < oldest) {
             io.count_refusal(RefusalReason::NodesNotTold);
-            self.ready.push_back(waiting.late);
+            self.engine.ready.push_back(waiting.late);
         }
         self.perform_ready(io);
     }
-}
-
-fn is_about_roster(effect: &Durable) -> bool {
-    matches!(effect, Durable::Pubsub(effect) if matches!(**effect, PubsubEffect::RelationChanged { .. }))
 }

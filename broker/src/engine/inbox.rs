@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use super::{Event, Io, IqFromStrangers, Output, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::account::delivery::{self, Disposition, Resource};
-use crate::account::gateway_store;
-use crate::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
-use crate::account::subscription::states::Verb;
-use crate::account::{blocking, disco, last_activity, roster};
+use super::hooks::{Clients, Nodes};
+use super::{
+    Engine, Event, Hooks, Io, IqFromStrangers, Output, RefusalReason, Router, Service, SessionIndex, Transaction,
+};
 use crate::component::{delegation, privilege};
+use crate::engine::account::delivery::{self, Disposition, Resource};
+use crate::engine::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
+use crate::engine::account::subscription::states::Verb;
+use crate::engine::account::{blocking, disco, gateway_store, last_activity, roster};
 use crate::engine::session::Receipt;
+use crate::extensions;
 use crate::feature::Target;
 use crate::link::{Forward, Origin, ShardId};
-use crate::services;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -20,28 +22,28 @@ use heronry_xmpp::random;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{Condition, IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// A stanza for one of our accounts, from a session of `from`.
     pub(super) fn forwarded(&mut self, from: ShardId, forward: Forward, io: &mut Io<'_>) {
-        let receipt = Self::receipt(from, &forward);
+        let receipt = Engine::receipt(from, &forward);
         if self.shed(receipt, &forward, io) {
             return;
         }
         let Some(to) = forward.stanza.to.clone() else { return };
-        if let Some(service) = services::at(&self.config, &to) {
-            return service.forwarded(self, receipt, forward, io);
+        if extensions::is_service(&self.engine.config, &to) {
+            return self.services().forwarded(receipt, forward, io);
         }
-        if !self.config.serves(to.domain()) {
+        if !self.engine.config.serves(to.domain()) {
             return self.foreign_forwarded(receipt, &to, forward, io);
         }
         if to.local().is_none() {
             // Other stanzas for the domain are answered in their sender's account.
-            return self.ordered(receipt, &forward, io);
+            return self.administration().ordered(receipt, &forward, io);
         }
         let account = to.to_bare();
         let mut transaction = Transaction::of(&account);
         if forward.repeat
-            && let Some(replies) = self.executed(&account, forward.session, forward.frame, io)
+            && let Some(replies) = self.engine.executed(&account, forward.session, forward.frame, io)
         {
             transaction.answer(receipt, replies);
             return self.finish(transaction, io);
@@ -51,21 +53,22 @@ impl Shard {
             return self.finish(transaction, io);
         }
         if let Some(from) = &forward.stanza.from
-            && self.blocks(&account, from, io)
-            && !gateway_store::is_request(&self.config, &forward.stanza)
+            && self.engine.blocks(&account, from, io)
+            && !gateway_store::is_request(&self.engine.config, &forward.stanza)
         {
             let replies = self.to_unwelcome(&mut transaction, from, &to, &forward.stanza, io);
             transaction.answer(receipt, replies);
             return self.finish(transaction, io);
         }
-        if let Some(delegated) = delegation::wrap(&self.config, &forward.stanza) {
-            self.durably(&mut transaction, delegated, io);
+        if let Some(delegated) = delegation::wrap(&self.engine.config, &forward.stanza) {
+            self.engine.durably(&mut transaction, delegated, io);
             let (session, frame) = (forward.session, forward.frame);
-            self.note_executed(&mut transaction, &account, session, frame, forward.settled, &[], io);
+            self.engine
+                .note_executed(&mut transaction, &account, session, frame, forward.settled, &[], io);
             transaction.answer(receipt, Vec::new());
             return self.finish(transaction, io);
         }
-        if to.is_bare() && self.is_for_nodes(&forward.stanza) {
+        if to.is_bare() && self.engine.is_for_nodes::<H>(&forward.stanza) {
             return self.account_forwarded(receipt, forward, io);
         }
         match forward.stanza.kind {
@@ -87,17 +90,20 @@ impl Shard {
     ) {
         let stanza = &forward.stanza;
         let account = to.to_bare();
-        let disposition = self.destination(kind, to, stanza, io);
-        if self.message_for_clients(transaction, stanza, io) && !self.is_also_for_sessions(to, &disposition) {
+        let disposition = self.engine.destination(kind, to, stanza, io);
+        if self.clients().take_message(transaction, stanza, io) && !self.engine.is_also_for_sessions(to, &disposition) {
             let (session, frame) = (forward.session, forward.frame);
-            self.note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+            self.engine
+                .note_executed(transaction, &account, session, frame, forward.settled, &[], io);
             return transaction.answer(receipt, Vec::new());
         }
-        if let Some(replies) = self.ruled(transaction, to, stanza, &disposition, io) {
+        if let Some(replies) = self.engine.ruled(transaction, to, stanza, &disposition, io) {
             return transaction.answer(receipt, replies);
         }
         let unarchived = transaction.writes.len();
-        let archived = self.archive_and_wake(transaction, &account, &disposition, stanza, Some(forward), io);
+        let archived =
+            self.engine
+                .archive_and_wake::<H::Archives>(transaction, &account, &disposition, stanza, Some(forward), io);
         let archived = archived.map(|stanza| Forward {
             stanza,
             ..forward.clone()
@@ -106,7 +112,8 @@ impl Shard {
         let stanza = &forward.stanza;
         match disposition {
             Disposition::Deliver(places) => {
-                self.carbons_of_received(transaction, &account, &places, forward, io);
+                self.engine
+                    .carbons_of_received(transaction, &account, &places, forward, io);
                 // Safe with one of them is safe (docs/design.md §4.2); the others get it as well as they can.
                 let mut owed = Some((receipt, forward.settled));
                 for place in places {
@@ -114,17 +121,18 @@ impl Shard {
                 }
             }
             Disposition::Store => {
-                let at = self.stamp(io);
-                if !self.store(transaction, &account, stanza, at, io) {
+                let at = self.engine.stamp(io);
+                if !self.engine.store(transaction, &account, stanza, at, io) {
                     // XEP-0313 §6.1: what is refused is not archived.
                     transaction.take_back_from(unarchived);
                     let full =
                         StanzaError::service_unavailable().with_text("no more messages are kept for this account");
                     return transaction.answer(receipt, error(stanza, &full));
                 }
-                self.wake_for_stored(transaction, &account, stanza, io);
+                self.engine.pushes().wake_for_stored(transaction, &account, stanza, io);
                 let (session, frame) = (forward.session, forward.frame);
-                self.note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+                self.engine
+                    .note_executed(transaction, &account, session, frame, forward.settled, &[], io);
                 transaction.answer(receipt, Vec::new());
             }
             Disposition::Bounce(condition) => transaction.answer(receipt, error(stanza, &condition)),
@@ -132,6 +140,216 @@ impl Shard {
         }
     }
 
+    /// What somebody hears whom the account blocks: what he would hear if there were no such account, or, when he has a subscription, if
+    /// nobody were here. XEP-0191 §3.3 would have him hear nothing at all when he asks for presence, which nobody else does.
+    fn to_unwelcome(
+        &mut self,
+        transaction: &mut Transaction,
+        from: &Jid,
+        to: &Jid,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> Vec<Arc<Stanza>> {
+        match stanza.kind {
+            Kind::Presence(PresenceType::Probe) => self.probe(to, stanza, io),
+            Kind::Iq(_) if stanza.kind.is_request() && to.is_bare() => {
+                let of_nodes = self
+                    .engine
+                    .is_for_nodes::<H>(stanza)
+                    .then(|| disco::answer_of_nobody(stanza));
+                let answer = of_nodes.unwrap_or_else(|| Some(self.answer_of_nobody(from, &to.to_bare(), stanza, io)));
+                answer.map(Arc::new).into_iter().collect()
+            }
+            Kind::Iq(_) if stanza.kind.is_request() => error(stanza, &self.absence(to, stanza, io)),
+            Kind::Message(_) => {
+                let nobody = Disposition::Bounce(StanzaError::service_unavailable());
+                let ruled = self.engine.ruled(transaction, to, stanza, &nobody, io);
+                ruled.unwrap_or_else(|| blocking::answer(stanza))
+            }
+            _ => blocking::answer(stanza),
+        }
+    }
+
+    /// Gives a session what somebody sent, once. `owed` is who wants to hear that it is safe, and up to where that sender's frames are
+    /// settled.
+    fn give(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        forward: &Forward,
+        owed: Option<(Receipt, u64)>,
+        io: &mut Io<'_>,
+    ) {
+        let origin = Origin::Frame {
+            session: forward.session,
+            frame: forward.frame,
+        };
+        if !(forward.repeat && self.engine.comes_again(transaction, place, origin, owed, io)) {
+            self.engine
+                .enqueue(transaction, place, origin, Arc::clone(&forward.stanza), owed, io);
+        }
+    }
+
+    fn presence(
+        &mut self,
+        transaction: &mut Transaction,
+        kind: PresenceType,
+        to: &Jid,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let foreign = forward
+            .stanza
+            .from
+            .as_ref()
+            .filter(|from| self.engine.config.is_foreign(from));
+        if foreign.is_some() {
+            self.engine.copy_contact_presence(&to.to_bare(), &forward.stanza, io);
+        }
+        let places = match kind {
+            PresenceType::Available | PresenceType::Unavailable => self.engine.shown_to(to),
+            // RFC 6121 §3.1.2: another server returns a subscription request to the bare JID.
+            PresenceType::Error if to.resource().is_some() || foreign.is_some() => self.engine.shown_to(to),
+            PresenceType::Probe => {
+                let answers = self.probe(to, &forward.stanza, io);
+                return transaction.answer(receipt, answers);
+            }
+            // Subscriptions come as durable effects.
+            _ => Vec::new(),
+        };
+        for place in places {
+            self.give(transaction, place, forward, None, io);
+        }
+        if let Some(from) = &forward.stanza.from {
+            self.nodes()
+                .presence_arrives(transaction, &to.to_bare(), from, kind, io);
+            if kind == PresenceType::Unavailable {
+                self.engine.forget_who_leaves(to, from, io);
+            }
+        }
+        if let Some(from) = foreign {
+            self.foreign_presence(transaction, &to.to_bare(), from, &forward.stanza, io);
+        }
+        transaction.answer(receipt, Vec::new());
+    }
+
+    fn iq(
+        &mut self,
+        transaction: &mut Transaction,
+        kind: IqType,
+        to: &Jid,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let stanza = &forward.stanza;
+        let account = to.to_bare();
+        let request = matches!(kind, IqType::Get | IqType::Set);
+        let Some(resource) = to.resource() else {
+            return self.request_to_account(transaction, &account, request, forward, receipt, io);
+        };
+        let addressed = self.engine.sessions.of_resource(account.as_str(), resource);
+        let from = stanza.from.as_ref();
+        // RFC 6121 §8.5.3.1: who shows no presence to the sender answers as if it were not there.
+        let may_be_asked = |place: &SessionIndex| {
+            !request
+                || from.is_some_and(|from| self.engine.shares_presence(*place, from, io))
+                || self.takes_from_strangers(*place, stanza)
+        };
+        match addressed.filter(may_be_asked) {
+            // Between devices its answer is its acknowledgement: given to the recipient's shard, it is accepted.
+            Some(place) => {
+                if self
+                    .engine
+                    .sessions
+                    .get(place)
+                    .is_some_and(|session| session.drain.is_some())
+                {
+                    self.give(transaction, place, forward, Some((receipt, forward.settled)), io);
+                } else {
+                    self.give(transaction, place, forward, None, io);
+                    transaction.answer(receipt, Vec::new());
+                }
+            }
+            None if request => transaction.answer(receipt, error(stanza, &self.absence(to, stanza, io))),
+            None => transaction.answer(receipt, Vec::new()),
+        }
+    }
+
+    /// Whether a session gets a request whoever asks. Nobody is asked so how long it has been idle: that is presence (XEP-0012 §8).
+    fn takes_from_strangers(&self, place: SessionIndex, request: &Stanza) -> bool {
+        self.engine.config.iq_from_strangers == IqFromStrangers::Deliver
+            && !last_activity::is_asked(request)
+            && self
+                .engine
+                .sessions
+                .get(place)
+                .is_some_and(|session| session.presence.is_some())
+    }
+
+    /// What is said of a resource that is not there, or not for who asks it something (RFC 6121 §8.5.3). XEP-0012 §4 has an answer of its own
+    /// for who may not see it: he hears that whether there is such a resource or not.
+    fn absence(&self, to: &Jid, request: &Stanza, io: &Io<'_>) -> StanzaError {
+        let may_see = |from: &Jid| {
+            let state = self.engine.state_between(&to.to_bare(), from, io);
+            from.bare_str() == to.bare_str() || state.is_ok_and(|state| state.discloses())
+        };
+        if last_activity::is_asked(request) && !request.from.as_ref().is_some_and(may_see) {
+            return StanzaError::forbidden();
+        }
+        StanzaError::service_unavailable()
+    }
+
+    /// RFC 6121 §8.5.2.1.3: the server answers on behalf of the account.
+    fn request_to_account(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        request: bool,
+        forward: &Forward,
+        receipt: Receipt,
+        io: &mut Io<'_>,
+    ) {
+        let Some(sender) = forward.stanza.from.clone().filter(|_| request) else {
+            self.foreign_capabilities_answered(transaction, account, &forward.stanza, io);
+            return transaction.answer(receipt, Vec::new());
+        };
+        if self.engine.resources(account).is_empty() && !self.engine.account_exists(account, io) {
+            let refused = self.answer_of_nobody(&sender, account, &forward.stanza, io);
+            return transaction.answer(receipt, vec![Arc::new(refused)]);
+        }
+        // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
+        let is_privileged = sender.as_str() == account.as_str()
+            || gateway_store::is_request(&self.engine.config, &forward.stanza)
+            || (roster::is_request(&forward.stanza)
+                && privilege::manages_roster(&self.engine.config, &sender, account, forward.stanza.kind));
+        let target = if is_privileged { Target::Own } else { Target::Other };
+        let (reply, writes, consequences) = self.engine.evaluate(&sender, account, target, &forward.stanza, io);
+        if reply.kind.is_error() && !is_privileged && !self.engine.is_seen_by(account, Some(&sender), io) {
+            let refused = refusal(&forward.stanza, reply);
+            return transaction.answer(receipt, vec![Arc::new(refused)]);
+        }
+        let replies = vec![Arc::new(reply)];
+        self.carry_out(transaction, account, None, consequences, io);
+        if !writes.is_empty() {
+            transaction.writes.extend(writes);
+            let (session, frame) = (forward.session, forward.frame);
+            self.engine
+                .note_executed(transaction, account, session, frame, forward.settled, &replies, io);
+        }
+        transaction.answer(receipt, replies);
+    }
+
+    /// What an account that is not there, or does not want to be, answers to a request (RFC 6121 §8.5.1): as one that has nothing for
+    /// strangers.
+    fn answer_of_nobody(&mut self, sender: &Jid, account: &BareJid, request: &Stanza, io: &mut Io<'_>) -> Stanza {
+        let (reply, ..) = self.engine.evaluate(sender, account, Target::Other, request, io);
+        refusal(request, reply)
+    }
+}
+
+impl Engine {
     /// Whether a message that MQTT clients have taken goes to XMPP sessions as well. It is not stored for later ones.
     pub(super) fn is_also_for_sessions(&self, to: &Jid, disposition: &Disposition<SessionIndex>) -> bool {
         let is_bound = |resource| self.sessions.of_resource(to.bare_str(), resource).is_some();
@@ -163,33 +381,6 @@ impl Shard {
         }
     }
 
-    /// What somebody hears whom the account blocks: what he would hear if there were no such account, or, when he has a subscription, if
-    /// nobody were here. XEP-0191 §3.3 would have him hear nothing at all when he asks for presence, which nobody else does.
-    fn to_unwelcome(
-        &mut self,
-        transaction: &mut Transaction,
-        from: &Jid,
-        to: &Jid,
-        stanza: &Stanza,
-        io: &mut Io<'_>,
-    ) -> Vec<Arc<Stanza>> {
-        match stanza.kind {
-            Kind::Presence(PresenceType::Probe) => self.probe(to, stanza, io),
-            Kind::Iq(_) if stanza.kind.is_request() && to.is_bare() => {
-                let of_nodes = self.is_for_nodes(stanza).then(|| disco::answer_of_nobody(stanza));
-                let answer = of_nodes.unwrap_or_else(|| Some(self.answer_of_nobody(from, &to.to_bare(), stanza, io)));
-                answer.map(Arc::new).into_iter().collect()
-            }
-            Kind::Iq(_) if stanza.kind.is_request() => error(stanza, &self.absence(to, stanza, io)),
-            Kind::Message(_) => {
-                let nobody = Disposition::Bounce(StanzaError::service_unavailable());
-                let ruled = self.ruled(transaction, to, stanza, &nobody, io);
-                ruled.unwrap_or_else(|| blocking::answer(stanza))
-            }
-            _ => blocking::answer(stanza),
-        }
-    }
-
     /// Whether somebody may know which resources of the account are available.
     pub(crate) fn is_seen_by(&self, account: &BareJid, other: Option<&Jid>, io: &Io<'_>) -> bool {
         other.is_some_and(|other| {
@@ -197,25 +388,6 @@ impl Shard {
             let state = || self.state_between(account, other, io);
             own || (state().is_ok_and(|state| state.discloses()) && !self.blocks(account, other, io))
         })
-    }
-
-    /// Gives a session what somebody sent, once. `owed` is who wants to hear that it is safe, and up to where that sender's frames are
-    /// settled.
-    fn give(
-        &mut self,
-        transaction: &mut Transaction,
-        place: SessionIndex,
-        forward: &Forward,
-        owed: Option<(Receipt, u64)>,
-        io: &mut Io<'_>,
-    ) {
-        let origin = Origin::Frame {
-            session: forward.session,
-            frame: forward.frame,
-        };
-        if !(forward.repeat && self.comes_again(transaction, place, origin, owed, io)) {
-            self.enqueue(transaction, place, origin, Arc::clone(&forward.stanza), owed, io);
-        }
     }
 
     /// What RFC 6121 §8.5 says about a message, given who is here.
@@ -235,152 +407,6 @@ impl Shard {
         let resources = self.resources(account);
         let exists = !resources.is_empty() || self.account_exists(account, io);
         delivery::message(kind, to.resource().is_some(), addressed, &resources, exists)
-    }
-
-    fn presence(
-        &mut self,
-        transaction: &mut Transaction,
-        kind: PresenceType,
-        to: &Jid,
-        forward: &Forward,
-        receipt: Receipt,
-        io: &mut Io<'_>,
-    ) {
-        let foreign = forward.stanza.from.as_ref().filter(|from| self.config.is_foreign(from));
-        if foreign.is_some() {
-            self.copy_contact_presence(&to.to_bare(), &forward.stanza, io);
-        }
-        let places = match kind {
-            PresenceType::Available | PresenceType::Unavailable => self.shown_to(to),
-            // RFC 6121 §3.1.2: another server returns a subscription request to the bare JID.
-            PresenceType::Error if to.resource().is_some() || foreign.is_some() => self.shown_to(to),
-            PresenceType::Probe => {
-                let answers = self.probe(to, &forward.stanza, io);
-                return transaction.answer(receipt, answers);
-            }
-            // Subscriptions come as durable effects.
-            _ => Vec::new(),
-        };
-        for place in places {
-            self.give(transaction, place, forward, None, io);
-        }
-        if let Some(from) = &forward.stanza.from {
-            self.shares_presence_with(transaction, &to.to_bare(), from, kind, io);
-            if kind == PresenceType::Unavailable {
-                self.forget_who_leaves(to, from, io);
-            }
-        }
-        if let Some(from) = foreign {
-            self.foreign_presence(transaction, &to.to_bare(), from, &forward.stanza, io);
-        }
-        transaction.answer(receipt, Vec::new());
-    }
-
-    fn iq(
-        &mut self,
-        transaction: &mut Transaction,
-        kind: IqType,
-        to: &Jid,
-        forward: &Forward,
-        receipt: Receipt,
-        io: &mut Io<'_>,
-    ) {
-        let stanza = &forward.stanza;
-        let account = to.to_bare();
-        let request = matches!(kind, IqType::Get | IqType::Set);
-        let Some(resource) = to.resource() else {
-            return self.request_to_account(transaction, &account, request, forward, receipt, io);
-        };
-        let addressed = self.sessions.of_resource(account.as_str(), resource);
-        let from = stanza.from.as_ref();
-        // RFC 6121 §8.5.3.1: who shows no presence to the sender answers as if it were not there.
-        let may_be_asked = |place: &SessionIndex| {
-            !request
-                || from.is_some_and(|from| self.shares_presence(*place, from, io))
-                || self.takes_from_strangers(*place, stanza)
-        };
-        match addressed.filter(may_be_asked) {
-            // Between devices its answer is its acknowledgement: given to the recipient's shard, it is accepted.
-            Some(place) => {
-                if self.sessions.get(place).is_some_and(|session| session.drain.is_some()) {
-                    self.give(transaction, place, forward, Some((receipt, forward.settled)), io);
-                } else {
-                    self.give(transaction, place, forward, None, io);
-                    transaction.answer(receipt, Vec::new());
-                }
-            }
-            None if request => transaction.answer(receipt, error(stanza, &self.absence(to, stanza, io))),
-            None => transaction.answer(receipt, Vec::new()),
-        }
-    }
-
-    /// Whether a session gets a request whoever asks. Nobody is asked so how long it has been idle: that is presence (XEP-0012 §8).
-    fn takes_from_strangers(&self, place: SessionIndex, request: &Stanza) -> bool {
-        self.config.iq_from_strangers == IqFromStrangers::Deliver
-            && !last_activity::is_asked(request)
-            && self
-                .sessions
-                .get(place)
-                .is_some_and(|session| session.presence.is_some())
-    }
-
-    /// What is said of a resource that is not there, or not for who asks it something (RFC 6121 §8.5.3). XEP-0012 §4 has an answer of its own
-    /// for who may not see it: he hears that whether there is such a resource or not.
-    fn absence(&self, to: &Jid, request: &Stanza, io: &Io<'_>) -> StanzaError {
-        let may_see = |from: &Jid| {
-            let state = self.state_between(&to.to_bare(), from, io);
-            from.bare_str() == to.bare_str() || state.is_ok_and(|state| state.discloses())
-        };
-        if last_activity::is_asked(request) && !request.from.as_ref().is_some_and(may_see) {
-            return StanzaError::forbidden();
-        }
-        StanzaError::service_unavailable()
-    }
-
-    /// RFC 6121 §8.5.2.1.3: the server answers on behalf of the account.
-    fn request_to_account(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        request: bool,
-        forward: &Forward,
-        receipt: Receipt,
-        io: &mut Io<'_>,
-    ) {
-        let Some(sender) = forward.stanza.from.clone().filter(|_| request) else {
-            self.foreign_capabilities_answered(transaction, account, &forward.stanza, io);
-            return transaction.answer(receipt, Vec::new());
-        };
-        if self.resources(account).is_empty() && !self.account_exists(account, io) {
-            let refused = self.answer_of_nobody(&sender, account, &forward.stanza, io);
-            return transaction.answer(receipt, vec![Arc::new(refused)]);
-        }
-        // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
-        let is_privileged = sender.as_str() == account.as_str()
-            || gateway_store::is_request(&self.config, &forward.stanza)
-            || (roster::is_request(&forward.stanza)
-                && privilege::manages_roster(&self.config, &sender, account, forward.stanza.kind));
-        let target = if is_privileged { Target::Own } else { Target::Other };
-        let (reply, writes, consequences) = self.evaluate(&sender, account, target, &forward.stanza, io);
-        if reply.kind.is_error() && !is_privileged && !self.is_seen_by(account, Some(&sender), io) {
-            let refused = refusal(&forward.stanza, reply);
-            return transaction.answer(receipt, vec![Arc::new(refused)]);
-        }
-        let replies = vec![Arc::new(reply)];
-        self.carry_out(transaction, account, None, consequences, io);
-        if !writes.is_empty() {
-            transaction.writes.extend(writes);
-            let (session, frame) = (forward.session, forward.frame);
-            self.note_executed(transaction, account, session, frame, forward.settled, &replies, io);
-        }
-        transaction.answer(receipt, replies);
-    }
-
-    /// What an account that is not there, or does not want to be, answers to a request (RFC 6121 §8.5.1): as one that has nothing for
-    /// strangers.
-    fn answer_of_nobody(&mut self, sender: &Jid, account: &BareJid, request: &Stanza, io: &mut Io<'_>) -> Stanza {
-        let (reply, ..) = self.evaluate(sender, account, Target::Other, request, io);
-        refusal(request, reply)
     }
 
     /// The resources of an account, as the delivery rules see them.

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Administered, Effect, Io, Lane, Shard, Transaction};
+use super::hooks::Clients;
+use super::{Administered, Effect, Hooks, Io, Lane, Router, Transaction};
 use heronry_xmpp::jid::FullJid;
 
 /// A question to the leader of a shard.
@@ -119,22 +120,22 @@ pub struct Will {
     pub delay: u32,
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Answers when everything that the answer tells of is committed.
     pub(crate) fn inspect(&mut self, ticket: u64, question: Inspect, io: &mut Io<'_>) {
         let mut findings = Findings::default();
         match question {
             Inspect::Session(full) => {
                 if let Ok(full) = FullJid::parse(&full) {
-                    let place = self.sessions.of_resource(full.bare_str(), full.resource());
-                    let session = place.and_then(|place| self.sessions.get(place));
+                    let place = self.engine.sessions.of_resource(full.bare_str(), full.resource());
+                    let session = place.and_then(|place| self.engine.sessions.get(place));
                     findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
-                    findings.lost_by_account = self.losses_of(full.bare_str(), io);
+                    findings.lost_by_account = self.engine.losses_of(full.bare_str(), io);
                 }
             }
-            Inspect::Client(full) => findings = self.inspect_client(&full, io).unwrap_or_default(),
-            Inspect::Account(account) => findings.lost_by_account = self.losses_of(&account, io),
-            Inspect::Subscribers(page) => findings = self.inspect_subscribers(&page),
+
+            Inspect::Account(account) => findings.lost_by_account = self.engine.losses_of(&account, io),
+            Inspect::Client(_) | Inspect::Subscribers(_) => findings = self.clients().inspect(&question, io),
             Inspect::Backlog(()) => findings.lanes = self.backlog(io),
             Inspect::KeepUnconfirmed(from) => findings.next = self.keep_unconfirmed(from, io),
         }

@@ -155,7 +155,7 @@ pub enum Event {
     /// The shard started over after a failed commit, or after messages may have been lost.
     StartedOver,
     /// The things service has done this.
-    Things(crate::things::Activity),
+    Things(Activity),
     /// A message was of a former term.
     Fenced,
     /// A notification has been given to all of its subscribers in this shard, so long after it was published.
@@ -189,4 +189,21 @@ pub struct Stats {
     pub notifications: usize,
     /// For how long the oldest of them had waited at the last tick.
     pub behind: Duration,
+}
+
+/// What an operator counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// `registered`, `claimed`, `disowned` or `unregistered`.
+    Registry(&'static str),
+    /// `allowed` or `denied`.
+    Decision(&'static str),
+    /// An owner was asked.
+    Question,
+    /// `relayed`, `twin`, `queued` or `timeout`.
+    Bridge(&'static str),
+    /// A search has examined so many rows of one shard.
+    Searched(usize),
+    /// A request got an error with this condition.
+    Refused(&'static str),
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use prost::Message;
 
-use super::{Event, Io, Output, Shard, Transaction};
-use crate::account::chat_state;
-use crate::account::stored::{is_result, is_storable};
+use super::{Engine, Event, Io, Output, Transaction};
+use crate::engine::account::chat_state;
+use crate::engine::account::stored::{is_result, is_storable};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
@@ -157,7 +157,7 @@ impl Loss {
     }
 }
 
-impl Shard {
+impl Engine {
     /// So many acknowledged messages for or from this address are lost.
     pub(crate) fn count_loss(&mut self, loss: Loss, address: &str, messages: u64, io: &mut Io<'_>) {
         if messages == 0 {

@@ -4,8 +4,8 @@
 //! crash, such a session waits for its device all the same: what comes for it is kept, those who see it hear nothing, and when the device binds another session
 //! that gets the messages it missed. In a cluster [`former_leader`](super::former_leader) knows most of them.
 
-use super::{Io, SessionIndex, Shard, Transaction};
-use crate::account::stored::stored_key;
+use super::{Hooks, Io, Router, SessionIndex, Transaction};
+use crate::engine::account::stored::stored_key;
 use crate::engine::session::{Drain, Item, QueueRow, Session, WAITING, queue_key};
 use crate::link::{Attachment, Conn, Delivery, EdgeId, Origin, ResumeRefused, SessionId, ToEdge};
 use heronry_rows::Key;
@@ -23,32 +23,32 @@ pub(super) struct Resumption {
     pub(super) h: u32,
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Nobody knows how far a session had come that could be resumed.
     pub(super) fn lose(&mut self, place: SessionIndex, io: &mut Io<'_>) {
         self.restore_kept(place);
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };
         if let Some(managed) = &mut session.managed {
             (managed.resumable, managed.lost) = (false, true);
         }
         let mut transaction = Transaction::of(&session.full.bare());
-        self.wake_for_unconfirmed(&mut transaction, place, io);
-        self.detach(&mut transaction, place, io);
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
+        self.engine.detach(&mut transaction, place, io);
         self.finish(transaction, io);
     }
 
     /// The lost session that was at that connection of that edge.
     pub(super) fn lost_at(&self, session: SessionId, edge: EdgeId, conn: Conn) -> Option<SessionIndex> {
-        let place = self.sessions.find(session)?;
-        let session = self.sessions.get(place)?;
+        let place = self.engine.sessions.find(session)?;
+        let session = self.engine.sessions.get(place)?;
         (session.is_lost() && (session.edge, session.conn) == (edge, conn)).then_some(place)
     }
 
     /// It is known how far a session had come: from now on it is one that has lost its socket.
     pub(super) fn recover(&mut self, place: SessionIndex, attachment: Attachment, io: &mut Io<'_>) {
-        let Some(lost) = self.sessions.remove(place) else {
+        let Some(lost) = self.engine.sessions.remove(place) else {
             return;
         };
         let managed = lost.managed.map(|managed| Box::new(managed.known_again()));
@@ -68,9 +68,9 @@ impl Shard {
         session
             .outbound
             .find_rows(|delivery| self.row_under_way(&mut transaction, &full, id, delivery, io));
-        let place = self.sessions.insert(session, io.elapsed);
-        self.wake_for_unconfirmed(&mut transaction, place, io);
-        self.detach(&mut transaction, place, io);
+        let place = self.engine.sessions.insert(session, io.elapsed);
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
+        self.engine.detach(&mut transaction, place, io);
         self.finish(transaction, io);
     }
 
@@ -86,19 +86,19 @@ impl Shard {
         let queued = [delivery.seq, WAITING | delivery.at.0].map(|order| queue_key(full, session, order));
         let stored = matches!(delivery.origin, Origin::Stored { .. }).then(|| stored_key(&full.bare(), delivery.at));
         let mut rows = queued.into_iter().chain(stored);
-        rows.find(|row| self.row_after(transaction, row, io).is_some())
+        rows.find(|row| self.engine.row_after(transaction, row, io).is_some())
     }
 
     /// What a former leader had under way to a lost session is before all that has come for it since.
     pub(super) fn add_under_way(&mut self, place: SessionIndex, deliveries: &[Delivery], io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let (id, full) = (session.id, session.full.clone());
         let account = full.bare();
         let mut transaction = Transaction::of(&account);
         let origins = deliveries.iter().map(|delivery| delivery.origin);
-        self.note_delivered(&mut transaction, &account, origins, io);
+        self.engine.note_delivered(&mut transaction, &account, origins, io);
         for delivery in deliveries {
             let row = QueueRow::new(&Item::of(delivery, &full), true);
             transaction.put(queue_key(&full, id, delivery.seq), &row);
@@ -109,7 +109,7 @@ impl Shard {
     /// The device of a lost session wants to go on with it.
     pub(super) fn resume_lost(&mut self, place: SessionIndex, resumption: &Resumption, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&resumption.account);
-        self.end(&mut transaction, place, "edge-lost", io);
+        self.engine.end(&mut transaction, place, "edge-lost", io);
         let refused = ResumeRefused {
             error: StanzaError::item_not_found(),
             h: None,

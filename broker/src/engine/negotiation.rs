@@ -10,10 +10,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::{Conflict, Io, Output, RefusalReason, Resumption, SessionIndex, Shard, Transaction};
-use crate::account::anonymous::is_admitted;
-use crate::account::commands::administration::last_login::{self, LastLoginRow};
-use crate::account::management::{AccountRow, key};
+use super::lost::Resumption;
+use super::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
+use crate::engine::account::anonymous::is_admitted;
+use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::engine::account::management::{AccountRow, key};
 use crate::engine::session::{
     Inbound, Item, ManagedRow, Outbound, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix, session_key,
 };
@@ -44,7 +45,7 @@ pub(super) struct Wanted<'a> {
     pub(super) carbons: bool,
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Says what is needed to verify a password.
     pub(super) fn credentials(
         &mut self,
@@ -54,8 +55,8 @@ impl Shard {
         hash: Option<ScramHash>,
         io: &mut Io<'_>,
     ) {
-        let credentials = match self.account(account, io) {
-            Ok(_) if self.restoring => Credentials::Unavailable,
+        let credentials = match self.engine.account(account, io) {
+            Ok(_) if self.engine.restoring => Credentials::Unavailable,
             Ok(Some(row)) => row.credentials(hash),
             Ok(None) => Credentials::UnknownUser,
             Err(error) => {
@@ -72,10 +73,10 @@ impl Shard {
     /// XEP-0480: the account's owner has logged in, and these are keys of the same password. Nobody waits for that: whoever logs in
     /// next, and finds that they are missing, brings them again.
     pub(super) fn add_keys(&mut self, account: &BareJid, version: u64, keys: &[ScramKeys], io: &mut Io<'_>) {
-        let Ok(Some(row)) = self.account(account, io) else {
+        let Ok(Some(row)) = self.engine.account(account, io) else {
             return;
         };
-        if self.restoring || row.version != version || row.has(keys) {
+        if self.engine.restoring || row.version != version || row.has(keys) {
             return;
         }
         let mut transaction = Transaction::of(account);
@@ -106,7 +107,7 @@ impl Shard {
             None => self.bind_new(&mut transaction, edge, conn, account, version, wanted, io),
         };
         let session = bound.and_then(|(place, managed)| {
-            let session = self.sessions.get(place);
+            let session = self.engine.sessions.get(place);
             Ok((session.ok_or_else(StanzaError::internal_server_error)?, managed))
         });
         let id = session.as_ref().ok().map(|(session, _)| session.id);
@@ -115,15 +116,19 @@ impl Shard {
         transaction.effects.extend(id.map(super::Effect::Read));
         self.finish(transaction, io);
         if let Some(id) = id.filter(|_| account.local().is_none()) {
-            self.greet_component(id, account.as_str(), io);
+            self.engine.greet_component(id, account.as_str(), io);
         }
     }
 
     /// A session that was bound for this connection in a former term; the connection hears of it only now.
     fn attach_again(&mut self, place: SessionIndex) {
-        let drain = self.sessions.get_mut(place).and_then(|session| session.drain.as_mut());
+        let drain = self
+            .engine
+            .sessions
+            .get_mut(place)
+            .and_then(|session| session.drain.as_mut());
         if let Some(until) = drain.and_then(|drain| drain.detached_until.take()) {
-            self.sessions.goes_on(place, until);
+            self.engine.sessions.goes_on(place, until);
         }
     }
 
@@ -135,17 +140,18 @@ impl Shard {
         enable: Enable,
         io: &mut Io<'_>,
     ) -> Option<Managed> {
-        let longest = self.config.limits.resume_timeout_max;
-        let session = self.sessions.get_mut(place)?;
+        let longest = self.engine.config.limits.resume_timeout_max;
+        let session = self.engine.sessions.get_mut(place)?;
         let managed = manage(session, session.inbound.accepted(), enable, longest, io.random);
         transaction.put(session_key(&session.full.bare(), session.id), &session.row());
         Some(managed)
     }
 
     fn bound_already(&self, edge: EdgeId, conn: Conn, account: &BareJid) -> Option<SessionIndex> {
-        let mut places = self.sessions.of_account(account.as_str()).iter().copied();
+        let mut places = self.engine.sessions.of_account(account.as_str()).iter().copied();
         places.find(|place| {
-            self.sessions
+            self.engine
+                .sessions
                 .get(*place)
                 .is_some_and(|session| session.edge == edge && session.conn == conn)
         })
@@ -164,7 +170,7 @@ impl Shard {
     ) -> Result<(SessionIndex, Option<Managed>), StanzaError> {
         let is_domain = account.local().is_none();
         if is_domain {
-            self.admit_domain(account, io)?;
+            self.engine.admit_domain(account, io)?;
         }
         let AccountRow { blocks, uses, .. } = match is_domain {
             true => AccountRow::default(),
@@ -177,10 +183,10 @@ impl Shard {
                 .map_err(|_| StanzaError::bad_request())?,
             None => self.generated(account, io)?,
         };
-        if let Some(former) = self.sessions.of_resource(account.as_str(), full.resource()) {
+        if let Some(former) = self.engine.sessions.of_resource(account.as_str(), full.resource()) {
             // Nobody is at the other end of one that waits to be resumed.
-            let is_there = self.sessions.get(former).is_some_and(Session::is_attached);
-            match self.config.conflict {
+            let is_there = self.engine.sessions.get(former).is_some_and(Session::is_attached);
+            match self.engine.config.conflict {
                 Conflict::Refuse if is_there && !wanted.own => return Err(StanzaError::conflict()),
                 Conflict::Rename if is_there && !wanted.own => full = self.generated(account, io)?,
                 _ => self.replace(transaction, former, io),
@@ -191,11 +197,11 @@ impl Shard {
             return Err(StanzaError::resource_constraint()
                 .with_text("too many resources are bound to this account (limits.shard.sessions_per_account_max)"));
         }
-        self.sessions_bound += 1;
+        self.engine.sessions_bound += 1;
         let id = SessionId {
-            term: self.term.term << 16 | u64::from(self.term.round & 0xffff),
-            counter: self.sessions_bound,
-            shard: self.id.0,
+            term: self.engine.term.term << 16 | u64::from(self.engine.term.round & 0xffff),
+            counter: self.engine.sessions_bound,
+            shard: self.engine.id.0,
         };
         let carbons = || SessionFlags {
             carbons: true,
@@ -219,17 +225,17 @@ impl Shard {
             given: None,
             drain: None,
         };
-        let longest = self.config.limits.resume_timeout_max;
+        let longest = self.engine.config.limits.resume_timeout_max;
         let managed = wanted
             .enable
             .map(|enable| manage(&mut session, 0, enable, longest, io.random));
         transaction.put(session_key(account, id), &session.row());
-        if self.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
-            let at = self.stamp(io).0;
+        if self.engine.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
+            let at = self.engine.stamp(io).0;
             transaction.put(last_login::key(account), &LastLoginRow { at });
         }
-        let place = self.sessions.insert(session, io.elapsed);
-        self.note_awake(transaction, place, io);
+        let place = self.engine.sessions.insert(session, io.elapsed);
+        self.engine.pushes().note_awake(transaction, place, io);
         Ok((place, managed))
     }
 
@@ -244,7 +250,7 @@ impl Shard {
         if is_admitted(account, version) {
             return Ok(AccountRow::default());
         }
-        match self.account(account, io) {
+        match self.engine.account(account, io) {
             Ok(Some(row)) if row.version == version => Ok(row),
             Ok(_) => Err(StanzaError::not_authorized().with_text("the credentials of this account have changed")),
             Err(_) => Err(StanzaError::internal_server_error()),
@@ -253,8 +259,8 @@ impl Shard {
 
     /// XEP-0198 §3.
     pub(super) fn enable(&mut self, place: SessionIndex, base: u64, enable: Enable, io: &mut Io<'_>) {
-        let longest = self.config.limits.resume_timeout_max;
-        let Some(session) = self.sessions.get_mut(place) else {
+        let longest = self.engine.config.limits.resume_timeout_max;
+        let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };
         let managed = manage(session, base, enable, longest, io.random);
@@ -274,7 +280,7 @@ impl Shard {
     /// XEP-0198 §5.
     pub(super) fn resume(&mut self, resumption: Resumption, io: &mut Io<'_>) {
         let refused = match self.resumable(&resumption, io) {
-            Ok(place) if self.sessions.get(place).is_some_and(Session::is_lost) => {
+            Ok(place) if self.engine.sessions.get(place).is_some_and(Session::is_lost) => {
                 return self.resume_lost(place, &resumption, io);
             }
             Ok(place) => self.resume_session(place, &resumption, io).err(),
@@ -302,9 +308,9 @@ impl Shard {
         self.check_version(account, resumption.version, io)
             .map_err(|error| ResumeRefused { error, h: None })?;
         let place = session_of(previd)
-            .and_then(|id| self.sessions.find(id))
+            .and_then(|id| self.engine.sessions.find(id))
             .filter(|place| {
-                self.sessions.get(*place).is_some_and(|session| {
+                self.engine.sessions.get(*place).is_some_and(|session| {
                     let hash = Sha256::digest(previd.as_bytes());
                     session.full.bare_str() == account.as_str()
                         && session.managed.as_ref().is_some_and(|managed| {
@@ -315,7 +321,7 @@ impl Shard {
             });
         place.ok_or_else(|| ResumeRefused {
             error: StanzaError::item_not_found(),
-            h: self.gone.handled(account, previd),
+            h: self.engine.gone.handled(account, previd),
         })
     }
 
@@ -337,7 +343,7 @@ impl Shard {
             error: StanzaError::item_not_found(),
             h: None,
         };
-        let former = self.sessions.get(place).ok_or_else(gone)?;
+        let former = self.engine.sessions.get(place).ok_or_else(gone)?;
         let held_elsewhere = former.is_attached() && (former.edge, former.conn) != (edge, conn);
         if held_elsewhere {
             // XEP-0198 §5: the former stream is closed; what it was doing is committed before another goes on with it.
@@ -349,13 +355,13 @@ impl Shard {
                     error: StreamError::conflict(),
                 },
             );
-            self.detach(&mut transaction, place, io);
+            self.engine.detach(&mut transaction, place, io);
             self.finish(transaction, io);
         }
         let under_way = self
             .under_way(place, io)
             .map_err(|error| ResumeRefused { error, h: None })?;
-        let session = self.sessions.get_mut(place).ok_or_else(gone)?;
+        let session = self.engine.sessions.get_mut(place).ok_or_else(gone)?;
         // A former leader gave these to the device and had no time to remove their rows.
         let released = session.outbound.released();
         let (done, under_way): (Vec<_>, Vec<_>) = under_way.into_iter().partition(|(order, _)| *order <= released);
@@ -370,8 +376,8 @@ impl Shard {
         let base = session.managed.as_ref().map_or(0, |managed| managed.delivery_base);
         let has_had = under_way.iter().filter(|(_, row)| row.counted).take(handled as usize);
         let has_had: Vec<_> = has_had.map(|(_, row)| row.origin()).collect();
-        self.sessions.note_given(place, has_had, io.elapsed);
-        let session = self.sessions.get_mut(place).ok_or_else(gone)?;
+        self.engine.sessions.note_given(place, has_had, io.elapsed);
+        let session = self.engine.sessions.get_mut(place).ok_or_else(gone)?;
         (session.edge, session.conn) = (edge, conn);
         session.outbound = Outbound::after(last, base, h);
         session.inbound = session.inbound.again();
@@ -401,33 +407,43 @@ impl Shard {
             },
         );
         if let Some(until) = until {
-            self.sessions.goes_on(place, until);
+            self.engine.sessions.goes_on(place, until);
         }
         for (order, _) in done {
             transaction.delete(queue_key(&full, id, order));
         }
         self.resend(&mut transaction, place, under_way, handled);
-        self.take_back_stored(&mut transaction, place, io);
-        self.note_awake(&mut transaction, place, io);
-        let takes = self.sessions.get(place).is_some_and(Session::takes_bare) && !self.retrieves_stored(place);
-        if takes && self.stored_count(&mut transaction, account, io).messages > 0 {
+        self.engine.take_back_stored(&mut transaction, place, io);
+        self.engine.pushes().note_awake(&mut transaction, place, io);
+        let takes =
+            self.engine.sessions.get(place).is_some_and(Session::takes_bare) && !self.engine.retrieves_stored(place);
+        if takes && self.engine.stored_count(&mut transaction, account, io).messages > 0 {
             // A former leader may have been bringing them. They were there before what has come for the session since.
-            if let Some(drain) = self.sessions.get_mut(place).and_then(|session| session.drain.as_mut()) {
+            if let Some(drain) = self
+                .engine
+                .sessions
+                .get_mut(place)
+                .and_then(|session| session.drain.as_mut())
+            {
                 drain.stage = Stage::Stored;
             }
-            self.expect_stored(&mut transaction, place);
+            self.engine.expect_stored(&mut transaction, place);
         }
         transaction.effects.push(super::Effect::Read(id));
         self.finish(transaction, io);
-        self.thing_wakes(account, io);
+        self.services().account_wakes(account, io);
         Ok(())
     }
 
     /// What was under way when the session lost its socket, oldest first, with its place in the queue.
     fn under_way(&self, place: SessionIndex, io: &Io<'_>) -> Result<Vec<(u64, QueueRow)>, StanzaError> {
-        let session = self.sessions.get(place).ok_or_else(StanzaError::item_not_found)?;
+        let session = self
+            .engine
+            .sessions
+            .get(place)
+            .ok_or_else(StanzaError::item_not_found)?;
         let prefix = queue_prefix(&session.full, session.id);
-        let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, UNDER_WAY_ROWS);
+        let rows = self.engine.overlay.over(io.rows).scan(&prefix, &prefix, UNDER_WAY_ROWS);
         let rows = rows.map_err(|error| {
             tracing::error!(%error, "the queue of a resumed session cannot be read");
             StanzaError::internal_server_error()
@@ -453,7 +469,7 @@ impl Shard {
     ) {
         let mut handled = handled;
         for (order, row) in under_way {
-            let Some(session) = self.sessions.get_mut(place) else {
+            let Some(session) = self.engine.sessions.get_mut(place) else {
                 return;
             };
             transaction.delete(queue_key(&session.full, session.id, order));

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use super::{Administered, Config, Effect, Io, Shard, Transaction};
-use crate::account::delivery::Disposition;
+use super::hooks::Clients;
+use super::{Administered, Config, Effect, Hooks, Io, Router, Service, Transaction};
+use crate::engine::account::delivery::Disposition;
 use crate::engine::session::Receipt;
 use crate::link::{Forward, SessionId};
 use heronry_xmpp::jid::Jid;
@@ -29,11 +30,11 @@ impl Config {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Evaluates a request to a pubsub service. Of a request to all its nodes, the answer is this shard's part.
     pub(crate) fn operator_asks_pubsub(&mut self, ticket: u64, stanza: Arc<Stanza>, io: &mut Io<'_>) {
         let receipt = Receipt {
-            shard: self.id,
+            shard: self.engine.id,
             session: SESSION,
             frame: ticket,
         };
@@ -46,7 +47,7 @@ impl Shard {
             stanza,
             query: None,
         };
-        self.service_forwarded(receipt, forward, io);
+        self.nodes().forwarded(receipt, forward, io);
     }
 
     /// Commits a message for an account of this shard: to its sessions' queues, or to its offline storage (RFC 6121 §8.5).
@@ -54,19 +55,20 @@ impl Shard {
         let Some(to) = &message.to else { return };
         let account = to.to_bare();
         let mut transaction = Transaction::of(&account);
-        let disposition = self.dispose(MessageType::Chat, to, &account, io);
-        let is_taken = self.message_for_clients(&mut transaction, message, io);
+        let disposition = self.engine.dispose(MessageType::Chat, to, &account, io);
+        let is_taken = self.clients().take_message(&mut transaction, message, io);
         let result = match disposition {
-            _ if is_taken && !self.is_also_for_sessions(to, &disposition) => Administered::Done,
+            _ if is_taken && !self.engine.is_also_for_sessions(to, &disposition) => Administered::Done,
             Disposition::Deliver(sessions) => {
                 for session in sessions {
-                    self.enqueue_durably(&mut transaction, session, Arc::clone(message), io);
+                    self.engine
+                        .enqueue_durably(&mut transaction, session, Arc::clone(message), io);
                 }
                 Administered::Done
             }
             Disposition::Store => {
-                let at = self.stamp(io);
-                match self.store(&mut transaction, &account, message, at, io) {
+                let at = self.engine.stamp(io);
+                match self.engine.store(&mut transaction, &account, message, at, io) {
                     true => Administered::Done,
                     false => Administered::Full,
                 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::durable::{Inbox, Outbox};
-use super::{Io, Output, PendingBroadcast, RefusalReason, Shard};
+use super::hooks::Nodes;
+use super::{Hooks, Io, Output, PendingBroadcast, RefusalReason, Router};
 use crate::link::{Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, Term, ToPeer};
-use crate::pubsub::Pressure;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 /// Other shards, as this one knows them.
@@ -163,13 +163,13 @@ impl Peers {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Says something to another shard, in the term in which it is known: what leaves when that is over is not heard in the next.
     pub(crate) fn to_peer(&self, to: ShardId, message: ToPeer, io: &mut Io<'_>) {
         io.out.push(Output::Peer {
             to,
-            term: self.term,
-            known: self.peers.term(to),
+            term: self.engine.term,
+            known: self.engine.peers.term(to),
             message,
         });
     }
@@ -177,7 +177,7 @@ impl Shard {
     /// A stanza for an account of another shard. A frame that its device has sent again while it waits for its answer goes on waiting:
     /// one answer settles it.
     pub(super) fn forward(&mut self, to: ShardId, forward: Forward, io: &mut Io<'_>) {
-        let peer = self.peers.known.entry(to).or_default();
+        let peer = self.engine.peers.known.entry(to).or_default();
         if forward.repeat
             && peer
                 .forwards
@@ -204,14 +204,14 @@ impl Shard {
         broadcast: Option<PendingBroadcast>,
         io: &mut Io<'_>,
     ) {
-        if self.peers.forwards() >= self.config.limits.forwards_max {
+        if self.engine.peers.forwards() >= self.engine.config.limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
             if let Some(broadcast) = broadcast {
-                self.broadcast_done(broadcast, io);
+                self.engine.broadcast_done(broadcast, io);
             }
             return;
         }
-        let peer = self.peers.known.entry(to).or_default();
+        let peer = self.engine.peers.known.entry(to).or_default();
         let message = peer.leads.then(|| ToPeer::PresenceBroadcast(tell.clone()));
         peer.forwards.push_back(Pending {
             what: Ephemeral::PresenceBroadcast(tell, broadcast),
@@ -225,10 +225,10 @@ impl Shard {
     /// Last items of accounts of another shard. When too much waits for others there are none: the next ones come when something
     /// is published.
     pub(super) fn want_of_peer(&mut self, to: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
-        if self.peers.forwards() >= self.config.limits.forwards_max {
+        if self.engine.peers.forwards() >= self.engine.config.limits.forwards_max {
             return io.count_refusal(RefusalReason::ForwardsFull);
         }
-        let peer = self.peers.known.entry(to).or_default();
+        let peer = self.engine.peers.known.entry(to).or_default();
         let message = peer.leads.then(|| ToPeer::LastItemsRequest(Box::new(want.clone())));
         peer.forwards.push_back(Pending {
             what: Ephemeral::LastItemsRequest(want),
@@ -241,7 +241,7 @@ impl Shard {
 
     /// A question for an account of another shard.
     pub(super) fn ask(&mut self, to: ShardId, ask: RelationQuery, io: &mut Io<'_>) {
-        let peer = self.peers.known.entry(to).or_default();
+        let peer = self.engine.peers.known.entry(to).or_default();
         let message = peer.leads.then(|| ToPeer::RelationQuery(Box::new(ask.clone())));
         peer.forwards.push_back(Pending {
             what: Ephemeral::RelationQuery(ask),
@@ -256,7 +256,7 @@ impl Shard {
     pub(super) fn send_again(&mut self, to: ShardId, io: &mut Io<'_>) {
         // First: that an account is gone is known before whoever has its address now says anything.
         self.send_outbox(to, io);
-        let peer = self.peers.known.entry(to).or_default();
+        let peer = self.engine.peers.known.entry(to).or_default();
         let again: Vec<ToPeer> = peer.forwards.iter().map(|pending| pending.what.again()).collect();
         for message in again {
             self.to_peer(to, message, io);
@@ -273,7 +273,7 @@ impl Shard {
         replies: Vec<Arc<Stanza>>,
         io: &mut Io<'_>,
     ) {
-        let peer = self.peers.known.entry(from).or_default();
+        let peer = self.engine.peers.known.entry(from).or_default();
         let Some(place) = peer.forwards.iter().position(|pending| pending.is_of(session, frame)) else {
             return;
         };
@@ -283,9 +283,9 @@ impl Shard {
 
     /// Answers what has waited too long for a shard that has no leader.
     pub(super) fn expire_forwards(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
         let mut expired = Vec::new();
-        for peer in self.peers.known.values_mut() {
+        for peer in self.engine.peers.known.values_mut() {
             while let Some(pending) = peer.forwards.pop_front_if(|pending| pending.since < oldest) {
                 expired.push(pending.what);
             }
@@ -296,14 +296,14 @@ impl Shard {
                 Ephemeral::Forward(forward) => forward,
                 Ephemeral::PresenceBroadcast(_, broadcast) => {
                     if let Some(broadcast) = broadcast {
-                        self.tells_in_vain(broadcast, io);
+                        self.engine.tells_in_vain(broadcast, io);
                     }
                     continue;
                 }
                 Ephemeral::LastItemsRequest(_) => continue,
                 // Its sender's shard gives the request up at the same time.
                 Ephemeral::RelationQuery(ask) => {
-                    self.pubsub.forget_parked(ask.number);
+                    self.nodes().query_expired(ask.number);
                     continue;
                 }
             };
@@ -316,4 +316,13 @@ impl Shard {
             );
         }
     }
+}
+
+/// How another shard, or this one, keeps up with what it is owed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Pressure {
+    /// Durable effects for it that are not done.
+    pub(crate) owed: u64,
+    /// How long a notification waits there now, at least.
+    pub(crate) delay: Duration,
 }

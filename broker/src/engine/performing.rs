@@ -1,18 +1,24 @@
 //! Effect execution. How a turn ends: what it wrote is proposed, and what it caused is done when that may be.
 
+use std::sync::Arc;
+
 use super::durable::unconfirmed;
+use super::session::Receipt;
 use super::transaction::{Effect, Entity, Transaction};
-use super::{Administered, Io, Output, Shard, operator};
+use super::{Administered, Engine, Hooks, Io, Output, Router, Service, operator};
 use crate::link::{ToPeer, ToReplica};
 use heronry_rows::Batch;
+use heronry_xmpp::stanza::Stanza;
 
-impl Shard {
-    /// Ends a turn: proposes what it wrote, and lets its effects leave when they may.
+impl Engine {
+    /// Ends a transaction: proposes its writes, and queues its effects for when they may leave. The [`Router`] performs
+    /// them.
     pub(crate) fn finish(&mut self, transaction: Transaction, io: &mut Io<'_>) {
         let Transaction {
             entity,
             writes,
             effects,
+            departures,
             ..
         } = transaction;
         let wrote = !writes.is_empty();
@@ -37,22 +43,59 @@ impl Shard {
                 self.pipeline.hold(after, effect);
             }
         }
+        if !departures.is_empty() {
+            self.ready.push_back(Effect::Departed(departures));
+        }
+    }
+
+    /// Queues an effect that waits for no commit.
+    pub(crate) fn defer(&mut self, effect: impl Into<Effect>) {
+        self.ready.push_back(effect.into());
+    }
+
+    /// As [`Self::defer`], for any number of effects.
+    pub(crate) fn defer_all(&mut self, effects: impl IntoIterator<Item = Effect>) {
+        self.ready.extend(effects);
+    }
+
+    /// Answers a request with at most one reply, once everything that the shard has written is committed.
+    pub(crate) fn reply(&mut self, receipt: Receipt, reply: Option<Stanza>, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        self.finish(transaction, io);
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Ends a transaction, and performs the effects that may leave.
+    pub(super) fn finish(&mut self, mut transaction: Transaction, io: &mut Io<'_>) {
+        self.report_departures(&mut transaction, io);
+        self.engine.finish(transaction, io);
         self.perform_ready(io);
+    }
+
+    /// Tells the services of the sessions that a transaction ends, so that what they do is a part of it.
+    pub(super) fn report_departures(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
+        while !transaction.departures.is_empty() {
+            for departure in std::mem::take(&mut transaction.departures) {
+                self.services().session_ended(transaction, &departure, io);
+            }
+        }
     }
 
     /// Performs what may leave, in the order in which it was caused: what an effect causes in turn comes last.
     pub(crate) fn perform_ready(&mut self, io: &mut Io<'_>) {
-        if std::mem::replace(&mut self.performing, true) {
+        if std::mem::replace(&mut self.engine.performing, true) {
             return;
         }
-        while let Some(effect) = self.ready.pop_front() {
+        while let Some(effect) = self.engine.ready.pop_front() {
             self.perform(effect, io);
         }
-        self.performing = false;
+        self.engine.performing = false;
     }
 
     fn perform(&mut self, effect: Effect, io: &mut Io<'_>) {
-        let term = self.term;
+        let term = self.engine.term;
         match effect {
             Effect::Edge(to, message) => io.out.push(Output::Edge { to, term, message }),
             Effect::InRows(..) => {}
@@ -61,22 +104,24 @@ impl Shard {
                 term,
                 message: ToReplica::Safe,
             }),
+            Effect::Peer(to, message) if to == self.engine.id => self.peer_message(to, message, io),
             Effect::Peer(to, message) => self.to_peer(to, message, io),
-            Effect::Forward(to, forward) if to == self.id => self.forwarded(to, forward, io),
+            Effect::Forward(to, forward) if to == self.engine.id => self.forwarded(to, forward, io),
             Effect::Forward(to, forward) => self.forward(to, forward, io),
-            Effect::Foreign(outgoing) => self.send_foreign_now(*outgoing, io),
+            Effect::Foreign(outgoing) => self.engine.send_foreign_now(*outgoing, io),
             Effect::WelcomeForeign(account, contact) => self.welcome_foreign(&account, &contact.into(), io),
-            Effect::PresenceBroadcast(to, tell, broadcast) if to == self.id => {
+            Effect::PresenceBroadcast(to, tell, broadcast) if to == self.engine.id => {
                 self.tell_arrives(to, tell, io);
                 if let Some(broadcast) = broadcast {
-                    self.broadcast_done(broadcast, io);
+                    self.engine.broadcast_done(broadcast, io);
                 }
             }
             Effect::PresenceBroadcast(to, tell, broadcast) => self.tell_peer(to, tell, broadcast, io),
-            Effect::LastItemsRequest(to, want) if to == self.id => self.want_arrives(to, want, io),
+            Effect::LastItemsRequest(to, want) if to == self.engine.id => {
+                self.peer_message(to, ToPeer::LastItemsRequest(Box::new(want)), io)
+            }
             Effect::LastItemsRequest(to, want) => self.want_of_peer(to, want, io),
-            Effect::LastItem(to, item) if to == self.id => self.last_item_arrives(item, io),
-            Effect::LastItem(to, item) => self.to_peer(to, ToPeer::LastItem(item), io),
+
             Effect::Answer(receipt, mut replies) if receipt.session == operator::SESSION => {
                 let (ticket, result) = (
                     receipt.frame,
@@ -87,7 +132,7 @@ impl Shard {
             Effect::Answer(receipt, _) if receipt.session == unconfirmed::SESSION => {
                 self.confirmed(receipt.shard, receipt.frame, io);
             }
-            Effect::Answer(receipt, replies) if receipt.shard == self.id => {
+            Effect::Answer(receipt, replies) if receipt.shard == self.engine.id => {
                 self.answered(receipt.session, receipt.frame, replies, io);
             }
             Effect::Answer(receipt, replies) => {
@@ -98,35 +143,31 @@ impl Shard {
                 };
                 self.to_peer(receipt.shard, message, io);
             }
-            Effect::Done(session, frame) => self.frame_done(session, frame),
+            Effect::Done(session, frame) => self.engine.frame_done(session, frame),
             Effect::Durable { to, number, effect } => self.send_durable(to, number, effect, io),
-            Effect::SayDone(to, number) => self.say_done(to, number),
-            Effect::Evict(evicting) => self.evict_slice(evicting, io),
-            Effect::Scan(asked) => self.scan_begins(*asked, io),
-            Effect::Notify(stamp, notification) => self.begin_notifying(stamp, notification, io),
-            Effect::Mqtt(task) => self.perform_mqtt(task, io),
-            Effect::Room(task) => self.perform_room_task(task, io),
-            Effect::GoOnClosing(address) => self.go_on_closing(&address, io),
-            Effect::ResumeQueues => self.resume_queues(),
+            Effect::SayDone(to, number) => self.engine.say_done(to, number),
+
+            Effect::Scan(asked) => self.engine.scan_begins(*asked, io),
+            Effect::Service(task) => self.services().perform(task, io),
+            Effect::Departed(departures) => {
+                for departure in departures {
+                    let mut transaction = Transaction::of(&departure.full.bare());
+                    transaction.departures.push(departure);
+                    self.finish(transaction, io);
+                }
+            }
+            Effect::ResumeQueues => self.engine.resume_queues(),
             Effect::Forget => self.forget_departed(io),
-            Effect::RelationQuery(to, ask) if to == self.id => self.ask_arrives(to, &ask, io),
+            Effect::RelationQuery(to, ask) if to == self.engine.id => {
+                self.peer_message(to, ToPeer::RelationQuery(Box::new(ask)), io)
+            }
             Effect::RelationQuery(to, ask) => self.ask(to, ask, io),
-            Effect::RelationReply(to, number, roster_relation, relative) if to == self.id => {
-                self.relation_answered(number, roster_relation, relative, io);
-            }
-            Effect::RelationReply(to, number, roster_relation, relative) => {
-                let message = ToPeer::RelationReply {
-                    number,
-                    roster_relation,
-                    relative: relative.to_vec().into(),
-                };
-                self.to_peer(to, message, io);
-            }
+
             Effect::WhenHeard(after, answers) => self.wait_until_heard(after, *answers, io),
-            Effect::BringStored(session) => self.bring_stored(session, io),
-            Effect::RemoteReady(pair, at) => self.remote_ready(&pair, at, io),
-            Effect::RowWaits(session) => self.row_waits(session, io),
-            Effect::Read(session) => self.read(session, io),
+            Effect::BringStored(session) => self.engine.bring_stored(session, io),
+            Effect::RemoteReady(pair, at) => self.engine.remote_ready(&pair, at, io),
+            Effect::RowWaits(session) => self.engine.row_waits(session, io),
+            Effect::Read(session) => self.engine.read(session, io),
             Effect::Administered(ticket, result) => io.out.push(Output::Administered { ticket, result }),
         }
     }

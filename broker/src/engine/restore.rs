@@ -13,21 +13,16 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::{Administered, Effect, Io, Shard, ShardMap, Transaction};
-use crate::account::management::AccountRow;
-use crate::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
-use crate::account::subscription::states::Verb;
+use super::{Administered, Effect, Hooks, Io, Router, Service, Transaction};
+use crate::engine::account::management::AccountRow;
+use crate::engine::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
 use crate::engine::session::QueueRow;
-use crate::link::{Durable, ShardId};
-use crate::mqtt;
-use crate::muc::shard::{is_of_room, is_room_effect};
-use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::shard::{RestoredNodes, is_pubsub, node_of_leftover, subscriber_of_digest};
-use crate::tables::{Afterwards, OnRestore, SHARD_SLOTS, Table, shard_key};
+use crate::link::Durable;
+use crate::tables::place::{RestorePlace, place_of, queued_stanza};
+use crate::tables::{Afterwards, OnRestore, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random;
-use heronry_xmpp::stanza::Stanza;
 
 /// A step of a restore, of one shard.
 #[derive(Clone, PartialEq, Eq)]
@@ -124,101 +119,7 @@ struct RestoredRow {
     last_effect: Key,
 }
 
-/// When a row of a backup comes back, and where.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RestorePlace {
-    /// In which phase.
-    pub phase: Phase,
-    /// Before the others of that phase: they are refused or dropped without it.
-    pub first: bool,
-    /// To which shard; `None`: to every one.
-    pub shard: Option<ShardId>,
-}
-
-/// A row of a backup that cannot be restored.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UnknownRow {
-    /// A newer program has written it.
-    #[error("a row is of a table that this version does not know, its key is {0}")]
-    Table(String),
-    /// It is not as any program has written it.
-    #[error("a row cannot be read, its key is {0}")]
-    Damaged(String),
-}
-
-/// When a row of a backup comes back and to which shard; `None`: it is left out.
-///
-/// # Errors
-/// When it is not a row that this program knows.
-pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<RestorePlace>, UnknownRow> {
-    let damaged = || UnknownRow::Damaged(key.escape_ascii().to_string());
-    let slot = key.first_chunk::<2>().map(|slot| u16::from_be_bytes(*slot));
-    let slot = slot.filter(|_| key.len() > 2).ok_or_else(damaged)?;
-    let Some(table) = Table::of_key(key) else {
-        return Err(UnknownRow::Table(key.escape_ascii().to_string()));
-    };
-    let in_slot = |phase, first| {
-        let shard = (slot < SHARD_SLOTS).then(|| map.shard_of(slot)).ok_or_else(damaged)?;
-        let shard = Some(shard);
-        Ok(Some(RestorePlace { phase, first, shard }))
-    };
-    match table.on_restore() {
-        OnRestore::BelongingFirst => in_slot(Phase::Belongings, true),
-        OnRestore::Belonging => in_slot(Phase::Belongings, false),
-        OnRestore::Account => in_slot(Phase::Accounts, false),
-        OnRestore::MadeAnew | OnRestore::BeginsAnew | OnRestore::LeftOut(_) => Ok(None),
-        OnRestore::Afterwards(afterwards) => {
-            let of = |address: &str| Some(map.shard_of(jid::slot(address)));
-            let shard = match afterwards {
-                Afterwards::Everywhere => None,
-                Afterwards::WithNode if table == Table::MqttRetained => {
-                    of(mqtt::topic_of_retained(key).ok_or_else(damaged)?)
-                }
-                Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
-                Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
-                Afterwards::Effects if table == Table::FederationQueue => {
-                    match queued_stanza(value).ok_or_else(damaged)? {
-                        stanza if stanza.kind.is_message() || Verb::of(stanza.kind).is_some() => {
-                            of(stanza.from.as_ref().ok_or_else(damaged)?.bare_str())
-                        }
-                        _ => return Ok(None),
-                    }
-                }
-                Afterwards::Effects if is_room_effect(value) => return Ok(None),
-                Afterwards::Effects => match Durable::pubsub_in(value) {
-                    Some(effect) => match PubsubEffect::decode(effect).filter(PubsubEffect::is_lasting) {
-                        Some(PubsubEffect::Rooted { .. }) => None,
-                        Some(effect) => Some(map.shard_of(effect.address().slot())),
-                        // Who was to be notified now has no session any more, and followers are made anew.
-                        None => return Ok(None),
-                    },
-                    None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
-                        Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
-                        // Routes are made anew. Messages are later than the backup's beginning (`backlog.rs`), and may
-                        // be in both shards.
-                        Durable::Mqtt(_) => return Ok(None),
-                        // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
-                        Durable::Registration(_) => return Ok(None),
-                        // Those of one sender stay in order.
-                        Durable::Stanza(stanza) => match &stanza.from {
-                            Some(from) => of(from.bare_str()),
-                            None => return Ok(None),
-                        },
-                        Durable::Gone(_) | Durable::Pubsub(_) => None,
-                    },
-                },
-            };
-            let phase = Phase::Effects;
-            Ok(Some(RestorePlace {
-                phase,
-                first: false,
-                shard,
-            }))
-        }
-    }
-}
-
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Carries out a step.
     pub(crate) fn restore(&mut self, ticket: u64, step: Restore, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
@@ -247,7 +148,7 @@ impl Shard {
     ) -> Result<Administered, RowsError> {
         let looked = self.look_at_restore(backup, io)?;
         if looked == Administered::Restoring(Phase::Belongings) {
-            self.clock = self.clock.max(at.0);
+            self.engine.clock = self.engine.clock.max(at.0);
             self.note_restore(transaction, backup, Phase::Belongings);
             self.end_gateway_sessions(transaction, io);
         }
@@ -282,7 +183,7 @@ impl Shard {
     }
 
     fn note_restore(&mut self, transaction: &mut Transaction, backup: u128, phase: Phase) {
-        self.restoring = phase != Phase::Done;
+        self.engine.restoring = phase != Phase::Done;
         let row = RestoredRow {
             backup: backup.to_be_bytes().to_vec(),
             phase: phase as u32,
@@ -304,40 +205,52 @@ impl Shard {
             Some((known, now)) if known == backup && now > phase => return Ok(Administered::Restoring(now)),
             _ => return Ok(Administered::OtherRestore),
         }
-        let sent_through = self.note_effects(transaction, rows, io)?;
-        let mut seen = HashSet::new();
-        let mut stored = BTreeMap::new();
-        let mut nodes = RestoredNodes::default();
-        // Those of MQTT sessions are batches of their own, which must come before the first durable effect of this one.
-        let (first, others): (Vec<_>, Vec<_>) = rows.iter().partition(|(key, _)| mqtt::is_session_row(key));
-        for (key, value) in first.into_iter().chain(others) {
-            let is_ours =
-                |place: RestorePlace| place.phase == phase && place.shard.is_none_or(|shard| shard == self.id);
-            if !matches!(place_of(key, value, &self.config.map), Ok(Some(place)) if is_ours(place)) {
+        match self.restore_chunk(transaction, phase, rows, io) {
+            Ok(()) => Ok(Administered::Restoring(phase)),
+            Err(NotRestored::Unreadable(error)) => Err(error),
+            Err(NotRestored::Damaged) => {
                 transaction.take_back(&self.restored_key());
-                return Ok(Administered::NotRows);
+                Ok(Administered::NotRows)
             }
-            let came = match phase {
-                Phase::Belongings if mqtt::is_session_row(key) => self.restore_mqtt_session(key, value, io),
-                Phase::Belongings if is_of_room(key) => self.restore_room_row(transaction, key, value, io),
-                Phase::Belongings if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
-                Phase::Belongings if crate::things::is_row(key) => self.restore_thing(key, value, io),
+        }
+    }
+
+    /// The services take their rows, and the rest is the engine's.
+    fn restore_chunk(
+        &mut self,
+        transaction: &mut Transaction,
+        phase: Phase,
+        rows: &[(Key, Value)],
+        io: &mut Io<'_>,
+    ) -> Result<(), NotRestored> {
+        let is_ours =
+            |place: RestorePlace| place.phase == phase && place.shard.is_none_or(|shard| shard == self.engine.id);
+        if !rows.iter().all(
+            |(key, value)| matches!(place_of(key, value, &self.engine.config.map), Ok(Some(place)) if is_ours(place)),
+        ) {
+            return Err(NotRestored::Damaged);
+        }
+        let sent_through = self.note_effects(transaction, rows, io)?;
+        // A chunk may come twice, and an effect is sent once.
+        let mut rows = rows
+            .iter()
+            .filter(|(key, _)| !is_effect(key) || *key > sent_through)
+            .collect();
+        self.services().restore(transaction, &mut rows, io)?;
+        let (mut seen, mut stored) = (HashSet::new(), BTreeMap::new());
+        for (key, value) in rows {
+            let restored = match phase {
                 Phase::Belongings if is_queued_for_component(key) => Some(()),
                 Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
                 Phase::Accounts => self.restore_account(transaction, key, value, io)?,
-                Phase::Effects if is_effect(key) && *key <= sent_through => Some(()),
                 Phase::Effects => self.restore_afterwards(transaction, key, value, io),
                 Phase::Done => None,
             };
-            if came.is_none() {
-                transaction.take_back(&self.restored_key());
-                return Ok(Administered::NotRows);
-            }
+            restored.ok_or(NotRestored::Damaged)?;
         }
-        nodes.keep(transaction);
         for (account, more) in stored {
             let key = stored_count_key(&account);
-            let row = self.overlay.over(io.rows).row(&key)?;
+            let row = self.engine.overlay.over(io.rows).row(&key)?;
             let row = row.and_then(|row| StoredCountRow::decode(row).ok()).unwrap_or_default();
             let (messages, bytes) = (
                 row.messages.saturating_add(more.messages),
@@ -345,7 +258,7 @@ impl Shard {
             );
             transaction.put(key, &StoredCountRow { messages, bytes });
         }
-        Ok(Administered::Restoring(phase))
+        Ok(())
     }
 
     /// Notes the effects among these rows as sent, so that a step that is repeated sends no message twice. Returns the
@@ -356,7 +269,7 @@ impl Shard {
         rows: &[(Key, Value)],
         io: &Io<'_>,
     ) -> Result<Key, RowsError> {
-        let row = self.overlay.over(io.rows).row(&self.restored_key())?;
+        let row = self.engine.overlay.over(io.rows).row(&self.restored_key())?;
         let mut row = row.and_then(|row| RestoredRow::decode(row).ok()).unwrap_or_default();
         let before = row.last_effect.clone();
         let effects = rows.iter().map(|(key, _)| key).filter(|key| is_effect(key));
@@ -377,13 +290,11 @@ impl Shard {
         value: &Value,
         io: &mut Io<'_>,
     ) -> Result<Option<()>, RowsError> {
-        let Some(account) = account_of(key) else {
+        let Some(account) = restored_account(key) else {
             return Ok(None);
         };
         let table = key.get(2).copied();
-        if table == Some(Table::Archive as u8) {
-            return Ok(self.restore_archive(transaction, &account, value, io));
-        }
+
         let message = if table == Some(Table::Queue as u8) {
             let Ok(row) = QueueRow::decode(value.clone()) else {
                 return Ok(None);
@@ -415,8 +326,8 @@ impl Shard {
             return Ok(Some(()));
         };
         // What comes later is stored behind it.
-        self.clock = self.clock.max(row.at);
-        if seen.insert(key.clone()) && self.overlay.over(io.rows).row(&key)?.is_none() {
+        self.engine.clock = self.engine.clock.max(row.at);
+        if seen.insert(key.clone()) && self.engine.overlay.over(io.rows).row(&key)?.is_none() {
             let count = stored.entry(account).or_default();
             count.messages += 1;
             count.bytes += row.size();
@@ -432,15 +343,15 @@ impl Shard {
         value: &Value,
         io: &Io<'_>,
     ) -> Result<Option<()>, RowsError> {
-        let Some(account) = account_of(key) else {
+        let Some(account) = restored_account(key) else {
             return Ok(None);
         };
         let Ok(row) = AccountRow::decode(value.clone()) else {
             return Ok(None);
         };
-        if self.account(&account, io)?.is_none() {
-            self.clock = self.clock.max(row.version);
-            self.pipeline.will_write(account.as_str());
+        if self.engine.account(&account, io)?.is_none() {
+            self.engine.clock = self.engine.clock.max(row.version);
+            self.engine.pipeline.will_write(account.as_str());
             transaction.put(key.clone(), &row);
         }
         Ok(Some(()))
@@ -456,32 +367,30 @@ impl Shard {
     ) -> Option<()> {
         match Table::of_key(key)? {
             Table::Outbox => match Durable::decode(value.clone())? {
-                Durable::Stanza(stanza) => self.durably(transaction, stanza, io),
-                Durable::RoomDispatch(_) | Durable::RoomInbound(_) => {}
-                Durable::Registration(_) | Durable::Mqtt(_) => return None,
-                Durable::Pubsub(effect) => self.restore_pubsub_effect(transaction, &effect, io),
-                Durable::Gone(account) => self.departs(transaction, account),
+                Durable::Stanza(stanza) => self.engine.durably(transaction, stanza, io),
+
+                Durable::Gone(account) => self.engine.departs(transaction, account),
+                _ => return None,
             },
-            Table::FederationQueue => self.durably(transaction, Arc::new(queued_stanza(value)?), io),
-            Table::MqttRetained => self.restore_retained(transaction, key, value)?,
-            Table::AccessList => self.restore_access_list(transaction, key, value)?,
-            Table::Notice => self.restore_notice(transaction, key, value)?,
-            Table::PubsubRooted => self.restore_rooted(transaction, key, value)?,
-            Table::PubsubDeparting => self.restore_departing(transaction, key)?,
-            Table::PubsubLeftover => self.restore_leftover(transaction, value, io),
-            Table::PubsubDigest => self.restore_digest(transaction, key, value),
+            Table::FederationQueue => self.engine.durably(transaction, Arc::new(queued_stanza(value)?), io),
+
+            Table::AccessList => self.engine.restore_access_list(transaction, key, value)?,
+            Table::Notice => self.administration().restore_notice(transaction, key, value)?,
+
+            Table::PubsubDeparting => self.engine.restore_departing(transaction, key)?,
+
             _ => return None,
         }
         Some(())
     }
 
     /// Whether nobody may log in, as the rows say.
-    pub(super) fn is_restoring(&self, io: &Io<'_>) -> Result<bool, RowsError> {
+    pub(super) fn read_restoring(&self, io: &Io<'_>) -> Result<bool, RowsError> {
         Ok(self.restored(io)?.is_some_and(|(_, phase)| phase != Phase::Done))
     }
 
     fn restored(&self, io: &Io<'_>) -> Result<Option<(u128, Phase)>, RowsError> {
-        let Some(row) = self.overlay.over(io.rows).row(&self.restored_key())? else {
+        let Some(row) = self.engine.overlay.over(io.rows).row(&self.restored_key())? else {
             return Ok(None);
         };
         let read = || {
@@ -496,13 +405,14 @@ impl Shard {
     }
 
     fn has_accounts(&self, io: &Io<'_>) -> Result<bool, RowsError> {
-        let view = self.overlay.over(io.rows);
-        for slot in self.config.map.slots_of(self.id) {
+        let view = self.engine.overlay.over(io.rows);
+        for slot in self.engine.config.map.slots_of(self.engine.id) {
             let mut prefix = slot.to_be_bytes().to_vec();
             prefix.push(Table::Account as u8);
             // Gateways create their account by themselves.
-            let is_gateway =
-                |key: &[u8]| account_of(key).is_some_and(|account| self.config.is_gateway(&account.into()));
+            let is_gateway = |key: &[u8]| {
+                restored_account(key).is_some_and(|account| self.engine.config.is_gateway(&account.into()))
+            };
             if view.scan(&prefix, &prefix, 2)?.iter().any(|(key, _)| !is_gateway(key)) {
                 return Ok(true);
             }
@@ -511,7 +421,7 @@ impl Shard {
     }
 
     fn restored_key(&self) -> Key {
-        shard_key(Table::Restored, self.id.0, &[])
+        shard_key(Table::Restored, self.engine.id.0, &[])
     }
 }
 
@@ -520,12 +430,8 @@ fn is_effect(key: &[u8]) -> bool {
     Table::of_key(key).is_some_and(|table| table.on_restore() == OnRestore::Afterwards(Afterwards::Effects))
 }
 
-fn queued_stanza(row: &Value) -> Option<Stanza> {
-    QueueRow::decode(row.clone()).ok()?.stanza()
-}
-
 /// Whose row it is.
-fn account_of(key: &[u8]) -> Option<BareJid> {
+pub(crate) fn restored_account(key: &[u8]) -> Option<BareJid> {
     row_owner(key).filter(|owner| owner.local().is_some())
 }
 
@@ -541,4 +447,19 @@ fn row_owner(key: &[u8]) -> Option<BareJid> {
     let account = BareJid::parse(std::str::from_utf8(rest.get(..end)?).ok()?).ok()?;
     let slot = key.first_chunk::<2>()?;
     (jid::slot(account.as_str()).to_be_bytes() == *slot).then_some(account)
+}
+
+/// Why rows of a backup were not restored.
+#[derive(Debug)]
+pub(crate) enum NotRestored {
+    /// A row is not what its table holds.
+    Damaged,
+    /// The store cannot be read.
+    Unreadable(RowsError),
+}
+
+impl From<RowsError> for NotRestored {
+    fn from(error: RowsError) -> Self {
+        Self::Unreadable(error)
+    }
 }

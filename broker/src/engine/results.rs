@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::{Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::account::stored::is_result;
+use super::{Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
+use crate::engine::account::stored::is_result;
 use crate::engine::session::Drain;
 use crate::link::Origin;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::mam;
 
-impl Shard {
+impl Engine {
     /// Gives a session the result messages that `replies` to its frame begin with, and returns the other replies. Results that would overflow the
     /// session's queue, and so end it, are not given: the answer becomes `resource-constraint`.
     pub(super) fn give_results(

@@ -3,8 +3,9 @@
 //!
 //! A feature that reads rows for such a message must make it fail a check here. A wrong "no" only costs a change of threads.
 
-use super::Shard;
-use crate::account::amp;
+use super::hooks::{Archives, ClientIndex};
+use super::{Engine, Hooks};
+use crate::engine::account::amp;
 use crate::engine::session::Session;
 use crate::link::{SessionId, ToPeer, ToShard};
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
@@ -26,19 +27,16 @@ impl ToShard {
     }
 }
 
-impl Shard {
-    /// Whether [`Self::from_edge`] would take this message now without reading a row.
-    pub fn is_routine_from_edge(&self, message: &ToShard) -> bool {
-        if self.flush_may_read() {
-            return false;
-        }
+impl Engine {
+    /// See [`Shard::is_routine_from_edge`](crate::shard::Shard::is_routine_from_edge).
+    pub(crate) fn is_routine_from_edge<H: Hooks>(&self, hooks: &H, message: &ToShard) -> bool {
         match message {
             ToShard::Submit {
                 session, frame, stanza, ..
-            } if message.may_be_routine() => self
-                .session_by_id(*session)
-                .is_some_and(|sender| !sender.inbound.is_repeat(*frame) && self.is_routine_to_send(sender, stanza)),
-            ToShard::Mqtt { request, .. } => self.is_routine_mqtt_request(request),
+            } if message.may_be_routine() => self.session_by_id(*session).is_some_and(|sender| {
+                !sender.inbound.is_repeat(*frame) && self.is_routine_to_send(hooks, sender, stanza)
+            }),
+
             ToShard::Progress { session, .. } => self
                 .session_by_id(*session)
                 .is_some_and(|session| session.drain.is_none() && !session.uses.push && !session.outbound.has_rows()),
@@ -46,64 +44,61 @@ impl Shard {
         }
     }
 
-    /// Whether [`Self::from_peer`] would take this message now without reading a row.
-    pub fn is_routine_from_peer(&self, message: &ToPeer) -> bool {
-        if self.flush_may_read() {
-            return false;
-        }
+    /// See [`Shard::is_routine_from_peer`](crate::shard::Shard::is_routine_from_peer).
+    pub(crate) fn is_routine_from_peer<H: Hooks>(&self, hooks: &H, message: &ToPeer) -> bool {
         match message {
-            ToPeer::Forward(forward) => !forward.repeat && self.is_routine_to_receive(&forward.stanza),
-            ToPeer::Mqtt(message) => self.is_routine_mqtt_message(message),
+            ToPeer::Forward(forward) => !forward.repeat && self.is_routine_to_receive(hooks, &forward.stanza),
+
             ToPeer::Answer { session, replies, .. } => replies.is_empty() && self.sessions.find(*session).is_some(),
             _ => false,
         }
     }
 
-    /// Whether the next [`Self::flush`] may send durable effects from their rows. Until then nothing is routine.
-    pub fn flush_may_read(&self) -> bool {
+    /// See [`Shard::flush_may_read`](crate::shard::Shard::flush_may_read).
+    pub(crate) fn flush_may_read(&self) -> bool {
         self.peers.unsaid.contains_key(&self.id)
     }
 
-    fn is_routine_to_send(&self, sender: &Session, stanza: &Stanza) -> bool {
+    fn is_routine_to_send<H: Hooks>(&self, hooks: &H, sender: &Session, stanza: &Stanza) -> bool {
         let Some(to) = &stanza.to else { return false };
         self.config.serves(to.domain())
             && self
                 .sessions_of_account(sender.full.bare_str())
-                .all(|session| self.is_plain(session, stanza))
-            && (self.config.shard_of(to.bare_str()) != self.id || self.is_routine_to_receive(stanza))
+                .all(|session| self.is_plain::<H::Archives>(session, stanza))
+            && (self.config.shard_of(to.bare_str()) != self.id || self.is_routine_to_receive(hooks, stanza))
     }
 
     /// Whether a stanza goes straight to an online device of this shard, and is accepted without a commit (docs/design.md §4.2).
-    pub(super) fn is_routine_to_receive(&self, stanza: &Stanza) -> bool {
+    pub(super) fn is_routine_to_receive<H: Hooks>(&self, hooks: &H, stanza: &Stanza) -> bool {
         let Some(to) = stanza.to.as_ref().filter(|_| is_one_to_one(stanza)) else {
             return false;
         };
         let mut is_taken = false;
         for session in self.sessions_of_account(to.bare_str()) {
             let needs_commit = !self.alone && session.edge.node == self.config.node;
-            if needs_commit || session.has_inbox() || !self.is_plain(session, stanza) {
+            if needs_commit || session.has_inbox() || !self.is_plain::<H::Archives>(session, stanza) {
                 return false;
             }
             is_taken |= match to.resource() {
                 Some(resource) => session.full.resource() == resource,
-                None => session.takes_bare() && !self.is_for_nodes(stanza),
+                None => session.takes_bare() && !self.is_for_nodes::<H>(stanza),
             };
         }
-        is_taken && !amp::may_have_rules(stanza) && !self.has_mqtt_sessions(to.bare_str())
+        is_taken && !amp::may_have_rules(stanza) && !hooks.client_index().may_take_messages(to.bare_str())
     }
 
     /// Whether a session's device keeps up, and its account has no block list, push registration or archive.
-    fn is_plain(&self, session: &Session, stanza: &Stanza) -> bool {
+    fn is_plain<A: Archives>(&self, session: &Session, stanza: &Stanza) -> bool {
         session.drain.is_none()
             && session.has_credit(&self.config.limits)
             && !session.is_domain()
             && !session.blocks
             && !session.uses.push
-            && !self.archives(session.full.domain(), session.uses, stanza)
+            && !A::archives(self, session.full.domain(), session.uses, stanza)
     }
 
     /// Each of them may get a carbon copy.
-    fn sessions_of_account(&self, bare: &str) -> impl Iterator<Item = &Session> {
+    pub(crate) fn sessions_of_account(&self, bare: &str) -> impl Iterator<Item = &Session> {
         self.sessions
             .of_account(bare)
             .iter()

@@ -4,15 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{Effect, Io, Output, RefusalReason, Shard, Transaction};
-use crate::account::management::AccountListing;
-use crate::account::roster::long::RosterListing;
-use crate::account::roster::reading::RosterReading;
+use super::{Effect, Engine, Io, Output, RefusalReason, Transaction};
 use crate::engine::session::Receipt;
 use crate::link::Forward;
-use crate::muc::directory;
-use crate::pubsub::order_by::OrderReading;
-use crate::pubsub::{Listing, NodeAddress};
 use heronry_rows::Rows;
 use heronry_xmpp::stanza::StanzaError;
 
@@ -22,28 +16,9 @@ const WAITING_MAX: usize = 4096;
 /// What a request looks for in many rows of a shard, and how far it is.
 #[derive(Debug)]
 pub struct Scan {
-    subject: Subject,
+    subject: Box<dyn Subject>,
     /// It is over, or rows cannot be read.
     ended: Option<Result<(), StanzaError>>,
-}
-
-/// What is looked for.
-#[derive(Debug)]
-pub(crate) enum Subject {
-    /// Pubsub nodes.
-    Nodes(Box<Listing>),
-    /// Accounts, for an administrator.
-    Accounts(AccountListing),
-    /// Public rooms.
-    Rooms(Box<directory::Listing>),
-    /// Rosters, for an administrator.
-    Rosters(RosterListing),
-    /// Things, questions of owners, or positions.
-    Things(Box<crate::things::Listing>),
-    /// The roster of who asks.
-    Roster(RosterReading),
-    /// The items of a node, which evaluates the request when their order is known.
-    Order(NodeAddress, OrderReading),
 }
 
 /// A scan with the request that waits for it.
@@ -62,19 +37,22 @@ pub(super) struct Scans {
     reading: Option<(Receipt, Forward)>,
 }
 
+/// What a scan reads, and what comes of it.
+pub(crate) trait Subject: std::fmt::Debug + Send + Sync {
+    /// Reads the next slice of committed rows, beside the shard's thread. Returns whether it was the last.
+    ///
+    /// # Errors
+    /// What the request is answered with.
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError>;
+
+    /// Answers the request, in the shard.
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>);
+}
+
 impl Scan {
     /// Reads the next slice of the rows, as they are applied now. It may have to wait for the disk.
     pub fn read(&mut self, rows: &dyn Rows) {
-        let read = match &mut self.subject {
-            Subject::Nodes(listing) => listing.read(rows),
-            Subject::Accounts(listing) => listing.read(rows),
-            Subject::Rooms(listing) => listing.read(rows),
-            Subject::Rosters(listing) => Ok(listing.read(rows)),
-            Subject::Things(listing) => listing.read(rows),
-            Subject::Roster(reading) => reading.read(rows),
-            Subject::Order(_, order) => order.read(rows),
-        };
-        self.ended = match read {
+        self.ended = match self.subject.read_slice(rows) {
             Ok(false) => None,
             Ok(true) => Some(Ok(())),
             Err(error) => Some(Err(error)),
@@ -82,9 +60,9 @@ impl Scan {
     }
 }
 
-impl Shard {
+impl Engine {
     /// Has a request look at rows, once everything that was evaluated before is among them.
-    pub(crate) fn scan(&mut self, receipt: Receipt, request: Forward, subject: Subject, io: &mut Io<'_>) {
+    pub(crate) fn scan(&mut self, receipt: Receipt, request: Forward, subject: Box<dyn Subject>, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         if self.scans.waiting.len() >= WAITING_MAX {
             io.count_refusal(RefusalReason::ScansFull);
@@ -104,8 +82,8 @@ impl Shard {
         self.next_scan(io);
     }
 
-    /// Answers [`Output::Scan`]; `None`: it has broken off.
-    pub fn scanned(&mut self, scan: Option<Box<Scan>>, io: &mut Io<'_>) {
+    /// See [`Shard::scanned`](crate::shard::Shard::scanned).
+    pub(crate) fn scanned(&mut self, scan: Option<Box<Scan>>, io: &mut Io<'_>) {
         let Some((receipt, request)) = self.scans.reading.take() else {
             return;
         };
@@ -119,26 +97,10 @@ impl Shard {
                 Some(ended) => ended.map(|()| scan.subject),
             },
         };
-        let stanza = &request.stanza;
-        let reply = match ended {
-            Err(error) => self.refused(stanza, &error, io),
-            Ok(Subject::Nodes(listing)) => self.nodes_listed(*listing, stanza, io),
-            Ok(Subject::Accounts(listing)) => Some(stanza.result(Some(&listing.outcome().to_element()))),
-            Ok(Subject::Rooms(listing)) => Some(stanza.result(Some(&listing.part()))),
-            Ok(Subject::Rosters(listing)) => Some(stanza.result(Some(&listing.outcome().to_element()))),
-            Ok(Subject::Things(listing)) => Some(Self::things_listed(*listing, stanza, io)),
-            Ok(Subject::Roster(reading)) => {
-                self.roster_read(receipt, request, reading, io);
-                return self.next_scan(io);
-            }
-            Ok(Subject::Order(address, order)) => {
-                self.order_read(receipt, request, address, order.order(), io);
-                return self.next_scan(io);
-            }
-        };
-        let mut transaction = Transaction::of_shard();
-        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
-        self.finish(transaction, io);
+        match ended {
+            Ok(subject) => subject.end(self, receipt, request, io),
+            Err(error) => self.reply(receipt, self.refused(&request.stanza, &error, io), io),
+        }
         self.next_scan(io);
     }
 

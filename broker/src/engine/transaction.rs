@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use super::Departure;
 use crate::engine::foreign::Outgoing;
 use crate::engine::session::{Queued, Receipt};
+use crate::extensions::ServiceTask;
 use crate::federation::Pair;
+use crate::link::address::NodeAddress;
 use crate::link::{
     Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, ToEdge, ToPeer,
 };
-use crate::muc::shard::RoomTask;
-use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::shard::Evicting;
-use crate::pubsub::{NodeAddress, RosterRelation};
 use heronry_rows::{Key, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
@@ -45,6 +44,8 @@ pub(crate) struct Transaction {
     /// `index` knows places in it: it grows, or [`Transaction::take_back`] takes from it.
     pub(crate) writes: Vec<Write>,
     pub(crate) effects: Vec<Effect>,
+    /// The sessions that it ends, of which services have not been told.
+    pub(super) departures: Vec<Departure>,
     /// Where the last write of each key is, of the first `indexed` ones.
     index: HashMap<Key, usize>,
     indexed: usize,
@@ -64,7 +65,7 @@ pub(crate) enum PendingBroadcast {
 pub(crate) enum Effect {
     /// To an edge.
     Edge(EdgeId, ToEdge),
-    /// To another shard.
+    /// To a shard, which may be this one.
     Peer(ShardId, ToPeer),
     /// To an account: of this shard or another.
     Forward(ShardId, Forward),
@@ -76,8 +77,6 @@ pub(crate) enum Effect {
     PresenceBroadcast(ShardId, PresenceBroadcast, Option<PendingBroadcast>),
     /// Last items for a resource: of accounts of this shard or another.
     LastItemsRequest(ShardId, LastItemsRequest),
-    /// A last item that a shard wants.
-    LastItem(ShardId, Arc<Stanza>),
     /// A stanza has been taken responsibility for; `replies` are for its sender.
     Answer(Receipt, Vec<Arc<Stanza>>),
     /// A frame of a session of this shard is done.
@@ -86,26 +85,18 @@ pub(crate) enum Effect {
     Durable { to: ShardId, number: u64, effect: Durable },
     /// What another shard, or this one, has had done up to this number is committed.
     SayDone(ShardId, u64),
-    /// A pubsub node removes the next items that it has no room for.
-    Evict(Box<Evicting>),
     /// A request looks at many rows.
     Scan(Box<super::scans::Asked>),
-    /// Subscribers of a pubsub node are notified: the row of this stamp is committed.
-    Notify(u64, Arc<PubsubEffect>),
-    /// MQTT continues.
-    Mqtt(crate::mqtt::Task),
-    /// Rooms continue.
-    Room(RoomTask),
-    /// A node is closed on: its last slice is committed.
-    GoOnClosing(NodeAddress),
-    /// Pubsub nodes forget accounts that are gone: that they are to is committed.
+    /// A service continues.
+    Service(ServiceTask),
+    /// Services forget removed accounts: the note of the removal is committed.
     Forget,
+    /// Sessions were ended in a transaction of a service: all services are told.
+    Departed(Vec<Departure>),
     /// Replayed notifications are committed.
     ResumeQueues,
     /// An account is asked what it thinks of who asks a pubsub node.
     RelationQuery(ShardId, RelationQuery),
-    /// A shard answers such a question.
-    RelationReply(ShardId, u64, RosterRelation, Value),
     /// The first of these, once each shard has done what it is owed up to that number; the other when that takes too long.
     WhenHeard(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
     /// What the account had stored is committed, and shall be brought to this session.
@@ -144,6 +135,7 @@ impl Transaction {
             entity: None,
             writes: Vec::new(),
             effects: Vec::new(),
+            departures: Vec::new(),
             index: HashMap::new(),
             indexed: 0,
         }
@@ -215,7 +207,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::account::stored::StoredCountRow;
+    use crate::engine::account::stored::StoredCountRow;
 
     /// However many writes there are.
     #[test]

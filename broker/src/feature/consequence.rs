@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::account::avatars::Image;
-use crate::account::commands::Gather;
-use crate::account::registration::keys::RegistrationEffect;
-use crate::account::roster::reading::RosterReading;
+use crate::engine::account::avatar::Image;
+use crate::engine::account::commands::Gather;
+use crate::engine::account::registration::keys::RegistrationEffect;
+use crate::engine::account::roster::reading::RosterReading;
+use crate::engine::account::roster::relation::RosterRelation;
 use crate::engine::{Audit, Loss};
-use crate::pubsub::RosterRelation;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xml::Element;

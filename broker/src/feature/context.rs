@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::{Audience, Consequence, Said};
-use crate::account::commands::Gather;
-use crate::account::roster::reading::RosterReading;
-use crate::account::roster::row::state_of;
+use crate::engine::account::commands::Gather;
+use crate::engine::account::roster::reading::RosterReading;
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::account::roster::row::state_of;
 use crate::engine::{Act, Audit, Config};
-use crate::pubsub::RosterRelation;
 use crate::rows::EvaluationRows;
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::account::registration::keys::RegistrationEffect;
-use crate::mqtt;
-use crate::muc::dispatch::{Dispatch, Inbound};
+use crate::engine::account::registration::keys::RegistrationEffect;
+use crate::link::rooms::{Dispatch, Inbound};
 use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::topic::peer::MqttEffect;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -26,7 +26,7 @@ pub enum Durable {
     /// A stanza for a room. Not below feature level 8.
     RoomInbound(Arc<Inbound>),
     /// Routes and messages of MQTT. Not below feature level 8.
-    Mqtt(Box<mqtt::peer::MqttEffect>),
+    Mqtt(Box<MqttEffect>),
     /// An account is gone: whoever gets its address next is nothing to anybody. Not below feature level 3.
     Gone(BareJid),
 }
@@ -68,7 +68,7 @@ impl Durable {
     }
 
     /// The effect of MQTT in these bytes, if it is one.
-    pub(crate) fn mqtt_in(bytes: &Bytes) -> Option<mqtt::peer::MqttEffect> {
+    pub(crate) fn mqtt_in(bytes: &Bytes) -> Option<MqttEffect> {
         bytes.first().filter(|kind| **kind == MQTT)?;
         Message::decode(bytes.slice(1..)).ok()
     }
@@ -96,5 +96,17 @@ impl Durable {
             Some(effect) => PubsubEffect::decode(effect).map(Arc::new).map(Self::Pubsub),
             None => Stanza::decode(bytes).ok().map(Arc::new).map(Self::Stanza),
         }
+    }
+}
+
+/// Whether a row of an outbox is from or for a room. Such rows are about sessions, so a restore leaves them out.
+pub(crate) fn is_room_effect(row: &[u8]) -> bool {
+    matches!(row.first(), Some(&(ROOM_DISPATCH_ROW | ROOM_INBOUND)))
+}
+
+impl Durable {
+    /// Whether it tells a pubsub node what a roster says.
+    pub(crate) fn is_about_roster(&self) -> bool {
+        matches!(self, Self::Pubsub(effect) if matches!(**effect, PubsubEffect::RelationChanged { .. }))
     }
 }

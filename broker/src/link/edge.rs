@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use super::mqtt;
 use super::{Conn, Delivery, Fanout, Origin, SessionId};
-use crate::account::registration::keys::KeyRequest;
+use crate::engine::account::registration::keys::KeyRequest;
 use crate::federation::{Pair, Report};
-use crate::mqtt;
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::sasl::{self, Credentials, ScramHash, ScramKeys};
@@ -160,7 +160,7 @@ pub enum ToShard {
         /// Its connection.
         conn: Conn,
         /// The request.
-        request: Box<mqtt::link::Request>,
+        request: Box<mqtt::Request>,
     },
     /// The answer to [`ToEdge::Lead`]: everything this edge holds of the shard.
     Attach {
@@ -369,10 +369,10 @@ pub enum ToEdge {
         /// Its connection.
         conn: Conn,
         /// An answer or a delivery.
-        notice: Box<mqtt::link::Notice>,
+        notice: Box<mqtt::Notice>,
     },
     /// For many MQTT clients. Not below feature level 8.
-    MqttFanout(Box<mqtt::link::Fanout>),
+    MqttFanout(Box<mqtt::Fanout>),
     /// Answers [`ToShard::Detach`]: the edge may forget the session.
     Detached {
         /// The connection that was.

@@ -11,17 +11,20 @@
 //! shards, that it leads). Until then an edge keeps what it read and a shard keeps what it wants to forward; both then send
 //! all that is unanswered again, in order, marked as a repeat.
 
+pub mod address;
 mod delivery;
 mod durable;
 mod edge;
+pub mod mqtt;
 mod peer;
+pub mod rooms;
 
 use std::fmt;
 
 pub(crate) use delivery::shared;
 pub use delivery::{Addressee, Delivery, Fanout, Recipient, Serial};
 pub use durable::Durable;
-pub(crate) use durable::{ROOM_DISPATCH_ROW, ROOM_INBOUND};
+pub(crate) use durable::{ROOM_DISPATCH_ROW, is_room_effect};
 pub use edge::{Attachment, Binding, Finding, Interests, Managed, ResumeRefused, SessionFlags, ToEdge, ToShard};
 pub use peer::{Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, ToPeer, ToReplica, UnderWay};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Attachment, Delivery, Durable, EdgeId, SessionId};
-use crate::mqtt;
-use crate::pubsub::RosterRelation;
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::pubsub::topic::peer::PeerMessage;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xml::Element;
@@ -96,7 +96,7 @@ pub enum ToPeer {
         behind: Duration,
     },
     /// Between sessions and topics of MQTT. Not below feature level 8.
-    Mqtt(Box<mqtt::peer::PeerMessage>),
+    Mqtt(Box<PeerMessage>),
     /// Asks what an account of the receiver thinks of somebody. Ephemeral: kept by the sender until answered.
     RelationQuery(Box<RelationQuery>),
     /// Answers a [`Self::RelationQuery`].

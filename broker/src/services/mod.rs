@@ -1,8 +1,9 @@
-//! Services: which kind of entity answers for which address. A new kind of entity is a folder of its own, a line in [`SERVICES`], and its tables in
-//! [`tables`](crate::tables).
+//! The services of a shard: the kinds of entities beside accounts.
 //!
-//! The domains themselves and their accounts are no services: RFC 6120 §10 and RFC 6121 §8 say what becomes of stanzas for them
-//! ([`shard`](crate::engine)).
+//! A service is a folder here that implements [`Service`], a `mod` line and a line in the list below. It may use the
+//! services that it names in that list; `broker/tests/walls.rs` refuses a cycle.
+
+mod dispatch;
 
 pub mod archive;
 pub mod mqtt;
@@ -11,60 +12,80 @@ pub mod pubsub;
 pub mod things;
 pub mod upload;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::engine::hooks::{ClientIndex, Clients, Nodes};
 use crate::engine::session::Receipt;
-use crate::engine::{Config, Io, SessionIndex, Shard};
-use crate::link::Forward;
-use heronry_xmpp::jid::Jid;
-use heronry_xmpp::stanza::Stanza;
+use crate::engine::{
+    Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Reader, Service, SessionIndex, Transaction,
+};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_rows::{Key, Value};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-/// Every kind of entity that has addresses beside those of accounts, in the order in which they are asked.
-static SERVICES: &[&dyn Service] = &[
-    &pubsub::PubsubService,
-    &muc::shard::RoomService,
-    &things::ThingsService,
-    &upload::UploadService,
-];
+// Services are called in this order. MQTT is first, because its restore commits batches of its own, which must not
+// overtake durable effects of the common one.
+dispatch::services! {
+    Mqtt: mqtt::MqttService(mqtt::Mqtt, pubsub),
+    Pubsub: pubsub::PubsubService(pubsub::Pubsub),
+    Rooms: muc::RoomService(muc::Rooms),
+    Things: things::ThingsService(things::Things),
+    Upload: upload::UploadService(()),
+    Archive: archive::ArchiveService(archive::Expiry),
+}
 
-/// Entities of one kind, at addresses of their own such as `pubsub.example.org`. Each is in the shard of its address and is evaluated there.
-pub(crate) trait Service: Sync {
-    /// The domains at which they are, as this configuration has them: what disco#items lists.
-    fn domains(&self, config: &Config) -> Vec<Box<str>>;
+impl Hooks for Services {
+    type Archives = archive::AccountArchives;
 
-    /// Whether one of them may be at this address.
-    fn has(&self, config: &Config, to: &Jid) -> bool;
-
-    /// A device of this shard has sent one of them the stanza in its frame `frame`; `repeat`: perhaps not for the first time. Every frame is settled or
-    /// forwarded: to the shard of its address, unless a kind of entity does something else.
-    fn sent(
-        &self,
-        shard: &mut Shard,
-        sender: SessionIndex,
-        frame: u64,
-        repeat: bool,
-        stanza: Arc<Stanza>,
-        io: &mut Io<'_>,
-    ) {
-        shard.forward_to_address(sender, frame, repeat, stanza, io);
+    fn is_for_nodes(stanza: &Stanza) -> bool {
+        pubsub::pep::is_for_nodes(stanza)
     }
 
-    /// A stanza has come for one of them that is in this shard. Whoever holds the receipt is answered once, after a failover again.
-    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>);
+    fn all<'a>(&'a mut self, engine: &'a mut Engine) -> impl Service<Task = ServiceTask, Collector = ServiceCollector> {
+        All { engine, services: self }
+    }
+
+    fn logs(&mut self, engine: &mut Engine) -> impl Iterator<Item = Log> + use<> {
+        self.each_log(engine)
+    }
+
+    fn nodes<'a>(&'a mut self, engine: &'a mut Engine) -> impl Nodes {
+        self.pubsub(engine)
+    }
+
+    fn clients<'a>(&'a mut self, engine: &'a mut Engine) -> impl Clients {
+        self.mqtt(engine)
+    }
+
+    fn client_index(&self) -> &impl ClientIndex {
+        &self.mqtt.sessions
+    }
+}
+
+/// The documents that services follow.
+pub(crate) fn specs() -> impl Iterator<Item = &'static Spec> {
+    All::specs()
+}
+
+/// See [`Service::route_durable`].
+pub(crate) fn route_durable(config: &Config, feature_level: u32, stanza: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
+    All::route_durable(config, feature_level, stanza)
 }
 
 /// The domains of all services.
-pub(crate) fn domains(config: &Config) -> impl Iterator<Item = Box<str>> {
-    SERVICES.iter().flat_map(|service| service.domains(config))
+pub(crate) fn service_domains(config: &Config) -> impl Iterator<Item = Box<str>> {
+    All::domains(config).into_iter()
 }
 
-/// The service that has an address.
-pub(crate) fn at(config: &Config, to: &Jid) -> Option<&'static dyn Service> {
-    SERVICES.iter().copied().find(|service| service.has(config, to))
+/// The domains of the services that belong to `domain` (XEP-0030 §4): `pubsub.example.org` to `example.org`.
+pub(crate) fn services_of(config: &Config, domain: &str) -> impl Iterator<Item = Box<str>> {
+    service_domains(config).filter(move |service| service.split_once('.').is_some_and(|(_, of)| of == domain))
 }
 
-/// The domains of services that belong to `domain` (XEP-0030 §4): `pubsub.example.org` to `example.org`.
-pub(crate) fn of_domain(config: &Config, domain: &str) -> impl Iterator<Item = Box<str>> {
-    let all = SERVICES.iter().flat_map(|service| service.domains(config));
-    all.filter(move |service| service.split_once('.').is_some_and(|(_, of)| of == domain))
+/// Whether an address is a service's.
+pub(crate) fn is_service(config: &Config, to: &Jid) -> bool {
+    All::has(config, to)
 }

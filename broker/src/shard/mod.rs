@@ -3,10 +3,250 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::{Engine, Router};
+use crate::link::{EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard};
+use crate::mqtt;
+use crate::services::Services;
+use heronry_rows::{Key, RowsError, Timestamp, Value};
+
 pub use crate::engine::{
     AccessLists, Account, Act, Administer, Administered, Audit, BatchNo, Config, Conflict, Event, Existing,
     FEATURE_LEVEL, Findings, HOPS_MAX, HeldToken, INSPECTION_LEVEL, Imported, Inspect, Inspection, Io, IqFromStrangers,
     Lane, Limits, Listed, Loss, OPERATOR_RESOURCE, Output, Phase, Read, Reader, RefusalReason, Relief, Restore,
-    RestorePlace, SUCCESSION_LEVEL, Scan, SessionInfo, Shard, ShardMap, SlowSubscriber, Stats, Stop, SubscribersOf,
-    Subscription, TraceStep, UnknownRow, Will, accounts_beginning, accounts_of, place_of,
+    SUCCESSION_LEVEL, Scan, SessionInfo, ShardMap, Stats, Stop, SubscribersOf, Subscription, TraceStep, Will,
+    accounts_beginning, accounts_of,
 };
+pub use crate::pubsub::shard::SlowSubscriber;
+pub use crate::tables::place::{RestorePlace, UnknownRow, place_of};
+
+/// A shard. See the module's description.
+#[derive(Debug)]
+pub struct Shard {
+    pub(crate) engine: Engine,
+    services: Services,
+}
+
+impl Shard {
+    /// A shard that does nothing until it is told to [`Self::lead`].
+    pub fn new(id: ShardId, config: Arc<Config>) -> Self {
+        Self {
+            engine: Engine::new(id, config),
+            services: Services::default(),
+        }
+    }
+
+    /// Which shard this is.
+    pub fn id(&self) -> ShardId {
+        self.engine.id()
+    }
+
+    /// The term it is or was in.
+    pub fn term(&self) -> Term {
+        self.engine.term()
+    }
+
+    /// Whether it evaluates: it leads, and all its edges have attached.
+    pub fn is_leading(&self) -> bool {
+        self.engine.is_leading()
+    }
+
+    /// Whether another leads, or nobody.
+    pub fn is_following(&self) -> bool {
+        self.engine.is_following()
+    }
+
+    /// There are other cluster nodes from now on, or there are none ([`Config::alone`]).
+    pub fn set_alone(&mut self, alone: bool) {
+        self.engine.set_alone(alone);
+    }
+
+    /// The cluster's feature level, which only grows.
+    pub fn set_feature_level(&mut self, level: u32) {
+        self.engine.set_feature_level(level);
+    }
+
+    /// What is going on.
+    pub fn stats(&self) -> Stats {
+        let (stats, pubsub) = (self.engine.stats(), &self.services.pubsub);
+        let (connected, disconnected) = self.services.mqtt.sessions.counts();
+        Stats {
+            attached: stats.attached + connected,
+            detached: stats.detached + disconnected,
+            notifications: pubsub.notifications(),
+            behind: pubsub.behind,
+            ..stats
+        }
+    }
+
+    /// The devices that were slow to take notifications lately, the slowest first.
+    pub fn slow_subscribers(&self) -> Vec<SlowSubscriber> {
+        self.services.pubsub.slow_subscribers()
+    }
+
+    /// Begins a term, or another round of the one it was in before it followed: forgets what is not durable and asks all edges to
+    /// attach. The rows must hold everything that was committed in earlier terms and rounds.
+    ///
+    /// # Errors
+    /// When the rows cannot be read; the shard then follows.
+    pub fn lead(&mut self, term: u64, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.step(io, |router, io| router.lead(term, io))
+    }
+
+    /// A batch could not be committed, so everything evaluated since is void; or a link has broken and what went over it may be
+    /// lost. Begins another round of the same term.
+    ///
+    /// # Errors
+    /// When the rows cannot be read; the shard then follows.
+    pub fn failed(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.step(io, |router, io| router.failed(io))
+    }
+
+    /// Another leads: forgets everything but what was under way, which that one is told when it has said so. Nothing it held back ever
+    /// leaves.
+    pub fn follow(&mut self, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.follow(io));
+    }
+
+    /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
+    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, when other
+    /// shards wait no longer either. To be called before each [`tick`](Self::tick).
+    pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
+        self.engine.await_living_edges(lives, elapsed);
+    }
+
+    /// An edge says something, in the term it knows.
+    pub fn from_edge(&mut self, edge: EdgeId, term: Term, message: ToShard, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.from_edge(edge, term, message, io));
+    }
+
+    /// Another shard says that it leads `term` from now on.
+    pub fn peer_leads(&mut self, peer: ShardId, term: Term, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.peer_leads(peer, term, io));
+    }
+
+    /// Another shard, in its `term`, says something to this one, which it knows in the term `known`. What it had for another term it says
+    /// again, from the beginning, when it has heard of this one.
+    pub fn from_peer(&mut self, peer: ShardId, term: Term, known: Term, message: ToPeer, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.from_peer(peer, term, known, message, io));
+    }
+
+    /// Another replica of this shard says something, about that term.
+    pub fn from_replica(&mut self, replica: EdgeId, term: Term, message: ToReplica, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.from_replica(replica, term, message, io));
+    }
+
+    /// Carries out an operator's request; [`Output::Administered`] says what came of it, once it is committed.
+    pub fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.administer(ticket, request, io));
+    }
+
+    /// All batches up to `no` are durable and applied.
+    pub fn committed(&mut self, no: BatchNo, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.committed(no, io));
+    }
+
+    /// Answers [`Output::Read`].
+    pub fn page(&mut self, reader: Reader, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.page(reader, ticket, rows, io));
+    }
+
+    /// Answers [`Output::Scan`]; `None`: it has broken off.
+    pub fn scanned(&mut self, scan: Option<Box<Scan>>, io: &mut Io<'_>) {
+        self.engine.scanned(scan, io);
+        self.step(io, |_, _| ());
+    }
+
+    /// An edge is gone, with all its sockets.
+    pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.edge_died(edge, io));
+    }
+
+    /// Time has passed. To be called some times a second.
+    pub fn tick(&mut self, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.tick(io));
+    }
+
+    /// To be called when a run of messages has been taken: tells other shards what was done for them, and edges what was accepted.
+    pub fn flush(&mut self, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.flush(io));
+    }
+
+    /// The newest batch that is to be proposed without delay. Later ones are logouts that no device waits for: they may wait a moment
+    /// to share the commit of another batch.
+    pub fn urgent_batch(&self) -> BatchNo {
+        self.engine.urgent_batch()
+    }
+
+    /// Whether [`Self::from_edge`] would take this message now without reading a row.
+    pub fn is_routine_from_edge(&self, message: &ToShard) -> bool {
+        let Self { engine, services } = self;
+        !engine.flush_may_read()
+            && match message {
+                ToShard::Mqtt { request, .. } => {
+                    mqtt::is_routine_request(engine, &services.mqtt, &services.pubsub, request)
+                }
+                _ => engine.is_routine_from_edge(services, message),
+            }
+    }
+
+    /// Whether [`Self::from_peer`] would take this message now without reading a row.
+    pub fn is_routine_from_peer(&self, message: &ToPeer) -> bool {
+        let Self { engine, services } = self;
+        !engine.flush_may_read()
+            && match message {
+                ToPeer::Mqtt(message) => mqtt::is_routine_message(engine, &services.mqtt, &services.pubsub, message),
+                _ => engine.is_routine_from_peer(services, message),
+            }
+    }
+
+    /// Whether the next [`Self::flush`] may send durable effects from their rows. Until then nothing is routine.
+    pub fn flush_may_read(&self) -> bool {
+        self.engine.flush_may_read()
+    }
+
+    /// Whether it has been offered batches while it shed load, and has not [consulted](Self::consult) since.
+    pub fn has_shed(&self) -> bool {
+        self.engine.has_shed()
+    }
+
+    /// Reports how much it has refused, and stops refusing if the overload of its node seems to be over.
+    pub fn consult(&mut self, relief: &mut Relief, elapsed: Duration) {
+        self.engine.consult(relief, elapsed);
+    }
+
+    /// Whether the other `trace_…` functions have anything to do.
+    pub fn is_traced(&self) -> bool {
+        self.engine.is_traced()
+    }
+
+    /// To be called before [`Self::from_edge`].
+    pub fn trace_from_edge(&mut self, edge: EdgeId, message: &ToShard, now: Timestamp) {
+        self.engine.trace_from_edge(edge, message, now);
+    }
+
+    /// To be called before [`Self::from_peer`].
+    pub fn trace_from_peer(&mut self, from: ShardId, message: &ToPeer, now: Timestamp) {
+        self.engine.trace_from_peer(from, message, now);
+    }
+
+    /// To be called before [`Self::committed`].
+    pub fn trace_committed(&mut self, no: BatchNo, now: Timestamp) {
+        self.engine.trace_committed(no, now);
+    }
+
+    /// To be called after every step of the shard, with what it has put out.
+    pub fn trace_outputs(&mut self, outputs: &[Output], now: Timestamp, elapsed: Duration) {
+        self.engine.trace_outputs(outputs, now, elapsed);
+    }
+
+    /// Takes one step, and performs the effects that may leave after it.
+    fn step<T>(&mut self, io: &mut Io<'_>, step: impl FnOnce(&mut Router<'_, Services>, &mut Io<'_>) -> T) -> T {
+        let mut router = Router::new(&mut self.engine, &mut self.services);
+        let result = step(&mut router, io);
+        router.perform_ready(io);
+        result
+    }
+}

@@ -1,6 +1,7 @@
 //! Tables: every kind of row there is, how their keys begin, and what becomes of them on restore and removal.
 
 mod lifecycle;
+pub(crate) mod place;
 
 pub use lifecycle::{Afterwards, LeftOut, OnRemoval, OnRestore, not_restored};
 

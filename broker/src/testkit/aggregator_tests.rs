@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::conversation::{self, Conversation, Stage};
 use super::{Fault, Seed, Topology, World};
-use crate::pubsub::NodeAddress;
+use crate::link::address::NodeAddress;
 use crate::pubsub::of_node;
 use crate::tables::Table;
 use heronry_rows::Rows;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::disk::Disk;
 use super::repeat_tests::command;
 use super::{Seed, device, step};
+use crate::link::mqtt::{Action, Connect, Disconnect, Filter, Filters, Message, Notice, Request};
 use crate::link::{Conn, EdgeId, NodeId, SessionId, ShardId, ToEdge, ToShard};
-use crate::mqtt::link::{Action, Connect, Disconnect, Filter, Filters, Message, Notice, Request};
 use crate::shard::{Account, Administer, Administered, Config, Io, Output, Shard};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Batch, Rows, Timestamp, Write};
@@ -143,7 +143,7 @@ impl Crowd {
     fn account(&mut self, name: &str) -> u64 {
         let (keys, mut version) = (vec![device::keys().server_side()], 0);
         self.administer(Administer::Add(Account { jid: jid(name), keys }));
-        self.step(|shard, io| version = shard.account(&jid(name), io).unwrap().unwrap().version);
+        self.step(|shard, io| version = shard.engine.account(&jid(name), io).unwrap().unwrap().version);
         version
     }
 
@@ -295,7 +295,7 @@ fn a_device_of_a_dead_edge_that_returns_before_its_turn_keeps_its_new_session() 
 fn sessions_that_no_edge_attaches_end_in_slices_and_keep_what_comes_meanwhile() {
     for (alone, waiting) in [(true, CROWD / 2), (false, 0)] {
         let mut crowd = Crowd::new(alone).with_devices();
-        crowd.shard = Shard::new(ShardId(0), Arc::clone(&crowd.shard.config));
+        crowd.shard = Shard::new(ShardId(0), Arc::clone(crowd.shard.engine.config()));
         crowd.step(|shard, io| shard.lead(2, io).unwrap());
         crowd.step(|shard, io| shard.edge_died(EDGE, io));
         crowd.elapsed += Duration::from_secs(3);

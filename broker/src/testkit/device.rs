@@ -562,7 +562,7 @@ impl Device {
                 stanza
             }
             Act::Ping { to } => {
-                let ping = Element::new("ping", crate::account::ping::NS);
+                let ping = Element::new("ping", crate::engine::account::ping::NS);
                 Stanza::iq(IqType::Get, id.clone(), Some(&ping)).with_to(to.clone())
             }
             Act::Available(available) => {

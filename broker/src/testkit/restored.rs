@@ -6,8 +6,8 @@ use prost::Message;
 
 use super::conversation::{self, Conversation, How, Stage};
 use super::{Seed, Topology, World};
-use crate::account::commands::administration::NoticeRow;
-use crate::account::commands::administration::access_lists::ListRow;
+use crate::engine::account::commands::administration::NoticeRow;
+use crate::engine::account::commands::administration::access_lists::ListRow;
 use crate::shard::{Administer, Administered, Phase, Restore, place_of};
 use crate::tables::{OnRestore, Table, account_key};
 use heronry_rows::{Key, Timestamp, Value};
@@ -238,7 +238,7 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
         for account in &conversation.accounts {
             let quota = account_key(Table::UploadQuota, account.as_str(), &[]);
             let accounts = before.entry(Table::Account as u8).or_default();
-            if accounts.contains_key(&crate::account::management::key(account)) {
+            if accounts.contains_key(&crate::engine::account::management::key(account)) {
                 before
                     .entry(Table::UploadQuota as u8)
                     .or_default()

@@ -44,7 +44,7 @@ pub(super) fn take(shard: &mut Shard, io: &mut Io<'_>, step: impl FnOnce(&mut Sh
     if cfg!(test) {
         #[cfg(test)]
         {
-            work.sessions = shard.sessions.touched.take().len();
+            work.sessions = shard.engine.sessions().touched.take().len();
         }
         io.out.iter().for_each(|output| work.add(output));
         work.check(term == Some(shard.term()));

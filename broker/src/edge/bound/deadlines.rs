@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::Bound;
-use crate::account::ping;
 use crate::edge::silence::Verdict;
 use crate::edge::{Config, EdgeLimits, Io};
+use crate::engine::account::ping;
 use crate::link::Conn;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random::token;

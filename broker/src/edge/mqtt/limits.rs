@@ -2,12 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use heronry_mqtt::Reason;
-
 use super::Config;
-use crate::mqtt::link::{Action, Message, RETAINED_PAGES};
-use crate::pubsub::address::ID_BYTES_MAX;
+use crate::link::address::ID_BYTES_MAX;
+use crate::link::mqtt::{Action, Message, RETAINED_PAGES};
 use crate::sizes::{Bound, FORMER_ITEM_BYTES};
+use heronry_mqtt::Reason;
 
 const TOO_MANY_SESSIONS: &str = "the account has too many sessions (limits.mqtt.sessions_per_account_max)";
 const TOO_MANY_SUBSCRIPTIONS: &str = "the session has too many subscriptions (limits.mqtt.subscriptions_max)";

@@ -17,15 +17,16 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::login::Login;
+use self::session::Session;
+use self::writer::Writer;
+use super::{Attach, Connection, Io, Output, State};
+use crate::link::mqtt::Notice;
+use crate::link::{Conn, ShardId, ToEdge, ToShard};
+use crate::sizes;
 use heronry_mqtt::{Error, Frame, Framer, Packet, QoS, Reason};
 use heronry_xmpp::sasl::{ChannelBindings, PasswordVerdict};
 use heronry_xmpp::stream::{StreamCondition, StreamError};
-
-use self::{login::Login, session::Session, writer::Writer};
-use super::{Attach, Connection, Io, Output, State};
-use crate::link::{Conn, ShardId, ToEdge, ToShard};
-use crate::mqtt::link::Notice;
-use crate::sizes;
 
 const UNREACHABLE: Error = Error::new(Reason::SERVER_UNAVAILABLE, "the cluster does not answer now");
 

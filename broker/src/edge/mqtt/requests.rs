@@ -5,9 +5,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::link::mqtt::{Action, Done, FRAMES_MAX};
 use heronry_mqtt::{Ack, Error, Packet, Reason, SubAck, Version};
-
-use crate::mqtt::link::{Action, Done, FRAMES_MAX};
 
 /// What may be unanswered. Full: the socket is not read.
 const WINDOW: Load = Load {

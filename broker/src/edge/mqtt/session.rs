@@ -3,17 +3,16 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason};
-use heronry_xmpp::jid::{BareJid, FullJid};
-
 use super::aliases::{self, Aliases};
 use super::deliveries::{Awaits, Deliveries, Verdict};
 use super::requests::{Reply, Requests};
 use super::translate::{self, Incoming, Terms};
 use super::{Context, Event, UNREACHABLE};
 use crate::edge::EdgeLimits;
-use crate::link::{ShardId, ToShard};
-use crate::mqtt::link::{self, Acknowledged, Action, Connected, Delivery, Disconnect, Done, Filters, Notice, Request};
+use crate::link::mqtt::{Acknowledged, Action, Connected, Delivery, Disconnect, Done, Filters, Notice, Request};
+use crate::link::{ShardId, ToShard, mqtt as link};
+use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason};
+use heronry_xmpp::jid::{BareJid, FullJid};
 
 /// Bytes above the backlog limit and the room for retained messages, for packets that cannot be dropped. More: the
 /// connection ends.

@@ -1,15 +1,14 @@
 //! One connection between a scripted client and a scripted shard, in virtual time.
 
+use super::*;
+use crate::edge::{self, EdgeLimits, Shards};
+use crate::link::Term;
+use crate::link::mqtt::{Action, Connected, Delivery, Done, FRAMES_MAX, Message};
 use heronry_mqtt::{Ack, Connect, Outcome, Property, Publish, Version};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::testing::Seeded;
 use heronry_xmpp::sasl::{CertifiedName, Credentials, Password, ScramHash, ScramKeys, UnknownUsers};
 use heronry_xmpp::stream::ResponderConfig;
-
-use super::*;
-use crate::edge::{self, EdgeLimits, Shards};
-use crate::link::Term;
-use crate::mqtt::link::{Action, Connected, Delivery, Done, FRAMES_MAX, Message};
 
 const CONN: Conn = Conn(0);
 const SHARD: ShardId = ShardId(0);

@@ -3,6 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use percent_encoding::{CONTROLS, utf8_percent_encode};
+
+use super::Limits;
+use crate::edge::Io;
+use crate::link::mqtt as link;
+use crate::link::mqtt::{Connected, Delivery, Disconnect, Filter, Filters, Message, Options, RECEIVE_MAX};
 use heronry_mqtt::{
     ConnAck, Connect, Dialect, Error, Outcome, Properties, Property, Publish, QoS, Reason, Subscribe, Text,
     Unsubscribe, Version, topic,
@@ -10,11 +16,6 @@ use heronry_mqtt::{
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::random::token;
 use heronry_xmpp::typed::is_invisible;
-use percent_encoding::{CONTROLS, utf8_percent_encode};
-
-use super::Limits;
-use crate::edge::Io;
-use crate::mqtt::link::{self, Connected, Delivery, Disconnect, Filter, Filters, Message, Options, RECEIVE_MAX};
 
 /// What CONNECT asks for, within the edge's limits.
 pub(super) struct Terms {

@@ -4,8 +4,8 @@
 //! A temporary account has no row but that of its session, which goes with the socket: it cannot be resumed. Nothing is stored
 //! for it, it stores nothing, and it is in nobody's roster.
 
-use crate::account::session_establishment;
 use crate::engine::Config;
+use crate::engine::account::session_establishment;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::sasl::{NO_CREDENTIALS, is_anonymous, is_reserved};
 use heronry_xmpp::stanza::{IqType, Kind, PresenceType, Stanza, StanzaError};

@@ -9,8 +9,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::account::disco;
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::account::disco;
+use crate::engine::{Engine, Hooks, Io, Router, SessionIndex, Transaction};
 use crate::link::{Interests, Origin, SessionId};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -118,7 +118,7 @@ impl Capabilities {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// A resource has said that it is available; `before` is what it said last, while it was. One that says nothing of its capabilities
     /// now has those that it had (XEP-0115 §8.4).
     pub(super) fn capabilities_said(
@@ -129,7 +129,7 @@ impl Shard {
         repeat: bool,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let Some(caps) = session.presence.as_deref().and_then(Caps::of) else {
@@ -141,39 +141,40 @@ impl Shard {
         let known = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         match known.filter(|_| repeat) {
             // A former leader has heard this very presence, and may have had no time for the rest.
-            Some(interests) => self.want_last_items(transaction, place, &interests.nodes, io),
+            Some(interests) => self.engine.want_last_items(transaction, place, &interests.nodes, io),
             None => self.look_up(transaction, place, caps, io),
         }
     }
 
     /// Finds out what the capabilities of a session's device stand for.
     fn look_up(&mut self, transaction: &mut Transaction, place: SessionIndex, caps: Caps, io: &mut Io<'_>) {
-        let Some(id) = self.sessions.get(place).map(|session| session.id) else {
+        let Some(id) = self.engine.sessions.get(place).map(|session| session.id) else {
             return;
         };
         if let Some(proof) = &caps.proof {
-            if let Some(nodes) = self.capabilities.nodes(proof) {
+            if let Some(nodes) = self.engine.capabilities.nodes(proof) {
                 return self.is_interested(transaction, place, nodes, io);
             }
-            let unknown = self.capabilities.unknown.entry(proof.clone()).or_default();
+            let unknown = self.engine.capabilities.unknown.entry(proof.clone()).or_default();
             if unknown.asked >= if unknown.failed { ASKED_MAX } else { 1 } {
                 return unknown.waiting.push(id);
             }
             unknown.asked += 1;
         }
-        let Timestamp(number) = self.stamp(io);
-        let Some(session) = self.sessions.get(place) else {
+        let Timestamp(number) = self.engine.stamp(io);
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let question = Stanza::iq(IqType::Get, format!("capabilities-{number:x}"), Some(&caps.question()))
             .with_from(session.full.bare())
             .with_to(&session.full);
-        self.capabilities.asked.push_back(Asked {
+        self.engine.capabilities.asked.push_back(Asked {
             since: io.elapsed,
             session: id,
             proof: caps.proof,
         });
-        self.enqueue(transaction, place, Origin::None, Arc::new(question), None, io);
+        self.engine
+            .enqueue(transaction, place, Origin::None, Arc::new(question), None, io);
     }
 
     /// A device answers its own account: perhaps the question for its capabilities.
@@ -189,10 +190,10 @@ impl Shard {
             Kind::Iq(IqType::Error) => answer.id.as_deref().is_some_and(|id| id.starts_with("capabilities-")),
             _ => false,
         };
-        let Some(session) = self.sessions.get(place).filter(|_| is_answer) else {
+        let Some(session) = self.engine.sessions.get(place).filter(|_| is_answer) else {
             return;
         };
-        let asked = self.capabilities.take_asked(session.id);
+        let asked = self.engine.capabilities.take_asked(session.id);
         let query = answer.payload_element().ok().filter(|_| !answer.kind.is_error());
         // Asked before or by a former leader: what counts is what the device says of itself now.
         let caps = session.presence.as_deref().and_then(Caps::of);
@@ -202,82 +203,73 @@ impl Shard {
         });
         let Some((caps, query)) = about else {
             if let Some(proof) = asked.and_then(|asked| asked.proof) {
-                self.capabilities.ask_others(&proof);
+                self.engine.capabilities.ask_others(&proof);
             }
             return;
         };
         let (interests, proven) = caps.answered(&query);
-        let nodes = self.bounded(interests);
+        let nodes = self.engine.bounded(interests);
         match caps.proof {
             Some(proof) if proven => {
-                let max = self.config.limits.capabilities_max;
-                self.capabilities.learn(proof.clone(), Arc::clone(&nodes), max);
-                if let Some(unknown) = self.capabilities.unknown.remove(&proof) {
-                    self.capabilities.looked_at_soon.extend(unknown.waiting);
+                let max = self.engine.config.limits.capabilities_max;
+                self.engine.capabilities.learn(proof.clone(), Arc::clone(&nodes), max);
+                if let Some(unknown) = self.engine.capabilities.unknown.remove(&proof) {
+                    self.engine.capabilities.looked_at_soon.extend(unknown.waiting);
                 }
             }
-            Some(proof) => self.capabilities.ask_others(&proof),
+            Some(proof) => self.engine.capabilities.ask_others(&proof),
             None => {}
         }
         self.is_interested(transaction, place, nodes, io);
         self.look_at_capabilities(io);
     }
 
-    /// As many interests as a session keeps.
-    pub(super) fn bounded(&self, mut interests: Vec<Box<str>>) -> Nodes {
-        let mut left = self.config.limits.interests_bytes_max;
-        interests.retain(|node| {
-            let fits = node.len() <= left;
-            left = left.saturating_sub(node.len());
-            fits
-        });
-        interests.into()
-    }
-
     /// It is known what a session's device wants to be notified of. Of what is new to it, it gets the last items.
     fn is_interested(&mut self, transaction: &mut Transaction, place: SessionIndex, nodes: Nodes, io: &mut Io<'_>) {
-        let now = self.stamp(io);
-        let Some(session) = self.sessions.get(place) else {
+        let now = self.engine.stamp(io);
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let before = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         let (known, since) = before.map_or_else(|| (Nodes::default(), now), |before| (before.nodes, before.since));
         let new = nodes.iter().filter(|node| !known.contains(node));
         let new: Nodes = new.cloned().collect();
-        self.remember(transaction, place, |flags| {
+        self.engine.remember(transaction, place, |flags| {
             flags.interests = Some(Interests { nodes, since });
         });
-        self.want_last_items(transaction, place, &new, io);
+        self.engine.want_last_items(transaction, place, &new, io);
     }
 
     /// Time has passed: devices that have not answered will not, and a slice of those that wait is looked at.
     pub(crate) fn tick_capabilities(&mut self, io: &mut Io<'_>) {
         let late = |asked: &mut Asked| io.elapsed.saturating_sub(asked.since) > PATIENCE;
-        while let Some(asked) = self.capabilities.asked.pop_front_if(late) {
+        while let Some(asked) = self.engine.capabilities.asked.pop_front_if(late) {
             if let Some(proof) = asked.proof {
-                self.capabilities.ask_others(&proof);
+                self.engine.capabilities.ask_others(&proof);
             }
         }
-        let began = self.capabilities.began;
+        let began = self.engine.capabilities.began;
         if began.is_some_and(|began| io.elapsed.saturating_sub(began) > PATIENCE) {
-            self.capabilities.began = None;
-            let unanswered = self.sessions.iter().filter(|(_, session)| {
+            self.engine.capabilities.began = None;
+            let unanswered = self.engine.sessions.iter().filter(|(_, session)| {
                 let interests = session.flags.as_ref().and_then(|flags| flags.interests.as_ref());
                 interests.is_none() && session.presence.as_ref().is_some_and(|said| said.payload().is_some())
             });
             let unanswered = unanswered.map(|(_, session)| session.id);
-            self.capabilities.looked_at_soon.extend(unanswered);
+            self.engine.capabilities.looked_at_soon.extend(unanswered);
         }
         self.look_at_capabilities(io);
     }
 
     fn look_at_capabilities(&mut self, io: &mut Io<'_>) {
         for _ in 0..SESSIONS {
-            let Some(id) = self.capabilities.looked_at_soon.pop_front() else {
+            let Some(id) = self.engine.capabilities.looked_at_soon.pop_front() else {
                 return;
             };
-            let Some(place) = self.sessions.find(id) else { continue };
-            let Some(session) = self.sessions.get(place) else {
+            let Some(place) = self.engine.sessions.find(id) else {
+                continue;
+            };
+            let Some(session) = self.engine.sessions.get(place) else {
                 continue;
             };
             let is_known = session.flags.as_ref().is_some_and(|flags| flags.interests.is_some());
@@ -289,6 +281,19 @@ impl Shard {
             self.look_up(&mut transaction, place, caps, io);
             self.finish(transaction, io);
         }
+    }
+}
+
+impl Engine {
+    /// As many interests as a session keeps.
+    pub(super) fn bounded(&self, mut interests: Vec<Box<str>>) -> Nodes {
+        let mut left = self.config.limits.interests_bytes_max;
+        interests.retain(|node| {
+            let fits = node.len() <= left;
+            left = left.saturating_sub(node.len());
+            fits
+        });
+        interests.into()
     }
 
     /// The available resources of an account that want to be notified of a node and did when this notification came.

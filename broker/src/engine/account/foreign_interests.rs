@@ -8,9 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::hooks::Nodes;
+use crate::engine::{Engine, Hooks, Io, Router, Transaction};
 use crate::feature::Context;
-use crate::pubsub::{NodeAddress, NodeId};
+use crate::link::address::{NodeAddress, NodeId};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -64,7 +65,7 @@ pub(crate) fn forget_contact(context: &mut Context<'_>, contact: &Jid) -> Result
     Ok(())
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Presence of a foreign address has come for the account.
     pub(crate) fn foreign_presence(
         &mut self,
@@ -77,7 +78,7 @@ impl Shard {
         match presence.kind {
             Kind::Presence(PresenceType::Available) => self.foreign_available(transaction, account, from, presence, io),
             Kind::Presence(PresenceType::Unavailable | PresenceType::Error) => {
-                for (resource, _) in self.foreign_resources(account, from, io) {
+                for (resource, _) in self.engine.foreign_resources(account, from, io) {
                     transaction.delete(key(account, &resource));
                 }
             }
@@ -94,14 +95,14 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let Some(caps) = Caps::of(presence) else { return };
-        let state = self.state_between(account, from, io).unwrap_or_default();
+        let state = self.engine.state_between(account, from, io).unwrap_or_default();
         let mut announced = presence.without(|child| !matches!(child.ns(), caps::NS | caps::NS_2));
         (announced.from, announced.to, announced.id) = (None, None, None);
-        let is_near = state.discloses() || state.receives() || self.is_sharer(account, from);
+        let is_near = state.discloses() || state.receives() || self.nodes().knows_device(account, from);
         if !is_near || announced.size() > CAPS_BYTES_MAX {
             return;
         }
-        let resources = self.foreign_resources(account, &from.to_bare().into(), io);
+        let resources = self.engine.foreign_resources(account, &from.to_bare().into(), io);
         let before = resources
             .iter()
             .find(|(resource, _)| resource == from)
@@ -111,7 +112,7 @@ impl Shard {
         }
         // A server that crashes says no farewell for its resources.
         if before.is_none()
-            && resources.len() >= self.config.limits.sessions_per_account_max
+            && resources.len() >= self.engine.config.limits.sessions_per_account_max
             && let Some((oldest, _)) = resources.iter().min_by_key(|(_, row)| row.at)
         {
             transaction.delete(key(account, oldest));
@@ -120,15 +121,19 @@ impl Shard {
             resource: from.resource().unwrap_or_default().to_owned(),
             caps: announced.encode(),
             nodes: before.map(|row| row.nodes.clone()).unwrap_or_default(),
-            at: self.stamp(io).0,
+            at: self.engine.stamp(io).0,
             asked: true,
         };
-        if let Some(nodes) = caps.proof.as_ref().and_then(|proof| self.capabilities.nodes(proof)) {
+        if let Some(nodes) = caps
+            .proof
+            .as_ref()
+            .and_then(|proof| self.engine.capabilities.nodes(proof))
+        {
             return self.keep_interests(transaction, account, from, row, &nodes, io);
         }
         transaction.put(key(account, from), &row);
         let question = Stanza::iq(IqType::Get, row.question_id(), Some(&caps.question()));
-        self.durably(
+        self.engine.durably(
             transaction,
             Arc::new(question.with_from(account).with_to(from.clone())),
             io,
@@ -143,10 +148,10 @@ impl Shard {
         answer: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(from) = answer.from.as_ref().filter(|from| self.config.is_foreign(from)) else {
+        let Some(from) = answer.from.as_ref().filter(|from| self.engine.config.is_foreign(from)) else {
             return;
         };
-        let mut resources = self.foreign_resources(account, from, io).into_iter();
+        let mut resources = self.engine.foreign_resources(account, from, io).into_iter();
         let asked = resources
             .find(|(resource, row)| resource == from && row.asked && answer.id.as_deref() == Some(&row.question_id()));
         let Some((_, row)) = asked else { return };
@@ -155,10 +160,11 @@ impl Shard {
             return self.keep_interests(transaction, account, from, row, &[], io);
         };
         let (interests, proven) = caps.answered(&query);
-        let nodes = self.bounded(interests);
+        let nodes = self.engine.bounded(interests);
         if let Some(proof) = caps.proof.filter(|_| proven) {
-            self.capabilities
-                .learn(proof, Arc::clone(&nodes), self.config.limits.capabilities_max);
+            self.engine
+                .capabilities
+                .learn(proof, Arc::clone(&nodes), self.engine.config.limits.capabilities_max);
         }
         self.keep_interests(transaction, account, from, row, &nodes, io);
     }
@@ -182,8 +188,8 @@ impl Shard {
 
     /// A foreign contact sees the account from now on: its resources get the last items that they want.
     pub(crate) fn welcome_foreign(&mut self, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
-        for (resource, row) in self.foreign_resources(account, contact, io) {
-            if !self.blocks(account, &resource, io) {
+        for (resource, row) in self.engine.foreign_resources(account, contact, io) {
+            if !self.engine.blocks(account, &resource, io) {
                 self.send_last_items(account, &resource, &row.nodes, io);
             }
         }
@@ -192,14 +198,19 @@ impl Shard {
     /// Each in a transaction of its own: together they may be more than one batch holds.
     fn send_last_items(&mut self, account: &BareJid, resource: &Jid, nodes: &[String], io: &mut Io<'_>) {
         for node in nodes.iter().filter_map(|node| NodeId::new(node)) {
-            if let Some(item) = self.last_item(&NodeAddress::new(account.clone(), node), resource, io) {
+            let item = self
+                .nodes()
+                .last_item_for(&NodeAddress::new(account.clone(), node), resource, io);
+            if let Some(item) = item {
                 let mut transaction = Transaction::of(account);
-                self.durably(&mut transaction, Arc::new(item), io);
+                self.engine.durably(&mut transaction, Arc::new(item), io);
                 self.finish(transaction, io);
             }
         }
     }
+}
 
+impl Engine {
     /// The resources at a foreign address that want to be notified of an account's node.
     pub(crate) fn interested_foreign(&self, node: &NodeAddress, contact: &Jid, io: &Io<'_>) -> Vec<Jid> {
         let resources = self.foreign_resources(&node.service, contact, io).into_iter();

@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::stored::{StoredCountRow, is_storable, stamp_of, stored_count_key, stored_key, stored_prefix};
 use super::stored_retrieval::{deliverable, remove};
 use crate::engine::session::{Receipt, Session};
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::{Engine, Io, SessionIndex, Transaction};
 use crate::feature::{Context, Feature, Payload, Said, Target};
 use crate::link::Origin;
 use heronry_rows::Timestamp;
@@ -99,7 +99,7 @@ pub(crate) fn is_for_inbox(session: &Session, stanza: &Stanza) -> bool {
         && (session.takes_bare() || stanza.root_element().is_ok_and(|root| root.children().any(is_content)))
 }
 
-impl Shard {
+impl Engine {
     /// Stores a message in place of delivering it, and gives the session a copy if it reads. `owed` is as for
     /// [`Self::enqueue`], and hears of a full store.
     pub(crate) fn put_into_inbox(

@@ -1,5 +1,11 @@
 //! The gateways' store: versioned records in an account, for the gateways' service account only (`docs/decisions/0028-gateways.md`).
 
+use prost::Message;
+
+use crate::engine::{Config, Hooks, Io, Loss, Router, Transaction};
+use crate::feature::{Context, Feature, Payload, Target};
+use crate::rows::decode;
+use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
@@ -7,12 +13,6 @@ use heronry_xmpp::stanza::{Kind, Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 use heronry_xmpp::xep::gateway_store::{ABSENT, Entry, NS, Operation, Page, SERVICE_ACCOUNT};
 use heronry_xmpp::xml::Element;
-use prost::Message;
-
-use crate::engine::{Config, Io, Loss, Shard, Transaction};
-use crate::feature::{Context, Feature, Payload, Target};
-use crate::rows::decode;
-use crate::tables::{Table, account_key};
 
 /// Records of an account, and of the service account. Full: `resource-constraint`.
 const RECORDS_MAX: u64 = 10_000;
@@ -55,15 +55,16 @@ impl Config {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// A restore begins. Gateways can log in again when it is done, and then find the jobs of the backup.
     pub(crate) fn end_gateway_sessions(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
         if let Some(Ok(account)) = self
+            .engine
             .config
             .domains
             .first()
             .map(|domain| BareJid::new(Some(SERVICE_ACCOUNT), domain))
-            && !self.sessions.of_account(account.as_str()).is_empty()
+            && !self.engine.sessions.of_account(account.as_str()).is_empty()
         {
             self.end_all(transaction, &account, StreamError::reset(), "password-changed", io);
         }

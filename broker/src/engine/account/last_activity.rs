@@ -5,7 +5,7 @@
 
 use prost::Message;
 
-use crate::account::roster::row::{roster_key, state_of};
+use crate::engine::account::roster::row::{roster_key, state_of};
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::rows::unreadable;
 use crate::tables::{Table, account_key};

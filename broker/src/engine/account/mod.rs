@@ -6,7 +6,8 @@
 
 pub(crate) mod amp;
 pub(crate) mod anonymous;
-pub mod avatars;
+
+pub(crate) mod avatar;
 pub mod blocking;
 pub mod blocking_reports;
 pub(crate) mod capabilities;
@@ -23,6 +24,7 @@ pub mod gateway_store;
 pub mod last_activity;
 pub mod management;
 pub(crate) mod multicast;
+pub(crate) mod nodes;
 pub(crate) mod notices;
 pub mod ping;
 pub mod presence;
@@ -36,6 +38,5 @@ pub mod stored_retrieval;
 pub mod subscription;
 pub(crate) mod tokens;
 pub(crate) mod uses;
-pub mod vcard4;
-pub mod vcard_temp;
+
 pub mod version;

@@ -3,12 +3,15 @@
 //! Shards and edges recognize a repeated stanza by (session, frame). So copy number *n* travels under an alias of the sender's session, and is
 //! delivered once and in order like any other stanza, without a write.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::account::blocking;
+use crate::engine::account::blocking;
+use crate::engine::hooks::Archives;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::{
+    Collector, Effect, Event, Gathering, Hooks, Io, Next, Output, RefusalReason, Router, SessionIndex, Transaction,
+};
 use crate::link::{Forward, SessionId};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::is_anonymous;
@@ -28,17 +31,28 @@ pub(crate) static SPEC: Spec = Spec {
 /// An alias has the number of its copy in the highest byte of the session's term, which no real term reaches.
 const ALIAS_SHIFT: u32 = 56;
 
-type Replies = Vec<Arc<Stanza>>;
-
-/// Multicast frames that wait for answers. The frames that a stream may have under way bound them.
-#[derive(Debug, Default)]
-pub(crate) struct Multicasts(HashMap<(SessionId, u64), Pending>);
-
+/// The answers to the copies of one frame. The frames that a stream may have under way bound them.
 #[derive(Debug)]
-struct Pending {
+pub(crate) struct Answers {
     copies: usize,
-    /// By alias.
-    answers: BTreeMap<SessionId, Replies>,
+    by_alias: BTreeMap<SessionId, Vec<Arc<Stanza>>>,
+}
+
+impl Answers {
+    /// Takes the answer to a copy.
+    pub(crate) fn collect(mut self, alias: SessionId, replies: Vec<Arc<Stanza>>) -> Next {
+        self.by_alias.insert(alias, replies);
+        if self.by_alias.len() < self.copies {
+            return Next::Wait(Collector::Multicast(self));
+        }
+        Next::Reply(self.by_alias.into_values().flatten().collect())
+    }
+}
+
+/// The session that an alias stands for. A session stands for itself.
+pub(crate) fn session_of(alias: SessionId) -> SessionId {
+    let term = alias.term & ((1 << ALIAS_SHIFT) - 1);
+    SessionId { term, ..alias }
 }
 
 /// Whether a stanza to the domain is to be multicast (§3).
@@ -53,32 +67,7 @@ pub(crate) fn is_request(stanza: &Stanza) -> bool {
         .is_ok_and(|root| root.child("addresses", NS).is_some())
 }
 
-impl Multicasts {
-    /// Whether copies of this frame are not answered.
-    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
-        self.0.contains_key(&(session, frame))
-    }
-
-    /// Takes an answer. Returns the real session and all replies when its frame is done: at once, unless the answer is for a copy.
-    pub(crate) fn gather(&mut self, alias: SessionId, frame: u64, replies: Replies) -> Option<(SessionId, Replies)> {
-        let session = SessionId {
-            term: alias.term & ((1 << ALIAS_SHIFT) - 1),
-            ..alias
-        };
-        if session == alias {
-            return Some((session, replies));
-        }
-        let pending = self.0.get_mut(&(session, frame))?;
-        pending.answers.insert(alias, replies);
-        if pending.answers.len() < pending.copies {
-            return None;
-        }
-        let answers = self.0.remove(&(session, frame))?.answers;
-        Some((session, answers.into_values().flatten().collect()))
-    }
-}
-
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// §6.
     pub(crate) fn multicast(
         &mut self,
@@ -88,30 +77,34 @@ impl Shard {
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(sender) else {
+        let Some(session) = self.engine.sessions.get(sender) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
         let is_account = !session.is_domain();
         let copies = match self.multicast_copies(&account, stanza) {
-            Ok(copies) if copies.is_empty() => return self.settle(sender, frame, None, io),
+            Ok(copies) if copies.is_empty() => return self.engine.settle(sender, frame, None, io),
             Ok(copies) => copies,
             Err(error) => {
                 io.count_refusal(RefusalReason::Multicast);
-                return self.bounce(sender, frame, stanza, error, io);
+                return self.engine.bounce(sender, frame, stanza, error, io);
             }
         };
-        self.multicasts.0.insert(
-            (id, frame),
-            Pending {
-                copies: copies.len(),
-                answers: BTreeMap::new(),
-            },
-        );
+        let answers = Answers {
+            copies: copies.len(),
+            by_alias: BTreeMap::new(),
+        };
+        let gathering = Gathering {
+            kind: "multicast",
+            account: account.clone(),
+            collector: Collector::Multicast(answers),
+        };
+        self.engine.await_answers((id, frame), gathering, copies.len());
         let mut transaction = Transaction::of(&account);
         if is_account {
-            let archived = self.archive_sent(&mut transaction, sender, (frame, repeat), stanza, io);
-            self.carbons_of_sent(&mut transaction, sender, frame, archived.as_ref().unwrap_or(stanza), io);
+            let archived = H::Archives::sent(self.engine, &mut transaction, sender, (frame, repeat), stanza, io);
+            self.engine
+                .carbons_of_sent(&mut transaction, sender, frame, archived.as_ref().unwrap_or(stanza), io);
         }
         for (number, (to, copy)) in (1_u64..).zip(copies) {
             let session = SessionId {
@@ -119,9 +112,9 @@ impl Shard {
                 ..id
             };
             // §5.1: presence is directed presence, so its recipients see the sender leave.
-            let admitted = match self.blocks(&account, &to, io) {
+            let admitted = match self.engine.blocks(&account, &to, io) {
                 true => Err(blocking::blocked()),
-                false => self.directed(&mut transaction, sender, &copy, io),
+                false => self.engine.directed(&mut transaction, sender, &copy, io),
             };
             transaction.effects.push(match admitted {
                 Ok(_) => {
@@ -133,11 +126,11 @@ impl Shard {
                         stanza: Arc::new(copy),
                         query: None,
                     };
-                    Effect::Forward(self.config.shard_of_jid(&to), forward)
+                    Effect::Forward(self.engine.config.shard_of_jid(&to), forward)
                 }
                 Err(error) => {
                     let receipt = Receipt {
-                        shard: self.id,
+                        shard: self.engine.id,
                         session,
                         frame,
                     };
@@ -154,15 +147,15 @@ impl Shard {
         if is_anonymous(sender) {
             return Err(StanzaError::forbidden());
         }
-        let limits = &self.config.limits;
+        let limits = &self.engine.config.limits;
         let root = stanza.root_element().map_err(|_| StanzaError::bad_request())?;
         let addresses = Addresses::parse(&root, limits.multicast_addresses_max.min(u8::MAX.into()))?;
         let recipients = addresses.recipients();
         // §2.2: nothing is relayed for another server.
-        let relays = !self.config.is_remote(&sender.into());
+        let relays = !self.engine.config.is_remote(&sender.into());
         if let Some(other) = recipients
             .iter()
-            .find(|to| !(self.config.is_account(to) || (relays && self.reaches(to))))
+            .find(|to| !(self.engine.config.is_account(to) || (relays && self.engine.reaches(to))))
         {
             return Err(StanzaError::forbidden().with_text(format!("{other} cannot be reached by multicast")));
         }
@@ -172,7 +165,7 @@ impl Shard {
                 StanzaError::not_acceptable().with_text(format!("all copies together have at most {max} bytes"))
             );
         }
-        if self.peers.forwards() + recipients.len() > limits.forwards_max {
+        if self.engine.peers.forwards() + recipients.len() > limits.forwards_max {
             return Err(StanzaError::resource_constraint());
         }
         let content = stanza.without(|child| child.is("addresses", NS));

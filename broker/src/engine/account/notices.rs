@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::account::commands::administration::{HeardRow, Notice, NoticeRow, heard_key};
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use super::commands::Administration;
+use crate::engine::account::commands::administration::{HeardRow, Notice, NoticeRow, heard_key};
+use crate::engine::{Hooks, Io, SessionIndex, Transaction};
 use crate::link::Origin;
 use heronry_rows::{Key, Rows, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
@@ -36,31 +37,31 @@ pub(super) fn headline(text: &str) -> Stanza {
     Stanza::message(MessageType::Headline, [&body])
 }
 
-impl Shard {
+impl<H: Hooks> Administration<'_, H> {
     /// A term begins.
     pub(crate) fn read_notices(&mut self, io: &Io<'_>) {
         for notice in [Notice::OfTheDay, Notice::Welcome] {
-            let row = self.overlay.over(io.rows).row(&notice.key(self.id.0));
+            let row = self.engine.overlay.over(io.rows).row(&notice.key(self.engine.id.0));
             let row = row.inspect_err(|error| tracing::error!(%error, "a notice cannot be read"));
             let row = row.ok().flatten().and_then(|row| NoticeRow::decode(row).ok());
-            *self.notices.of(notice) = row;
+            *self.engine.notices.of(notice) = row;
         }
     }
 
     /// From now on there is this notice. One that is only corrected is not told again to those who have heard it. Says since when it is there, and
     /// whether that is news.
     pub(super) fn set_notice(&mut self, notice: Notice, text: &str, corrected: bool, io: &mut Io<'_>) -> (u64, bool) {
-        let now = self.stamp(io).0;
-        let known = self.notices.of(notice).as_ref().map(|row| row.since);
+        let now = self.engine.stamp(io).0;
+        let known = self.engine.notices.of(notice).as_ref().map(|row| row.since);
         let since = known.filter(|_| corrected).unwrap_or(now);
         let row = NoticeRow {
             text: text.to_owned(),
             since,
         };
         let mut transaction = Transaction::of_shard();
-        transaction.put(notice.key(self.id.0), &row);
-        *self.notices.of(notice) = Some(row);
-        self.finish(transaction, io);
+        transaction.put(notice.key(self.engine.id.0), &row);
+        *self.engine.notices.of(notice) = Some(row);
+        self.router().finish(transaction, io);
         (since, since == now)
     }
 
@@ -72,38 +73,42 @@ impl Shard {
             .into_iter()
             .find(|notice| key.get(3..) == Some(&[*notice as u8]))?;
         let row = NoticeRow::decode(value.clone()).ok()?;
-        let known = self.notices.of(notice);
+        let known = self.engine.notices.of(notice);
         let is_better = |known: &NoticeRow| match known.text == row.text {
             true => row.since < known.since,
             false => row.since > known.since,
         };
         if known.as_ref().is_none_or(is_better) {
             *known = Some(row.clone());
-            transaction.put(notice.key(self.id.0), &row);
+            transaction.put(notice.key(self.engine.id.0), &row);
         }
         Some(())
     }
 
     /// Whether there is exactly this notice already.
     pub(super) fn is_notice(&mut self, notice: Notice, text: &str) -> bool {
-        self.notices.of(notice).as_ref().is_some_and(|row| row.text == text)
+        self.engine
+            .notices
+            .of(notice)
+            .as_ref()
+            .is_some_and(|row| row.text == text)
     }
 
     /// There is no such notice any more.
     pub(super) fn delete_notice(&mut self, notice: Notice, io: &mut Io<'_>) {
-        if self.notices.of(notice).take().is_some() {
+        if self.engine.notices.of(notice).take().is_some() {
             let mut transaction = Transaction::of_shard();
-            transaction.delete(notice.key(self.id.0));
-            self.finish(transaction, io);
+            transaction.delete(notice.key(self.engine.id.0));
+            self.router().finish(transaction, io);
         }
     }
 
     /// A resource has become available: its account is told what it has not heard.
     pub(super) fn greet(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        if self.notices.of_the_day.is_none() && self.notices.welcome.is_none() {
+        if self.engine.notices.of_the_day.is_none() && self.engine.notices.welcome.is_none() {
             return;
         }
-        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+        let Some(full) = self.engine.sessions.get(place).map(|session| session.full.clone()) else {
             return;
         };
         let account = full.bare();
@@ -112,14 +117,14 @@ impl Shard {
         };
         let mut heard = before.clone();
         let mut texts = Vec::new();
-        if let Some(welcome) = self.notices.welcome.as_ref().filter(|_| !before.welcome)
-            && let Ok(Some(row)) = self.account(&account, io)
+        if let Some(welcome) = self.engine.notices.welcome.as_ref().filter(|_| !before.welcome)
+            && let Ok(Some(row)) = self.engine.account(&account, io)
             && row.created() >= welcome.since
         {
             heard.welcome = true;
             texts.push(welcome.text.clone());
         }
-        if let Some(of_the_day) = &self.notices.of_the_day
+        if let Some(of_the_day) = &self.engine.notices.of_the_day
             && before.of_the_day < of_the_day.since
         {
             heard.of_the_day = of_the_day.since;
@@ -131,7 +136,8 @@ impl Shard {
         transaction.put(heard_key(&account), &heard);
         for text in texts {
             let message = headline(&text).with_from(account.to_domain()).with_to(full.clone());
-            self.enqueue(transaction, place, Origin::None, Arc::new(message), None, io);
+            self.engine
+                .enqueue(transaction, place, Origin::None, Arc::new(message), None, io);
         }
     }
 
@@ -145,7 +151,7 @@ impl Shard {
     }
 
     fn heard(&self, account: &BareJid, io: &Io<'_>) -> Result<HeardRow, RowsError> {
-        let row = self.overlay.over(io.rows).row(&heard_key(account));
+        let row = self.engine.overlay.over(io.rows).row(&heard_key(account));
         let row = row.inspect_err(|error| tracing::error!(%error, "what an account has heard cannot be read"))?;
         Ok(row.and_then(|row| HeardRow::decode(row).ok()).unwrap_or_default())
     }

@@ -8,7 +8,7 @@ use prost::Message;
 use super::amp::Rules;
 use super::blocking;
 use super::stored::{StoredCountRow, StoredRow, stored_count_key, stored_key, stored_prefix};
-use crate::engine::{SessionIndex, Shard};
+use crate::engine::{Engine, SessionIndex};
 use crate::feature::{Context, Feature, Payload, Said, Target};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::spec::Spec;
@@ -78,7 +78,7 @@ impl Feature for StoredRetrieval {
     }
 }
 
-impl Shard {
+impl Engine {
     /// §2.2: whether a session of this one's account retrieves stored messages itself, so that none gets them unasked.
     pub(crate) fn retrieves_stored(&self, place: SessionIndex) -> bool {
         let Some(session) = self.sessions.get(place) else {

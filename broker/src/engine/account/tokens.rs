@@ -3,8 +3,8 @@
 
 use prost::Message;
 
-use crate::account::management::AccountRow;
-use crate::engine::{Administered, Event, Io, Output, Shard, Transaction};
+use crate::engine::account::management::AccountRow;
+use crate::engine::{Administered, Engine, Event, Io, Output, Transaction};
 use crate::link::{Conn, EdgeId, ToEdge};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp};
@@ -120,7 +120,7 @@ fn key(account: &BareJid, agent: UserAgent) -> Key {
     account_key(Table::Tokens, account.as_str(), &agent.0)
 }
 
-impl Shard {
+impl Engine {
     /// Verifies a token, makes one, or both.
     pub(crate) fn tokens(&mut self, edge: EdgeId, conn: Conn, request: &TokenRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&request.account);

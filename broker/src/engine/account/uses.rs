@@ -7,7 +7,8 @@ use prost::Message;
 
 use super::delivery::Disposition;
 use super::management::{AccountRow, key};
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::hooks::Archives;
+use crate::engine::{Engine, Io, SessionIndex, Transaction};
 use crate::link::Forward;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
@@ -23,10 +24,10 @@ pub(crate) struct Uses {
     pub(crate) push: bool,
 }
 
-impl Shard {
+impl Engine {
     /// Lets these features see a message for an account, before it is delivered or stored. `frame` brought it, unless a durable effect did. Returns the
     /// message with its id if it is archived.
-    pub(crate) fn archive_and_wake(
+    pub(crate) fn archive_and_wake<A: Archives>(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
@@ -40,13 +41,14 @@ impl Shard {
             Disposition::Store | Disposition::Ignore => self.uses(account, io)?,
             Disposition::Bounce(_) => return None,
         };
-        let archived = self.archive_received(transaction, account, uses, stanza, frame, io);
+        let archived = A::received(self, transaction, account, uses, stanza, frame, io);
         if let (true, Disposition::Deliver(places)) = (uses.push, disposition) {
             // The notification was committed with the archived message.
             let is_repeat = archived.is_some()
                 && frame.is_some_and(|frame| frame.repeat && self.archived_as(account, frame, io).is_some());
             if !is_repeat {
-                self.wake_absent(transaction, account, places, (stanza, archived.is_some()), io);
+                self.pushes()
+                    .wake_absent(transaction, account, places, (stanza, archived.is_some()), io);
             }
         }
         archived

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{Component, relay};
-use crate::account::disco::{NS_INFO, NS_ITEMS};
 use crate::engine::Config;
+use crate::engine::account::disco::{NS_INFO, NS_ITEMS};
 use crate::feature::{Context, Target};
 use crate::link::ShardId;
 use crate::tables::{Table, shard_key};

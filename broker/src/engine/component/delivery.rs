@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Balance;
 use crate::engine::foreign::{Outgoing, hash};
-use crate::engine::{Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::{Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
 use crate::link::{Origin, SessionId};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -43,7 +43,7 @@ fn request_key(requester: Option<&Jid>, responder: Option<&Jid>, iq: &Stanza) ->
     )
 }
 
-impl Shard {
+impl Engine {
     /// A connection of a component sends a stanza: if it is a request, the response is for that connection.
     pub(super) fn note_request(&mut self, place: SessionIndex, stanza: &Stanza) {
         if let Some(session) = self.sessions.get(place).filter(|_| stanza.kind.is_request())

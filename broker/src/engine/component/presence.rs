@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::privilege::PresenceAccess;
-use crate::engine::{Config, Io, Shard, Transaction};
+use crate::engine::{Config, Engine, Io, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza};
 
@@ -27,7 +27,7 @@ impl Config {
     }
 }
 
-impl Shard {
+impl Engine {
     /// Presence has come for an account: components that see its contacts get it too (§7.4). That of their own host they have already.
     pub(crate) fn copy_contact_presence(&mut self, account: &BareJid, presence: &Arc<Stanza>, io: &mut Io<'_>) {
         let Some(from) = presence.from.as_ref().filter(|from| from.domain() != account.domain()) else {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::{Component, delegation, privilege};
-use crate::engine::{Config, Shard};
+use crate::engine::{Config, Engine};
 use heronry_xmpp::signer::Signer;
 use heronry_xmpp::stanza::{Parsed, Stanza};
 use heronry_xmpp::xep::carbons::NS_FORWARD;
@@ -53,7 +53,7 @@ impl Ticket {
     }
 }
 
-impl Shard {
+impl Engine {
     /// What is routed in place of a stanza that a session sends: the response that it stands for, or a delegated request as its component gets it.
     /// A request to another account is delegated in that account, which may block the sender.
     pub(crate) fn relayed(&self, stanza: &Stanza) -> Option<Arc<Stanza>> {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::privilege::{self, PresenceAccess};
 use super::{Component, delegation};
-use crate::account::disco::NS_INFO;
-use crate::engine::{Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::account::disco::NS_INFO;
+use crate::engine::{Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
 use crate::link::{Durable, SessionId, ShardId};
 use heronry_rows::Write;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
-impl Shard {
+impl Engine {
     /// A session is bound. If it is a component's, it hears of its privileges and delegations and is asked what it offers for them.
     pub(crate) fn greet_component(&mut self, session: SessionId, domain: &str, io: &mut Io<'_>) {
         let Some((place, component)) = self.sessions.find(session).zip(self.config.component(domain).cloned()) else {

@@ -2,19 +2,23 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::super::{Effect, Io, Shard, Transaction};
+use super::super::{Effect, Io, Transaction};
 use super::LastRow;
 use super::unconfirmed::Unconfirmed;
-use crate::account::delivery::Disposition;
-use crate::account::subscription::states::Verb;
+use crate::engine::account::delivery::Disposition;
+use crate::engine::account::stored::is_storable;
+use crate::engine::account::subscription::states::Verb;
 use crate::engine::foreign::Outgoing;
+use crate::engine::hooks::{Archives, Nodes};
+use crate::engine::{Engine, Hooks, Router, Service};
+use crate::extensions;
 use crate::link::{Durable, ShardId, ToPeer};
-use crate::services;
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::Jid;
-use heronry_xmpp::stanza::{Kind, Stanza};
+use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 
 /// What another shard, or this one itself, has had done here.
 #[derive(Debug, Default)]
@@ -37,7 +41,7 @@ impl Inbox {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// A durable effect of another shard, or of this one, which knows that those up to `done` are done.
     pub(in super::super) fn durable_arrives(
         &mut self,
@@ -47,15 +51,15 @@ impl Shard {
         effect: Durable,
         io: &mut Io<'_>,
     ) {
-        let known = self.peers.known.get(&from).and_then(|peer| peer.inbox.last);
+        let known = self.engine.peers.known.get(&from).and_then(|peer| peer.inbox.last);
         let last = known
-            .unwrap_or_else(|| self.last_number(&self.inbox_last_key(from), io))
+            .unwrap_or_else(|| self.engine.last_number(&self.engine.inbox_last_key(from), io))
             .max(done);
         if number > last + 1 {
             // One before it was lost with a connection; all will be sent again.
             return;
         }
-        let inbox = &mut self.peers.known.entry(from).or_default().inbox;
+        let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
         while inbox.at_once.pop_front_if(|number| *number <= done).is_some() {}
         if number == last + 1 {
             inbox.last = Some(number);
@@ -64,54 +68,46 @@ impl Shard {
             }
         }
         if self.first_unconfirmed(from).is_none_or(|first| number < first) {
-            self.done_through(from, number, io);
+            self.engine.done_through(from, number, io);
         }
     }
 
     /// Does the next effect of a shard, and notes that in the same batch, if it needs one.
     fn do_next(&mut self, from: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
-        if let Durable::Pubsub(notification) = &effect
-            && let Some(notified) = self.notify_at_once(notification, io)
-        {
-            if !self.alone {
-                return self.await_edges(from, number, notification, notified, io);
+        let notified = self.nodes().deliver_at_once(&effect, io);
+        if let Some(notified) = notified {
+            if !self.engine.alone {
+                return self.await_edges(from, number, effect, notified, io);
             }
-            let inbox = &mut self.peers.known.entry(from).or_default().inbox;
+            let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
             return inbox.at_once.push_back(number);
         }
         // The note of this effect says that all before it are done.
         self.commit_unconfirmed(from, io);
         let mut transaction = match &effect {
-            Durable::Stanza(stanza) => stanza
-                .to
-                .as_ref()
-                .map_or_else(Transaction::of_shard, |to| Transaction::of(&self.config.entity_of(to))),
+            Durable::Stanza(stanza) => stanza.to.as_ref().map_or_else(Transaction::of_shard, |to| {
+                Transaction::of(&self.engine.config.entity_of(to))
+            }),
             Durable::Registration(effect) => effect.transaction(),
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Mqtt(effect) => effect.transaction(),
             Durable::Gone(_) => Transaction::of_shard(),
         };
-        transaction.put(self.inbox_last_key(from), &LastRow { number });
+        transaction.put(self.engine.inbox_last_key(from), &LastRow { number });
         match effect {
             Durable::Stanza(stanza) => self.route_durable(&mut transaction, stanza, io),
-            Durable::Registration(effect) => self.registration_arrives(&mut transaction, &effect, io),
-            Durable::Pubsub(effect) => self.pubsub_arrives(&mut transaction, &effect, io),
-            Durable::RoomDispatch(dispatch) => self.dispatch_arrives(&mut transaction, dispatch, io),
-            Durable::RoomInbound(inbound) => self.room_inbound(&mut transaction, &inbound, io),
-            Durable::Mqtt(effect) => self.mqtt_effect_arrives(&mut transaction, (from, number), *effect, io),
+            Durable::Registration(effect) => self.registrar().registration_arrives(&mut transaction, &effect, io),
+
             Durable::Gone(account) => {
-                self.dismiss_admin(&mut transaction, &account, io);
-                self.departs(&mut transaction, account);
+                self.engine.dismiss_admin(&mut transaction, &account, io);
+                self.engine.departs(&mut transaction, account);
+            }
+            effect => {
+                self.services()
+                    .durable_arrives(&mut transaction, (from, number), effect, io);
             }
         }
-        self.finish(transaction, io);
-    }
-
-    /// Says that effects are done when everything in flight is committed, their notes included.
-    pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of_shard();
-        transaction.effects.push(Effect::SayDone(from, number));
         self.finish(transaction, io);
     }
 
@@ -120,52 +116,118 @@ impl Shard {
         if self.take_push(transaction, &stanza, io) {
             return;
         }
-        if self.shard_awaiting(&stanza).is_some() {
-            return self.awaited_response_arrives(transaction, &stanza, io);
-        }
-        if self.component_tells_host(transaction, &stanza) {
+
+        if self.engine.component_tells_host(transaction, &stanza) {
             return;
         }
         let Some(to) = &stanza.to.clone() else { return };
-        if self.config.is_foreign(to) {
-            return self.send_foreign(transaction, Outgoing::durable(stanza), io);
+        if self.engine.config.is_foreign(to) {
+            return self.engine.send_foreign(transaction, Outgoing::durable(stanza), io);
         }
-        self.count_returned(&stanza, io);
+        self.engine.count_returned(&stanza, io);
         let account = to.to_bare();
         if let Some(verb) = Verb::of(stanza.kind) {
             return self.subscription_arrives(transaction, &account, verb, &stanza, io);
         }
-        if self.route_of_things(transaction, &stanza, io) {
+        if self.services().take_stanza(transaction, &stanza, io) {
             return;
         }
         let is_of_node = |from: &Jid| {
             // An account says nothing to another but by its nodes, and by errors for messages of its former resources.
-            let of_account = from.is_bare() && self.config.is_account(from);
-            services::at(&self.config, from).is_some()
+            let of_account = from.is_bare() && self.engine.config.is_account(from);
+            extensions::is_service(&self.engine.config, from)
                 || (of_account && !stanza.kind.is_error() && !stanza.kind.is_iq())
         };
         if stanza.from.as_ref().is_some_and(is_of_node) {
-            return self.node_says(transaction, to, &stanza, io);
+            if !self
+                .engine
+                .deliver_from_service::<H::Archives>(transaction, to, &stanza, io)
+            {
+                self.nodes().not_delivered(transaction, to, &stanza, io);
+            }
+            return;
         }
         if stanza.kind.is_presence() && stanza.kind.is_error() {
             // RFC 6121 §3.1.2: a subscription request comes back to the bare JID.
-            for place in self.shown_to(to) {
-                self.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
+            for place in self.engine.shown_to(to) {
+                self.engine.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
             }
             return;
         }
         let place = match stanza.kind {
-            Kind::Message(kind) => match self.dispose(kind, to, &account, io) {
+            Kind::Message(kind) => match self.engine.dispose(kind, to, &account, io) {
                 Disposition::Deliver(places) => places.first().copied(),
                 _ => None,
             },
             Kind::Iq(_) | Kind::Presence(_) => to
                 .resource()
-                .and_then(|resource| self.sessions.of_resource(account.as_str(), resource)),
+                .and_then(|resource| self.engine.sessions.of_resource(account.as_str(), resource)),
         };
         if let Some(place) = place {
-            self.enqueue_durably(transaction, place, stanza, io);
+            self.engine.enqueue_durably(transaction, place, stanza, io);
         }
+    }
+
+    /// Other shards hear of what was done meanwhile, if there is room for more.
+    pub(in super::super) fn say_all_done(&mut self, io: &mut Io<'_>) {
+        if self.engine.peers.unsaid.is_empty() || self.hooks.logs(self.engine).any(|log| log.is_full) {
+            return;
+        }
+        let behind = self.nodes().log().map_or(Duration::ZERO, |log| log.delay(io.now));
+        for (to, number) in std::mem::take(&mut self.engine.peers.unsaid) {
+            if to == self.engine.id {
+                self.durables_done(to, number, behind, io);
+            } else {
+                self.to_peer(to, ToPeer::Done { number, behind }, io);
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// Says that effects are done when everything in flight is committed, their notes included.
+    pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        transaction.effects.push(Effect::SayDone(from, number));
+        self.finish(transaction, io);
+    }
+
+    /// Gives an account a message of a service, committed with the transaction. Returns `false` if the account does not
+    /// exist or blocks the sender.
+    pub(crate) fn deliver_from_service<A: Archives>(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &Jid,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Kind::Message(kind) = stanza.kind else { return true };
+        let account = to.to_bare();
+        let blocked = stanza.from.as_ref().is_some_and(|from| self.blocks(&account, from, io));
+        if blocked {
+            return false;
+        }
+        let disposition = self.dispose(kind, to, &account, io);
+        let archived = self.archive_and_wake::<A>(transaction, &account, &disposition, stanza, None, io);
+        let stanza = archived.as_ref().unwrap_or(stanza);
+        match disposition {
+            Disposition::Deliver(places) => {
+                for place in places {
+                    self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
+                }
+            }
+            Disposition::Store if is_storable(stanza) => {
+                let at = self.stamp(io);
+                if !self.store(transaction, &account, stanza, at, io) {
+                    self.count_lost_stanza(&account, stanza, io);
+                }
+                self.pushes().wake_for_stored(transaction, &account, stanza, io);
+            }
+            Disposition::Store | Disposition::Ignore => {}
+            Disposition::Bounce(_) if kind == MessageType::Error => {}
+            Disposition::Bounce(_) => return false,
+        }
+        true
     }
 
     /// What that shard, or this one, has had done up to `number` is committed. It hears of it with the next [`flush`](Shard::flush), unless there
@@ -173,21 +235,6 @@ impl Shard {
     pub(in super::super) fn say_done(&mut self, to: ShardId, number: u64) {
         let unsaid = self.peers.unsaid.entry(to).or_default();
         *unsaid = number.max(*unsaid);
-    }
-
-    /// Other shards hear of what was done meanwhile, if there is room for more.
-    pub(in super::super) fn say_all_done(&mut self, io: &mut Io<'_>) {
-        if self.peers.unsaid.is_empty() || self.has_many_notifications() || self.has_many_dispatches() {
-            return;
-        }
-        let behind = self.behind(io.now);
-        for (to, number) in std::mem::take(&mut self.peers.unsaid) {
-            if to == self.id {
-                self.durables_done(to, number, behind, io);
-            } else {
-                self.to_peer(to, ToPeer::Done { number, behind }, io);
-            }
-        }
     }
 
     pub(super) fn inbox_last_key(&self, from: ShardId) -> Key {

@@ -10,11 +10,11 @@ pub(super) mod unconfirmed;
 
 use prost::Message;
 
+use super::{Engine, Io};
+use heronry_rows::{Key, Rows};
+
 pub(super) use inbox::Inbox;
 pub(super) use outbox::Outbox;
-
-use super::{Io, Shard};
-use heronry_rows::{Key, Rows};
 
 /// The number of the last durable effect: of the outbox for a shard, or of a shard's that was done here.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -23,7 +23,7 @@ struct LastRow {
     number: u64,
 }
 
-impl Shard {
+impl Engine {
     fn last_number(&self, key: &Key, io: &Io<'_>) -> u64 {
         last_number(&self.overlay.over(io.rows), key)
     }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::super::{Effect, Io, Lane, Shard, Transaction};
+use super::super::{Effect, Io, Lane, Transaction};
 use super::{LastRow, last_number};
 use crate::component::relay;
-use crate::levels;
+use crate::engine::hooks::Clients;
+use crate::engine::{Engine, Hooks, Pressure, Router, Service};
 use crate::link::{Durable, ShardId, ToPeer};
-use crate::pubsub::Pressure;
 use crate::tables::{Table, shard_key};
+use crate::{extensions, levels};
 use heronry_rows::{Key, Rows, Write};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
@@ -66,19 +67,16 @@ impl Outbox {
     }
 }
 
-impl Shard {
+impl Engine {
     /// Has a stanza routed to its `to` exactly once, whatever dies.
     pub(crate) fn durably(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
-        if self.is_bounce_for_room(&stanza) {
-            return self.respond_to_room(transaction, &stanza, io);
-        }
-        if self.route_push_answer(transaction, &stanza, io) {
+        if self.pushes().route_push_answer(transaction, &stanza, io) {
             return;
         }
         let stanza = relay::resolve(&self.config, &stanza).unwrap_or(stanza);
-        if let Some(to) = self.shard_awaiting(&stanza) {
-            let row = stanza.encode();
-            return self.enqueue_durable(transaction, to, Durable::Stanza(stanza), row, io);
+        // A service may wait for it in a shard that its address does not tell.
+        if let Some((to, effect)) = extensions::route_durable(&self.config, self.feature_level, &stanza) {
+            return self.enqueue_effect(transaction, to, effect, io);
         }
         let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
         let Some(to) = stanza.to.as_ref().filter(is_routable) else {
@@ -87,6 +85,18 @@ impl Shard {
         let to = self.config.shard_of_jid(to);
         let row = stanza.encode();
         self.enqueue_durable(transaction, to, Durable::Stanza(stanza), row, io);
+    }
+
+    /// As [`Self::enqueue_durable`], with the effect itself as its row.
+    pub(crate) fn enqueue_effect(
+        &mut self,
+        transaction: &mut Transaction,
+        to: ShardId,
+        effect: Durable,
+        io: &mut Io<'_>,
+    ) {
+        let row = effect.encode();
+        self.enqueue_durable(transaction, to, effect, row, io);
     }
 
     /// Has another shard do something exactly once, in order; `row` is what the outbox keeps of it.
@@ -143,132 +153,6 @@ impl Shard {
             .max(self.last_number(&self.outbox_last_key(to), io))
     }
 
-    /// A durable effect is committed. It is sent at once when it is the next and that shard has not too much of ours to do; otherwise it is
-    /// sent from its row.
-    pub(in super::super) fn send_durable(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
-        let window = self.window();
-        let here = to == self.id;
-        let peer = self.peers.known.entry(to).or_default();
-        let (leads, outbox) = (peer.leads, &mut peer.outbox);
-        if number <= outbox.sent {
-            // It went with its row.
-            return;
-        }
-        outbox.stuck_since.get_or_insert(io.elapsed);
-        if (leads || here) && number == outbox.sent + 1 && number <= outbox.done + window {
-            outbox.sent = number;
-            self.hand_over(to, number, effect, io);
-        } else {
-            outbox.unsent = true;
-        }
-    }
-
-    /// How many durable effects may be under way to one shard.
-    fn window(&self) -> u64 {
-        self.config.limits.durables_under_way_max.max(1)
-    }
-
-    fn hand_over(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
-        let done = self.peers.known.get(&to).map_or(0, |peer| peer.outbox.done);
-        if to == self.id {
-            self.durable_arrives(to, number, done, effect, io);
-        } else {
-            self.to_peer(to, ToPeer::Durable { number, done, effect }, io);
-        }
-    }
-
-    /// Another shard, or this one, has done what it was owed up to `number`. Its oldest notification has waited for so long.
-    pub(in super::super) fn durables_done(&mut self, peer: ShardId, number: u64, behind: Duration, io: &mut Io<'_>) {
-        let window = self.window();
-        let known = &mut self.peers.known.entry(peer).or_default().outbox;
-        known.behind = (behind, io.elapsed);
-        if number <= known.done {
-            return;
-        }
-        known.done = number;
-        known.sent = known.sent.max(number);
-        let waits = known.unsent || known.sent > known.done;
-        known.stuck_since = waits.then_some(io.elapsed);
-        if known.unsent && known.done + window / 2 >= known.sent {
-            self.send_rest(peer, io);
-        }
-        self.answer_what_is_heard(io);
-        self.mqtt_effects_done(io);
-    }
-
-    /// A term begins: sends every durable effect that is not done, to every shard that leads.
-    pub(in super::super) fn send_outboxes(&mut self, io: &mut Io<'_>) {
-        for shard in (0..self.config.map.shards()).map(ShardId) {
-            let prefix = outbox_prefix(self.id, shard);
-            let first = io.rows.scan(&prefix, &prefix, 1).unwrap_or_default().pop();
-            let done = match first {
-                Some((key, _)) => number_of(&key).saturating_sub(1),
-                None => last_number(io.rows, &self.outbox_last_key(shard)),
-            };
-            let peer = self.peers.known.entry(shard).or_default();
-            (peer.outbox.done, peer.outbox.removed) = (done, done);
-            if peer.leads || shard == self.id {
-                self.send_outbox(shard, io);
-            }
-        }
-    }
-
-    /// Sends everything that is not done.
-    pub(in super::super) fn send_outbox(&mut self, to: ShardId, io: &mut Io<'_>) {
-        let outbox = &mut self.peers.known.entry(to).or_default().outbox;
-        (outbox.sent, outbox.awaited) = (outbox.done, 0);
-        self.send_rest(to, io);
-    }
-
-    /// Sends durable effects from their rows, as many as that shard may have to do. Applied rows only: what is in flight is sent when it is
-    /// committed.
-    fn send_rest(&mut self, to: ShardId, io: &mut Io<'_>) {
-        let window = self.window();
-        let (prefix, mut bytes) = (outbox_prefix(self.id, to), 0);
-        loop {
-            let outbox = &mut self.peers.known.entry(to).or_default().outbox;
-            let room = (outbox.done + window).saturating_sub(outbox.sent);
-            let limit = usize::try_from(room).map_or(RESENT_ROWS, |room| room.min(RESENT_ROWS));
-            if limit == 0 || outbox.done < outbox.awaited {
-                return;
-            }
-            outbox.unsent = false;
-            let from = outbox_key(self.id, to, outbox.sent + 1);
-            let page = match io.rows.scan(&prefix, &from, limit) {
-                Ok(page) => page,
-                Err(error) => return tracing::error!(%error, "durable effects cannot be read"),
-            };
-            for (key, value) in &page {
-                let outbox = &mut self.peers.known.entry(to).or_default().outbox;
-                if bytes >= RESENT_BYTES {
-                    (outbox.unsent, outbox.awaited) = (true, outbox.sent);
-                    return;
-                }
-                outbox.sent = number_of(key);
-                outbox.stuck_since.get_or_insert(io.elapsed);
-                bytes += self.send_outbox_row(to, key, value, io);
-            }
-            if page.len() < limit {
-                return;
-            }
-            // There may be more.
-            self.peers.known.entry(to).or_default().outbox.unsent = true;
-        }
-    }
-
-    /// Returns the bytes that go to another shard. The row may only refer to them.
-    fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) -> usize {
-        let number = number_of(key);
-        let effect = self.dispatch_in_row(value, io);
-        let Some(effect) = effect.or_else(|| self.effect_in_row(value, io)) else {
-            tracing::error!(number, "a durable effect cannot be read");
-            return 0;
-        };
-        let bytes = if to == self.id { 0 } else { effect.encode().len() };
-        self.hand_over(to, number, effect, io);
-        bytes
-    }
-
     /// Removes the rows of durable effects that are done.
     pub(in super::super) fn forget_done_effects(&mut self, io: &mut Io<'_>) {
         let mut shards: Vec<ShardId> = self
@@ -318,6 +202,134 @@ impl Shard {
 
     fn outbox_last_key(&self, to: ShardId) -> Key {
         shard_key(Table::OutboxLast, self.id.0, &to.0.to_be_bytes())
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// A durable effect is committed. It is sent at once when it is the next and that shard has not too much of ours to do; otherwise it is
+    /// sent from its row.
+    pub(in super::super) fn send_durable(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
+        let window = self.window();
+        let here = to == self.engine.id;
+        let peer = self.engine.peers.known.entry(to).or_default();
+        let (leads, outbox) = (peer.leads, &mut peer.outbox);
+        if number <= outbox.sent {
+            // It went with its row.
+            return;
+        }
+        outbox.stuck_since.get_or_insert(io.elapsed);
+        if (leads || here) && number == outbox.sent + 1 && number <= outbox.done + window {
+            outbox.sent = number;
+            self.hand_over(to, number, effect, io);
+        } else {
+            outbox.unsent = true;
+        }
+    }
+
+    /// How many durable effects may be under way to one shard.
+    fn window(&self) -> u64 {
+        self.engine.config.limits.durables_under_way_max.max(1)
+    }
+
+    fn hand_over(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
+        let done = self.engine.peers.known.get(&to).map_or(0, |peer| peer.outbox.done);
+        if to == self.engine.id {
+            self.durable_arrives(to, number, done, effect, io);
+        } else {
+            self.to_peer(to, ToPeer::Durable { number, done, effect }, io);
+        }
+    }
+
+    /// Another shard, or this one, has done what it was owed up to `number`. Its oldest notification has waited for so long.
+    pub(in super::super) fn durables_done(&mut self, peer: ShardId, number: u64, behind: Duration, io: &mut Io<'_>) {
+        let window = self.window();
+        let known = &mut self.engine.peers.known.entry(peer).or_default().outbox;
+        known.behind = (behind, io.elapsed);
+        if number <= known.done {
+            return;
+        }
+        known.done = number;
+        known.sent = known.sent.max(number);
+        let waits = known.unsent || known.sent > known.done;
+        known.stuck_since = waits.then_some(io.elapsed);
+        if known.unsent && known.done + window / 2 >= known.sent {
+            self.send_rest(peer, io);
+        }
+        self.answer_what_is_heard(io);
+        self.clients().effects_done();
+    }
+
+    /// A term begins: sends every durable effect that is not done, to every shard that leads.
+    pub(in super::super) fn send_outboxes(&mut self, io: &mut Io<'_>) {
+        for shard in (0..self.engine.config.map.shards()).map(ShardId) {
+            let prefix = outbox_prefix(self.engine.id, shard);
+            let first = io.rows.scan(&prefix, &prefix, 1).unwrap_or_default().pop();
+            let done = match first {
+                Some((key, _)) => number_of(&key).saturating_sub(1),
+                None => last_number(io.rows, &self.engine.outbox_last_key(shard)),
+            };
+            let peer = self.engine.peers.known.entry(shard).or_default();
+            (peer.outbox.done, peer.outbox.removed) = (done, done);
+            if peer.leads || shard == self.engine.id {
+                self.send_outbox(shard, io);
+            }
+        }
+    }
+
+    /// Sends everything that is not done.
+    pub(in super::super) fn send_outbox(&mut self, to: ShardId, io: &mut Io<'_>) {
+        let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
+        (outbox.sent, outbox.awaited) = (outbox.done, 0);
+        self.send_rest(to, io);
+    }
+
+    /// Sends durable effects from their rows, as many as that shard may have to do. Applied rows only: what is in flight is sent when it is
+    /// committed.
+    fn send_rest(&mut self, to: ShardId, io: &mut Io<'_>) {
+        let window = self.window();
+        let (prefix, mut bytes) = (outbox_prefix(self.engine.id, to), 0);
+        loop {
+            let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
+            let room = (outbox.done + window).saturating_sub(outbox.sent);
+            let limit = usize::try_from(room).map_or(RESENT_ROWS, |room| room.min(RESENT_ROWS));
+            if limit == 0 || outbox.done < outbox.awaited {
+                return;
+            }
+            outbox.unsent = false;
+            let from = outbox_key(self.engine.id, to, outbox.sent + 1);
+            let page = match io.rows.scan(&prefix, &from, limit) {
+                Ok(page) => page,
+                Err(error) => return tracing::error!(%error, "durable effects cannot be read"),
+            };
+            for (key, value) in &page {
+                let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
+                if bytes >= RESENT_BYTES {
+                    (outbox.unsent, outbox.awaited) = (true, outbox.sent);
+                    return;
+                }
+                outbox.sent = number_of(key);
+                outbox.stuck_since.get_or_insert(io.elapsed);
+                bytes += self.send_outbox_row(to, key, value, io);
+            }
+            if page.len() < limit {
+                return;
+            }
+            // There may be more.
+            self.engine.peers.known.entry(to).or_default().outbox.unsent = true;
+        }
+    }
+
+    /// Returns the bytes that go to another shard. The row may only refer to them.
+    fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) -> usize {
+        let number = number_of(key);
+        let effect = self.services().effect_in_row(value, io);
+        let Some(effect) = effect.or_else(|| Durable::decode(value.clone())) else {
+            tracing::error!(number, "a durable effect cannot be read");
+            return 0;
+        };
+        let bytes = if to == self.engine.id { 0 } else { effect.encode().len() };
+        self.hand_over(to, number, effect, io);
+        bytes
     }
 }
 

@@ -3,15 +3,14 @@
 //! Until then their shard does not hear that they are done, so it would send them to the next leader. When waiting would hold up
 //! other effects, they get their rows after all.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::{Io, Shard, Transaction};
+use super::super::{Io, Transaction};
 use super::LastRow;
+use crate::engine::hooks::{Nodes, Notified};
 use crate::engine::session::Receipt;
-use crate::link::{SessionId, ShardId};
-use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::shard::Notified;
+use crate::engine::{Hooks, Router};
+use crate::link::{Durable, SessionId, ShardId};
 use heronry_rows::Timestamp;
 
 /// The sender in a receipt for a notification. No session has this id; the receipt's frame is the number of the effect.
@@ -29,19 +28,19 @@ const PATIENCE: Duration = Duration::from_millis(100);
 pub(super) struct Unconfirmed {
     number: u64,
     stamp: u64,
-    notification: Arc<PubsubEffect>,
+    notification: Durable,
     /// Sessions whose edges have not confirmed it.
     sessions: usize,
     since: Duration,
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// The effect `number` of a shard is done when each notified session has it at its edge or in a row, or has ended.
     pub(super) fn await_edges(
         &mut self,
         from: ShardId,
         number: u64,
-        notification: &Arc<PubsubEffect>,
+        notification: Durable,
         notified: Notified,
         io: &mut Io<'_>,
     ) {
@@ -52,14 +51,14 @@ impl Shard {
         };
         let Notified { stamp, mut sessions } = notified;
         sessions.retain(|place| {
-            let session = self.sessions.get_mut(*place);
+            let session = self.engine.sessions.get_mut(*place);
             session.is_some_and(|session| session.outbound.owe_for_last(Timestamp(stamp), receipt))
         });
-        let inbox = &mut self.peers.known.entry(from).or_default().inbox;
+        let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
         inbox.unconfirmed.push_back(Unconfirmed {
             number,
             stamp,
-            notification: Arc::clone(notification),
+            notification,
             sessions: sessions.len(),
             since: io.elapsed,
         });
@@ -68,12 +67,12 @@ impl Shard {
 
     /// The number of the oldest effect of a shard that waits for an edge.
     pub(super) fn first_unconfirmed(&self, from: ShardId) -> Option<u64> {
-        Some(self.peers.known.get(&from)?.inbox.unconfirmed.front()?.number)
+        Some(self.engine.peers.known.get(&from)?.inbox.unconfirmed.front()?.number)
     }
 
     /// The effect `number` of a shard is safe with one more session.
     pub(in super::super) fn confirmed(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
-        let unconfirmed = &mut self.peers.known.entry(from).or_default().inbox.unconfirmed;
+        let unconfirmed = &mut self.engine.peers.known.entry(from).or_default().inbox.unconfirmed;
         let Ok(position) = unconfirmed.binary_search_by_key(&number, |waiting| waiting.number) else {
             return;
         };
@@ -83,10 +82,10 @@ impl Shard {
 
     /// Notifications are done in their order, so that what a next leader delivers again has no gap.
     fn retire_confirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
-        let unconfirmed = &mut self.peers.known.entry(from).or_default().inbox.unconfirmed;
+        let unconfirmed = &mut self.engine.peers.known.entry(from).or_default().inbox.unconfirmed;
         let count = unconfirmed.iter().take_while(|waiting| waiting.sessions == 0).count();
         for confirmed in unconfirmed.drain(..count).collect::<Vec<_>>() {
-            self.forget_earlier(&confirmed.notification, io);
+            self.nodes().confirmed(&confirmed.notification, io);
         }
         if count > 0 {
             self.done_up_to_unconfirmed(from, io);
@@ -95,17 +94,27 @@ impl Shard {
 
     /// Writes the rows of a shard's notifications that wait for edges, and waits for those no longer.
     pub(super) fn commit_unconfirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
-        while let Some(waiting) = self.peers.known.entry(from).or_default().inbox.unconfirmed.pop_front() {
+        while let Some(waiting) = self
+            .engine
+            .peers
+            .known
+            .entry(from)
+            .or_default()
+            .inbox
+            .unconfirmed
+            .pop_front()
+        {
             let mut transaction = Transaction::of_shard();
-            self.keep_delivered(&mut transaction, waiting.stamp, &waiting.notification, io);
-            transaction.put(self.inbox_last_key(from), &LastRow { number: waiting.number });
+            self.nodes()
+                .keep_unconfirmed(&mut transaction, waiting.stamp, &waiting.notification, io);
+            transaction.put(self.engine.inbox_last_key(from), &LastRow { number: waiting.number });
             self.finish(transaction, io);
         }
     }
 
     /// An edge that hangs must not keep another shard's window shut.
     pub(in super::super) fn commit_overdue_notifications(&mut self, io: &mut Io<'_>) {
-        let overdue = self.peers.known.iter().filter_map(|(from, peer)| {
+        let overdue = self.engine.peers.known.iter().filter_map(|(from, peer)| {
             (peer.inbox.unconfirmed.front()?.since + PATIENCE < io.elapsed).then_some(*from)
         });
         for from in overdue.collect::<Vec<_>>() {
@@ -115,9 +124,9 @@ impl Shard {
     }
 
     fn done_up_to_unconfirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
-        let last = self.peers.known.get(&from).and_then(|peer| peer.inbox.last);
+        let last = self.engine.peers.known.get(&from).and_then(|peer| peer.inbox.last);
         if let Some(number) = self.first_unconfirmed(from).map(|first| first - 1).or(last) {
-            self.done_through(from, number, io);
+            self.engine.done_through(from, number, io);
         }
     }
 }

@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use prost::Message as _;
 
+use super::Engine;
 use crate::engine::foreign::Outgoing;
 use crate::engine::session::{Item, QueueRow};
-use crate::engine::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::engine::{Effect, Event, Io, Output, Transaction};
 use crate::federation::{Failure, Pair, StreamInfo};
 use crate::link::{Conn, EdgeId, NodeId, Origin, ToEdge};
 use crate::sizes::Bound;
@@ -169,7 +170,7 @@ impl Queues {
     }
 }
 
-impl Shard {
+impl Engine {
     /// Queues a stanza for another server, or returns it to its sender.
     pub(crate) fn send_remote(&mut self, transaction: &mut Transaction, outgoing: Outgoing, io: &mut Io<'_>) {
         let Outgoing {
@@ -390,4 +391,11 @@ fn read_entry(row: &[u8], since: Duration) -> Option<(Pair, Entry)> {
 fn is_ephemeral(stanza: &Stanza) -> bool {
     use PresenceType::{Available, Probe, Unavailable};
     matches!(stanza.kind, Kind::Presence(Available | Unavailable | Probe))
+}
+
+impl Engine {
+    /// The state of each domain pair's queue.
+    pub(crate) fn federation_status(&self) -> Vec<PairStatus> {
+        self.federation.status()
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Queue, Queues, SLICE};
-use crate::engine::{Io, Output, Shard};
+use crate::engine::{Engine, Io, Output};
 use crate::federation::{Failure, Report, Step, StreamEvent, StreamInfo};
 use crate::link::{Conn, EdgeId, ToEdge};
 use heronry_rows::Timestamp;
@@ -84,7 +84,7 @@ impl Queue {
     }
 }
 
-impl Shard {
+impl Engine {
     /// An edge reports on a stream.
     pub(crate) fn stream_reported(&mut self, edge: EdgeId, conn: Conn, report: Report, io: &mut Io<'_>) {
         let Report { pair, event } = report;

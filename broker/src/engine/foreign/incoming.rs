@@ -3,28 +3,17 @@
 use std::sync::Arc;
 
 use super::Outgoing;
-use crate::account::subscription::states::Verb;
-use crate::account::{amp, blocking_reports, disco, entity_time, last_activity, multicast, ping, vcard4, version};
+use crate::engine::account::subscription::states::Verb;
+use crate::engine::account::{amp, blocking_reports, multicast};
 use crate::engine::session::Receipt;
-use crate::engine::{Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::{Engine, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
+use crate::extensions;
 use crate::feature::Target;
 use crate::link::{Forward, Origin};
-use crate::services;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-/// What the host answers to any sender. Its other requests are for its own accounts.
-const PUBLIC_REQUESTS: [&str; 7] = [
-    disco::NS_INFO,
-    disco::NS_ITEMS,
-    entity_time::NS,
-    last_activity::NS,
-    ping::NS,
-    vcard4::NS,
-    version::NS,
-];
-
-impl Shard {
+impl Engine {
     /// Checks that a domain, whose stream an edge has authenticated, may have another session.
     pub(crate) fn admit_domain(&self, domain: &BareJid, io: &mut Io<'_>) -> Result<(), StanzaError> {
         if self.feature_level < crate::levels::FOREIGN {
@@ -48,69 +37,6 @@ impl Shard {
         Ok(())
     }
 
-    /// Evaluates the next frame of a domain session.
-    pub(crate) fn domain_sent(
-        &mut self,
-        place: SessionIndex,
-        frame: u64,
-        repeat: bool,
-        stanza: Arc<Stanza>,
-        io: &mut Io<'_>,
-    ) {
-        let Some(domain) = self.sessions.get(place).map(|session| session.full.bare()) else {
-            return;
-        };
-        let config = Arc::clone(&self.config);
-        let component = config.component(domain.as_str());
-        let is_component = component.is_some();
-        // One stream of a server may carry several of its domains (XEP-0220 §2.6).
-        let speaks_for = |from: &Jid| match is_component {
-            true => from.domain() == domain.as_str(),
-            false => self.config.is_remote(from),
-        };
-        if !stanza.from.as_ref().is_some_and(speaks_for) {
-            io.count_refusal(RefusalReason::InvalidFrom);
-            return self.settle(place, frame, None, io);
-        }
-        let stanza = match component.map(|component| self.component_sent(component, place, Arc::clone(&stanza), io)) {
-            None => stanza,
-            Some(Ok(stanza)) => stanza,
-            Some(Err(error)) => return self.bounce(place, frame, &stanza, error, io),
-        };
-        if self.config.bars(&stanza) {
-            io.count_refusal(RefusalReason::AccessList);
-            return self.bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
-        }
-        let Some((from, to)) = stanza.from.clone().zip(stanza.to.clone()) else {
-            return self.bounce(place, frame, &stanza, StanzaError::bad_request(), io);
-        };
-        if let Some(relayed) = self.relayed(&stanza) {
-            return self.forward_to_address(place, frame, repeat, relayed, io);
-        }
-        let stanza = match amp::accepted(stanza) {
-            Ok(stanza) => stanza,
-            Err(refusal) => return self.settle(place, frame, Some(*refusal), io),
-        };
-        if self.config.is_account(&to) {
-            self.forward_to_address(place, frame, repeat, stanza, io);
-        } else if self.config.serves(to.domain()) && multicast::is_request(&stanza) {
-            self.multicast(place, frame, repeat, &stanza, io);
-        } else if self.config.serves(to.domain()) {
-            let mut transaction = Transaction::of(&domain);
-            self.route_push_answer(&mut transaction, &stanza, io);
-            self.finish(transaction, io);
-            let reply = self.host_reply(&domain, &from, &stanza, io);
-            self.settle(place, frame, reply, io);
-        } else if let Some(service) = services::at(&self.config, &to) {
-            service.sent(self, place, frame, repeat, stanza, io);
-        } else if self.reaches(&to) && (is_component || !self.config.is_remote(&to)) {
-            self.forward_to_address(place, frame, repeat, stanza, io);
-        } else {
-            // Nothing is relayed from one remote domain to another.
-            self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io);
-        }
-    }
-
     /// Gives a domain session the answer to its own frame.
     pub(crate) fn answer_domain(
         &mut self,
@@ -132,17 +58,87 @@ impl Shard {
         }
         self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
     }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Evaluates the next frame of a domain session.
+    pub(crate) fn domain_sent(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        repeat: bool,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(domain) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+            return;
+        };
+        let config = Arc::clone(&self.engine.config);
+        let component = config.component(domain.as_str());
+        let is_component = component.is_some();
+        // One stream of a server may carry several of its domains (XEP-0220 §2.6).
+        let speaks_for = |from: &Jid| match is_component {
+            true => from.domain() == domain.as_str(),
+            false => self.engine.config.is_remote(from),
+        };
+        if !stanza.from.as_ref().is_some_and(speaks_for) {
+            io.count_refusal(RefusalReason::InvalidFrom);
+            return self.engine.settle(place, frame, None, io);
+        }
+        let stanza =
+            match component.map(|component| self.engine.component_sent(component, place, Arc::clone(&stanza), io)) {
+                None => stanza,
+                Some(Ok(stanza)) => stanza,
+                Some(Err(error)) => return self.engine.bounce(place, frame, &stanza, error, io),
+            };
+        if self.engine.config.bars(&stanza) {
+            io.count_refusal(RefusalReason::AccessList);
+            return self
+                .engine
+                .bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+        }
+        let Some((from, to)) = stanza.from.clone().zip(stanza.to.clone()) else {
+            return self
+                .engine
+                .bounce(place, frame, &stanza, StanzaError::bad_request(), io);
+        };
+        if let Some(relayed) = self.engine.relayed(&stanza) {
+            return self.engine.forward_to_address(place, frame, repeat, relayed, io);
+        }
+        let stanza = match amp::accepted(stanza) {
+            Ok(stanza) => stanza,
+            Err(refusal) => return self.engine.settle(place, frame, Some(*refusal), io),
+        };
+        if self.engine.config.is_account(&to) {
+            self.engine.forward_to_address(place, frame, repeat, stanza, io);
+        } else if self.engine.config.serves(to.domain()) && multicast::is_request(&stanza) {
+            self.multicast(place, frame, repeat, &stanza, io);
+        } else if self.engine.config.serves(to.domain()) {
+            let mut transaction = Transaction::of(&domain);
+            self.engine.pushes().route_push_answer(&mut transaction, &stanza, io);
+            self.finish(transaction, io);
+            let reply = self.host_reply(&domain, &from, &stanza, io);
+            self.engine.settle(place, frame, reply, io);
+        } else if extensions::is_service(&self.engine.config, &to) {
+            self.services().sent(place, frame, repeat, stanza, io);
+        } else if self.engine.reaches(&to) && (is_component || !self.engine.config.is_remote(&to)) {
+            self.engine.forward_to_address(place, frame, repeat, stanza, io);
+        } else {
+            // Nothing is relayed from one remote domain to another.
+            self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io);
+        }
+    }
 
     /// What the host answers to a foreign sender (RFC 6120 §10.5.1).
     fn host_reply(&mut self, domain: &BareJid, from: &Jid, stanza: &Stanza, io: &mut Io<'_>) -> Option<Stanza> {
         let is_public = stanza
             .payload()
-            .is_some_and(|payload| PUBLIC_REQUESTS.contains(&payload.ns));
+            .is_some_and(|payload| extensions::PUBLIC_REQUESTS.contains(&payload.ns));
         if stanza.kind.is_request() && is_public {
-            let (reply, ..) = self.evaluate(from, domain, Target::Host, stanza, io);
+            let (reply, ..) = self.engine.evaluate(from, domain, Target::Host, stanza, io);
             return Some(reply);
         }
-        if let Some(report) = blocking_reports::received(&self.config, stanza) {
+        if let Some(report) = blocking_reports::received(&self.engine.config, stanza) {
             io.out.push(Output::Audit(Box::new(report)));
             return None;
         }
@@ -166,7 +162,7 @@ impl Shard {
         stanza.from = stanza.from.map(|from| from.to_bare().into());
         self.subscription_arrives(transaction, account, verb, &Arc::new(stanza), io);
         if !transaction.writes.is_empty() {
-            self.note_executed(
+            self.engine.note_executed(
                 transaction,
                 account,
                 forward.session,

@@ -14,9 +14,10 @@ mod outgoing;
 
 pub(crate) use outgoing::{Outgoing, hash};
 
-use crate::engine::{Config, Shard};
+use super::Engine;
+use crate::engine::Config;
+use crate::extensions;
 use crate::link::ShardId;
-use crate::services;
 use heronry_xmpp::jid::{BareJid, Jid};
 
 /// The entity that evaluates for a foreign address.
@@ -28,8 +29,8 @@ impl Config {
     /// Whether the address is at none of the domains that are served here, and at none of their services.
     pub fn is_foreign(&self, jid: &Jid) -> bool {
         !self.serves(jid.domain())
-            && services::at(self, jid).is_none()
-            && services::at(self, &domain_of(jid).into()).is_none()
+            && !extensions::is_service(self, jid)
+            && !extensions::is_service(self, &domain_of(jid).into())
     }
 
     /// Whether the address is one of another server: foreign, and not a component's.
@@ -52,7 +53,7 @@ impl Config {
             .domains
             .iter()
             .cloned()
-            .chain(services::domains(self))
+            .chain(extensions::service_domains(self))
             .chain(components);
         all.filter_map(|domain| BareJid::new(None, &domain).ok()).collect()
     }
@@ -74,7 +75,7 @@ impl Config {
     }
 }
 
-impl Shard {
+impl Engine {
     /// As [`Config::reaches`], once the cluster's feature level allows it.
     pub(crate) fn reaches(&self, jid: &Jid) -> bool {
         self.feature_level >= crate::levels::FOREIGN && self.config.reaches(jid)

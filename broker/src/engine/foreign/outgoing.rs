@@ -5,9 +5,9 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::domain_of;
-use crate::account::subscription::states::Verb;
+use crate::engine::account::subscription::states::Verb;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, Shard, Transaction};
+use crate::engine::{Effect, Engine, Hooks, Io, Router, Transaction};
 use crate::link::{Forward, Origin, SessionId};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -78,7 +78,7 @@ pub(crate) fn hash(first: &[u8], second: &[u8]) -> u64 {
     hash.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-impl Shard {
+impl Engine {
     /// Sends a stanza to a foreign address when the transaction is committed. Outside of the shard of that address this costs a durable effect.
     pub(crate) fn send_foreign(&mut self, transaction: &mut Transaction, outgoing: Outgoing, io: &mut Io<'_>) {
         let Some(domain) = outgoing.stanza.to.as_ref().map(Jid::domain) else {
@@ -105,27 +105,6 @@ impl Shard {
         self.finish(transaction, io);
     }
 
-    /// A session has sent a stanza to `to`, whose domain is in this shard.
-    pub(crate) fn foreign_forwarded(&mut self, receipt: Receipt, to: &Jid, forward: Forward, io: &mut Io<'_>) {
-        let (domain, session, frame) = (domain_of(to), forward.session, forward.frame);
-        let mut transaction = Transaction::of(&domain);
-        if forward.repeat
-            && let Some(replies) = self.executed(&domain, session, frame, io)
-        {
-            transaction.answer(receipt, replies);
-        } else {
-            let outgoing = Outgoing {
-                stanza: forward.stanza,
-                origin: Origin::Frame { session, frame },
-                owed: Some((receipt, forward.settled)),
-                repeat: forward.repeat,
-                durable: false,
-            };
-            self.send_foreign(&mut transaction, outgoing, io);
-        }
-        self.finish(transaction, io);
-    }
-
     /// Tells the sender of a stanza that it goes no further. Errors, results and presence that no frame waits for end here in silence.
     pub(crate) fn return_to_sender(
         &mut self,
@@ -143,5 +122,28 @@ impl Shard {
         if let Some(error) = error.filter(|_| !is_broadcast) {
             self.durably(transaction, error, io);
         }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// A session has sent a stanza to `to`, whose domain is in this shard.
+    pub(crate) fn foreign_forwarded(&mut self, receipt: Receipt, to: &Jid, forward: Forward, io: &mut Io<'_>) {
+        let (domain, session, frame) = (domain_of(to), forward.session, forward.frame);
+        let mut transaction = Transaction::of(&domain);
+        if forward.repeat
+            && let Some(replies) = self.engine.executed(&domain, session, frame, io)
+        {
+            transaction.answer(receipt, replies);
+        } else {
+            let outgoing = Outgoing {
+                stanza: forward.stanza,
+                origin: Origin::Frame { session, frame },
+                owed: Some((receipt, forward.settled)),
+                repeat: forward.repeat,
+                durable: false,
+            };
+            self.engine.send_foreign(&mut transaction, outgoing, io);
+        }
+        self.finish(transaction, io);
     }
 }

@@ -10,13 +10,14 @@ mod relief;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{BatchNo, Io, Limits, RefusalReason, Shard, Transaction};
+use super::{BatchNo, Engine, Hooks, Io, Limits, RefusalReason, Router, Transaction};
 use crate::engine::session::Receipt;
 use crate::link::Forward;
 use baseline::{Baseline, Wait};
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, StanzaError};
 use heronry_xmpp::xep::pubsub;
 use relief::Offered;
+
 pub use relief::Relief;
 
 /// Uncommitted batches that are a queue: four times what one stream can have under way. With fewer, late commits are a slow disk.
@@ -173,24 +174,31 @@ impl Overload {
     }
 }
 
-impl Shard {
-    /// Whether it has been offered batches while it shed load, and has not [consulted](Self::consult) since.
-    pub fn has_shed(&self) -> bool {
+impl Engine {
+    /// See [`Shard::has_shed`](crate::shard::Shard::has_shed).
+    pub(crate) fn has_shed(&self) -> bool {
         matches!(self.overload.state, State::Shedding { offered, .. } if offered.all > 0)
     }
 
-    /// Reports how much it has refused, and stops refusing if the overload of its node seems to be over.
-    pub fn consult(&mut self, relief: &mut Relief, elapsed: Duration) {
+    /// See [`Shard::consult`](crate::shard::Shard::consult).
+    pub(crate) fn consult(&mut self, relief: &mut Relief, elapsed: Duration) {
         self.overload.consult(relief, elapsed);
     }
+}
 
+impl<H: Hooks> Router<'_, H> {
     /// Refuses a stanza for an entity of this shard if there is no room for it. Says whether it did.
     pub(super) fn shed(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) -> bool {
-        if !self.overload.is_full(self.pipeline.uncommitted(), io.elapsed) || !self.may_shed(forward) {
+        if !self
+            .engine
+            .overload
+            .is_full(self.engine.pipeline.uncommitted(), io.elapsed)
+            || !self.may_shed(forward)
+        {
             return false;
         }
         let Some(to) = &forward.stanza.to else { return false };
-        self.overload.refused(io.elapsed);
+        self.engine.overload.refused(io.elapsed);
         io.count_refusal(RefusalReason::Overload);
         let error = forward.stanza.error(&StanzaError::resource_constraint());
         let mut transaction = Transaction::of(&to.to_bare());
@@ -205,7 +213,9 @@ impl Shard {
         let stanza = &forward.stanza;
         !forward.repeat
             && match stanza.kind {
-                Kind::Message(kind) => kind != MessageType::Error && !self.is_routine_to_receive(stanza),
+                Kind::Message(kind) => {
+                    kind != MessageType::Error && !self.engine.is_routine_to_receive(self.hooks, stanza)
+                }
                 Kind::Iq(IqType::Set) => stanza.payload().is_some_and(|payload| payload.ns == pubsub::NS),
                 Kind::Iq(_) | Kind::Presence(_) => false,
             }

@@ -12,22 +12,22 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::Limits;
+use crate::engine::account::presence;
+use crate::engine::account::uses::Uses;
+use crate::feature::Audience;
+use crate::link::address::NodeAddress;
+use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionFlags, SessionId};
+use heronry_rows::Key;
+use heronry_xmpp::jid::{FullJid, Jid};
+use heronry_xmpp::stanza::Stanza;
+
 pub(crate) use inbound::{FRAMES_MAX, Inbound, Numbered};
 pub(crate) use outbound::{Item, Outbound, Queued, Receipt};
 pub(crate) use repeats::Repeats;
 pub(crate) use row::{
     ManagedRow, OriginRow, QueueRow, SessionFlagsRow, SessionRow, WAITING, queue_key, queue_prefix, session_key,
 };
-
-use crate::account::presence;
-use crate::account::uses::Uses;
-use crate::engine::Limits;
-use crate::feature::Audience;
-use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionFlags, SessionId};
-use crate::pubsub::NodeAddress;
-use heronry_rows::Key;
-use heronry_xmpp::jid::{FullJid, Jid};
-use heronry_xmpp::stanza::Stanza;
 
 /// How much of what its device was given lately goes into a session's row, and with it from one edge to the next.
 pub(crate) const GIVEN_MAX: usize = 2048;

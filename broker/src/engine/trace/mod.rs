@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::{Administered, BatchNo, Event, Io, Loss, Output, Shard};
+use super::hooks::ClientIndex;
+use super::{Administered, BatchNo, Engine, Event, Hooks, Io, Loss, Output, Router};
 use crate::link::{Conn, Durable, EdgeId, ShardId, ToEdge, ToPeer, ToShard};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -63,32 +64,14 @@ enum Counter {
     Released(EdgeId, Conn),
 }
 
-impl Shard {
-    /// Whether the other `trace_…` functions have anything to do.
-    pub fn is_traced(&self) -> bool {
+impl Engine {
+    /// See [`Shard::is_traced`](crate::shard::Shard::is_traced).
+    pub(crate) fn is_traced(&self) -> bool {
         !self.traces.is_empty()
     }
 
-    /// Begins or continues a trace, and hands out its steps.
-    pub(crate) fn poll_trace(&mut self, id: u64, jid: Jid, io: &Io<'_>) -> Administered {
-        if self.traces.len() < TRACES_MAX && !self.traces.iter().any(|trace| trace.id == id) {
-            let mut trace = Trace::new(id, jid.clone());
-            let clients = self.mqtt.sessions.connections_at(&jid).take(mqtt::CLIENTS_MAX);
-            trace.clients.extend(clients.map(|(at, name)| (at, name.into())));
-            self.traces.push(trace);
-        }
-        let Some(trace) = self.traces.iter_mut().find(|trace| trace.id == id) else {
-            return Administered::Full;
-        };
-        trace.polled = io.elapsed;
-        Administered::Traced {
-            steps: std::mem::take(&mut trace.steps),
-            dropped: std::mem::take(&mut trace.dropped),
-        }
-    }
-
-    /// To be called before [`Self::from_edge`].
-    pub fn trace_from_edge(&mut self, edge: EdgeId, message: &ToShard, now: Timestamp) {
+    /// See [`Shard::trace_from_edge`](crate::shard::Shard::trace_from_edge).
+    pub(crate) fn trace_from_edge(&mut self, edge: EdgeId, message: &ToShard, now: Timestamp) {
         for trace in &mut self.traces {
             match message {
                 ToShard::Submit {
@@ -106,8 +89,8 @@ impl Shard {
         }
     }
 
-    /// To be called before [`Self::from_peer`].
-    pub fn trace_from_peer(&mut self, from: ShardId, message: &ToPeer, now: Timestamp) {
+    /// See [`Shard::trace_from_peer`](crate::shard::Shard::trace_from_peer).
+    pub(crate) fn trace_from_peer(&mut self, from: ShardId, message: &ToPeer, now: Timestamp) {
         for trace in &mut self.traces {
             if let Some(header) = trace.header_in(message) {
                 trace.evaluates(format!("arrived from shard {}", from.0), header, now);
@@ -123,15 +106,15 @@ impl Shard {
         }
     }
 
-    /// To be called before [`Self::committed`].
-    pub fn trace_committed(&mut self, no: BatchNo, now: Timestamp) {
+    /// See [`Shard::trace_committed`](crate::shard::Shard::trace_committed).
+    pub(crate) fn trace_committed(&mut self, no: BatchNo, now: Timestamp) {
         for trace in &mut self.traces {
             trace.reached(Counter::Committed, no.0, now);
         }
     }
 
-    /// To be called after every step of the shard, with what it has put out.
-    pub fn trace_outputs(&mut self, outputs: &[Output], now: Timestamp, elapsed: Duration) {
+    /// See [`Shard::trace_outputs`](crate::shard::Shard::trace_outputs).
+    pub(crate) fn trace_outputs(&mut self, outputs: &[Output], now: Timestamp, elapsed: Duration) {
         self.traces.retain(|trace| elapsed < trace.polled + POLL_TIMEOUT);
         for trace in &mut self.traces {
             let indexes = self.sessions.of_account(trace.jid.bare_str()).iter();
@@ -142,6 +125,26 @@ impl Shard {
                 trace.output(output, &connections, now);
             }
             trace.current = None;
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Begins or continues a trace, and hands out its steps.
+    pub(crate) fn poll_trace(&mut self, id: u64, jid: Jid, io: &Io<'_>) -> Administered {
+        if self.engine.traces.len() < TRACES_MAX && !self.engine.traces.iter().any(|trace| trace.id == id) {
+            let mut trace = Trace::new(id, jid.clone());
+            let clients = self.hooks.client_index().connections_at(&jid).take(mqtt::CLIENTS_MAX);
+            trace.clients.extend(clients.map(|(at, name)| (at, name.into())));
+            self.engine.traces.push(trace);
+        }
+        let Some(trace) = self.engine.traces.iter_mut().find(|trace| trace.id == id) else {
+            return Administered::Full;
+        };
+        trace.polled = io.elapsed;
+        Administered::Traced {
+            steps: std::mem::take(&mut trace.steps),
+            dropped: std::mem::take(&mut trace.dropped),
         }
     }
 }

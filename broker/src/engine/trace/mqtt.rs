@@ -1,8 +1,9 @@
 //! Steps of MQTT clients in a trace. They name packets, topics and sizes, never payloads.
 
-use super::{Counter, Shard, Trace, words};
+use super::{Counter, Trace, words};
+use crate::engine::Engine;
+use crate::link::mqtt::{Action, Delivery, Filters, Message, Notice, Request};
 use crate::link::{Conn, Durable, EdgeId, ToPeer};
-use crate::mqtt::link::{Action, Delivery, Filters, Message, Notice, Request};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
 
@@ -12,7 +13,7 @@ pub(super) const CLIENTS_MAX: usize = 16_384;
 /// Filters of one packet that a step names.
 const FILTERS_MAX: usize = 8;
 
-impl Shard {
+impl Engine {
     /// A step of a client's message that is neither an input nor an output of the shard.
     pub(crate) fn trace_client(&mut self, step: &str, client: &str, message: Option<&Message>, now: Timestamp) {
         for trace in self.traces.iter_mut().filter(|trace| trace.is_about(client)) {

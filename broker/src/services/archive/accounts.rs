@@ -5,8 +5,9 @@
 use std::sync::Arc;
 
 use super::{Accounts, Archive, Class, FEATURES, preferences};
-use crate::account::uses::Uses;
-use crate::engine::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::engine::account::uses::Uses;
+use crate::engine::hooks::Archives;
+use crate::engine::{Engine, Event, Io, Output, SessionIndex, Transaction};
 use crate::feature::{Consequence, Context, Feature, Payload, Target};
 use crate::levels;
 use crate::link::Forward;
@@ -80,18 +81,20 @@ impl Feature for AccountArchive {
     }
 }
 
-impl Shard {
-    /// Archives what a session sends in this frame. Returns the message with its id, for the account's other resources (§3.5), if it is archived.
-    pub(crate) fn archive_sent(
-        &mut self,
+/// The archives of accounts, as the path of a message sees them.
+pub(crate) struct AccountArchives;
+
+impl Archives for AccountArchives {
+    fn sent(
+        engine: &mut Engine,
         transaction: &mut Transaction,
         sender: SessionIndex,
         (frame, repeat): (u64, bool),
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) -> Option<Arc<Stanza>> {
-        let session = self.sessions.get(sender)?;
-        if !self.archives(session.full.domain(), session.uses, stanza) {
+        let session = engine.sessions().get(sender)?;
+        if !Self::archives(engine, session.full.domain(), session.uses, stanza) {
             return None;
         }
         let (account, stanza) = (session.full.bare(), Arc::clone(stanza));
@@ -104,12 +107,11 @@ impl Shard {
             stanza,
             query: None,
         };
-        self.archive_frame(transaction, &account, sent.stanza.to.as_ref()?, &sent, io)
+        archive_frame(engine, transaction, &account, sent.stanza.to.as_ref()?, &sent, io)
     }
 
-    /// Archives a message that an account accepts, and returns it with its id. Without a `frame` it comes exactly once.
-    pub(crate) fn archive_received(
-        &mut self,
+    fn received(
+        engine: &mut Engine,
         transaction: &mut Transaction,
         account: &BareJid,
         uses: Uses,
@@ -120,66 +122,65 @@ impl Shard {
         let from = stanza
             .from
             .as_ref()
-            .filter(|_| self.archives(account.domain(), uses, stanza))?;
+            .filter(|_| Self::archives(engine, account.domain(), uses, stanza))?;
         if let Some(frame) = frame {
-            return self.archive_frame(transaction, account, from, frame, io);
+            return archive_frame(engine, transaction, account, from, frame, io);
         }
-        let id = self.append_to_archive(transaction, account, from, stanza, io)?;
+        let id = append_to_archive(engine, transaction, account, from, stanza, io)?;
         Some(Arc::new(identified(stanza.clone(), account, &id)))
     }
 
-    /// Whether an account may archive a stanza, as far as that is known without reading anything. What is said in a room is in the room's archive.
-    pub(crate) fn archives(&self, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
-        let has_archive = match self.config.archive_policy(domain).accounts {
+    fn archives(engine: &Engine, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
+        let has_archive = match engine.config().archive_policy(domain).accounts {
             Accounts::OnUse => uses.archive,
-            Accounts::Always => self.feature_level >= levels::ARCHIVES && self.config.serves(domain),
+            Accounts::Always => engine.feature_level() >= levels::ARCHIVES && engine.config().serves(domain),
             Accounts::Never => false,
         };
         has_archive && stanza.kind.is_message() && stanza.kind != Kind::Message(MessageType::Groupchat)
     }
+}
 
-    fn archive_frame(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        with: &Jid,
-        forward: &Forward,
-        io: &mut Io<'_>,
-    ) -> Option<Arc<Stanza>> {
-        // A message to the sender's own account comes here twice.
-        let may_be_archived = forward.repeat || with.bare_str() == account.as_str();
-        let id = match may_be_archived
-            .then(|| self.archived_as(account, forward, io))
-            .flatten()
-        {
-            Some(id) => id,
-            None => {
-                let id = self.append_to_archive(transaction, account, with, &forward.stanza, io)?;
-                self.note_archived(transaction, account, forward, &id, io);
-                id
-            }
-        };
-        Some(Arc::new(identified(Stanza::clone(&forward.stanza), account, &id)))
-    }
+fn archive_frame(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    account: &BareJid,
+    with: &Jid,
+    forward: &Forward,
+    io: &mut Io<'_>,
+) -> Option<Arc<Stanza>> {
+    // A message to the sender's own account comes here twice.
+    let may_be_archived = forward.repeat || with.bare_str() == account.as_str();
+    let id = match may_be_archived
+        .then(|| engine.archived_as(account, forward, io))
+        .flatten()
+    {
+        Some(id) => id,
+        None => {
+            let id = append_to_archive(engine, transaction, account, with, &forward.stanza, io)?;
+            engine.note_archived(transaction, account, forward, &id, io);
+            id
+        }
+    };
+    Some(Arc::new(identified(Stanza::clone(&forward.stanza), account, &id)))
+}
 
-    /// Appends a message if policy and preferences want it, and returns its id. An archive that cannot be read is logged and holds up no delivery.
-    fn append_to_archive(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        with: &Jid,
-        stanza: &Stanza,
-        io: &mut Io<'_>,
-    ) -> Option<String> {
-        let class = Class::of(stanza).filter(|_| !is_anonymous(account))?;
-        let now = self.stamp(io);
-        let rows = self.overlay.over(io.rows);
-        let archive = Archive::new(account, &rows, &self.config, now);
-        let class = archive.preferred_class(class, with).ok()??;
-        let id = archive
-            .append(&mut transaction.writes, class, stanza, with, io.random)
-            .ok()??;
-        io.out.push(Output::Count(Event::Archive("archived", 1)));
-        Some(id.to_string())
-    }
+/// Appends a message if policy and preferences want it, and returns its id. An archive that cannot be read is logged and holds up no delivery.
+fn append_to_archive(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    account: &BareJid,
+    with: &Jid,
+    stanza: &Stanza,
+    io: &mut Io<'_>,
+) -> Option<String> {
+    let class = Class::of(stanza).filter(|_| !is_anonymous(account))?;
+    let now = engine.stamp(io);
+    let rows = engine.rows(io);
+    let archive = Archive::new(account, &rows, engine.config(), now);
+    let class = archive.preferred_class(class, with).ok()??;
+    let id = archive
+        .append(&mut transaction.writes, class, stanza, with, io.random)
+        .ok()??;
+    io.out.push(Output::Count(Event::Archive("archived", 1)));
+    Some(id.to_string())
 }

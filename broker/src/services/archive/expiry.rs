@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::rows::ArchiveRow;
-use super::{Archive, Class, micros};
-use crate::engine::{Event, Io, Output, Shard, Transaction};
+use super::{Archive, ArchiveService, Class, micros};
+use crate::engine::{Event, Io, Output, Transaction};
 use crate::rows::{decode, unreadable};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value, Write};
@@ -39,30 +39,30 @@ struct Oldest<'a> {
     owner: BareJid,
 }
 
-impl Shard {
+impl ArchiveService<'_> {
     /// Cuts the next series that are due.
     pub(crate) fn expire_archives(&mut self, io: &mut Io<'_>) {
-        if io.elapsed < self.archive_expiry.next || self.restoring {
+        if io.elapsed < self.expiry.next || self.engine.is_restoring() {
             return;
         }
         let mut transaction = Transaction::of_shard();
-        self.archive_expiry = match self.sweep(&mut transaction.writes, io) {
+        *self.expiry = match self.sweep(&mut transaction.writes, io) {
             Ok(Some(from)) => Expiry { next: io.elapsed, from },
             Ok(None) | Err(_) => Expiry {
                 next: io.elapsed + SWEEP_INTERVAL,
                 from: Key::new(),
             },
         };
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// A slice of the sweep. Returns where the next one begins, unless this was the last.
     fn sweep(&self, writes: &mut Vec<Write>, io: &mut Io<'_>) -> Result<Option<Key>, StanzaError> {
         let (rows, prefix) = (
-            self.overlay.over(io.rows),
-            shard_key(Table::ArchiveExpiry, self.id.0, &[]),
+            self.engine.rows(io),
+            shard_key(Table::ArchiveExpiry, self.engine.id().0, &[]),
         );
-        let mut from = self.archive_expiry.from.clone().max(prefix.clone());
+        let mut from = self.expiry.from.clone().max(prefix.clone());
         for _ in 0..ROWS_PER_TICK {
             let Some((key, _)) = rows.scan(&prefix, &from, 1).map_err(unreadable)?.pop() else {
                 return Ok(None);
@@ -71,7 +71,7 @@ impl Shard {
             let Some(oldest) = Oldest::of(&key, prefix.len()) else {
                 continue;
             };
-            let archive = Archive::new(&oldest.owner, &rows, &self.config, io.now);
+            let archive = Archive::new(&oldest.owner, &rows, self.engine.config(), io.now);
             let delay = micros(DELAY_MAX.min(archive.retention(oldest.class) / 8));
             if oldest.at.saturating_add(delay) >= archive.horizon(oldest.class) {
                 from = [oldest.group, &[1]].concat().into();
@@ -90,7 +90,7 @@ impl Shard {
         row: &Value,
         io: &Io<'_>,
     ) -> Option<()> {
-        let archive = Archive::new(owner, io.rows, &self.config, io.now);
+        let archive = Archive::new(owner, io.rows, self.engine.config(), io.now);
         for (class, series) in decode::<ArchiveRow>(row.clone()).ok()?.by_class() {
             transaction
                 .writes

@@ -15,16 +15,19 @@ pub mod preferences;
 mod query;
 mod requests;
 mod rows;
+mod service;
 #[cfg(test)]
 mod tests;
 mod writing;
 
 pub use crate::levels::ARCHIVES as FEATURE_LEVEL;
 pub use accounts::AccountArchive;
+pub(crate) use accounts::AccountArchives;
 pub(crate) use expiry::Expiry;
 pub use policy::{Accounts, Class, Limits, Policies, Policy};
 pub use requests::{FEATURES, is_request};
 pub use rows::ArchiveId;
+pub(crate) use service::ArchiveService;
 
 use std::time::Duration;
 

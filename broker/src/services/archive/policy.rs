@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::account::chat_state;
 use crate::engine::Config;
+use crate::engine::account::chat_state;
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 use heronry_xmpp::xep::{hints::Hints, mam};
 use heronry_xmpp::xml::{CLIENT, Element};

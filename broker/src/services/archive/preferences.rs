@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::{Archive, Class};
-use crate::account::roster::row::{ContactRow, contact_key};
+use crate::engine::account::roster::row::{ContactRow, contact_key};
 use crate::feature::Context;
 use crate::rows::read_row;
 use crate::tables::{Table, account_key};

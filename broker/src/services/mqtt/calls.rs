@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::Task;
-use super::peer::{PeerBody, Reply};
+use super::MqttService;
 use super::session::Ticket;
-use crate::engine::{Io, RefusalReason, Shard};
+use crate::engine::{Io, RefusalReason};
 use crate::link::ShardId;
+use crate::pubsub::topic::peer::{PeerBody, Reply};
 use heronry_mqtt::Reason;
 
 #[derive(Debug, Default)]
@@ -39,6 +39,11 @@ pub(super) struct Call {
 }
 
 impl Calls {
+    /// Whether a call waits for routes to be installed.
+    pub(super) fn holds_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// The client whose message with QoS 0 this call publishes.
     pub(super) fn volatile_publisher(&self, number: u64) -> Option<&str> {
         match &self.open.get(&number)?.call.query {
@@ -60,7 +65,7 @@ impl Calls {
     }
 }
 
-impl Shard {
+impl MqttService<'_> {
     pub(super) fn call_topic(&mut self, call: Call, io: &mut Io<'_>) {
         let number = self.mqtt.calls.add(call, false, io);
         self.send_call(number);
@@ -68,8 +73,8 @@ impl Shard {
 
     /// Calls when that shard has all the routes that it has been sent so far.
     pub(super) fn call_topic_after_routes(&mut self, call: Call, io: &mut Io<'_>) {
-        let (to, after) = (call.to, self.last_durable(call.to, io));
-        if self.has_done(to, after) {
+        let (to, after) = (call.to, self.engine.last_durable(call.to, io));
+        if self.engine.has_done(to, after) {
             return self.call_topic(call, io);
         }
         let number = self.mqtt.calls.add(call, true, io);
@@ -82,18 +87,13 @@ impl Shard {
         };
         *is_held = false;
         let effect = match &call.query {
-            None => PeerBody::Reply(Reply::default()).to(self.id, number),
-            Some(query) if call.to == self.id || self.peers.is_led(call.to) => query.clone().to(call.to, number),
+            None => PeerBody::Reply(Reply::default()).to(self.engine.id(), number),
+            Some(query) if call.to == self.engine.id() || self.engine.peers().is_led(call.to) => {
+                query.clone().to(call.to, number)
+            }
             Some(_) => return,
         };
-        self.ready.push_back(effect);
-    }
-
-    /// A shard has done durable effects.
-    pub(crate) fn mqtt_effects_done(&mut self, io: &mut Io<'_>) {
-        if !self.mqtt.calls.held.is_empty() {
-            self.run_mqtt(Task::RoutesInstalled, io);
-        }
+        self.engine.defer(effect);
     }
 
     /// Sends the calls whose routes are installed, and forgets those that have timed out.
@@ -101,7 +101,7 @@ impl Shard {
         let mut held = std::mem::take(&mut self.mqtt.calls.held);
         held.retain(|to, calls| {
             while let Some((_, number)) = calls.pop_front_if(|(after, number)| {
-                self.has_done(*to, *after) || !self.mqtt.calls.open.contains_key(number)
+                self.engine.has_done(*to, *after) || !self.mqtt.calls.open.contains_key(number)
             }) {
                 self.send_call(number);
             }
@@ -112,8 +112,8 @@ impl Shard {
 
     /// A shard has a new leader: what it has not answered is sent again, except messages with QoS 0, and those of connections
     /// that have ended, which would follow their will.
-    pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId, io: &mut Io<'_>) {
-        self.mqtt.topics.credits.remove(&to);
+    pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId) {
+        self.pubsub.topics.credits.remove(&to);
         let mut repeated = Vec::new();
         for (number, Pending { call, is_held, .. }) in &mut self.mqtt.calls.open {
             if call.to != to || *is_held {
@@ -133,7 +133,6 @@ impl Shard {
         for number in repeated {
             self.send_call(number);
         }
-        self.perform_ready(io);
     }
 
     pub(super) fn call_answered(&mut self, number: u64, reply: Reply, io: &mut Io<'_>) {
@@ -151,7 +150,7 @@ impl Shard {
     }
 
     pub(super) fn expire_calls(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
         while let Some((&number, pending)) = self.mqtt.calls.open.first_key_value()
             && pending.since < oldest
         {

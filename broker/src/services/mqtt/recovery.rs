@@ -2,15 +2,12 @@
 
 use prost::Message;
 
-use super::rows::{
-    Position, RouteRow, SessionRow, SubscriptionRow, client_key, end_of, retained_key, split_key, topic_of_retained,
-};
-use crate::engine::{Io, Shard, Transaction};
-use crate::tables::{Table, shard_key};
+use super::MqttService;
+use super::rows::{Position, SessionRow, SubscriptionRow, client_key, end_of, split_key};
+use crate::engine::{Io, Transaction};
+use crate::pubsub::topic::rows::{damaged, for_each};
+use crate::tables::Table;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
-
-/// Rows that are read at once.
-const PAGE: usize = 256;
 
 /// Whether a row belongs to a session.
 pub(crate) fn is_session_row(key: &[u8]) -> bool {
@@ -20,17 +17,12 @@ pub(crate) fn is_session_row(key: &[u8]) -> bool {
     )
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// A term begins.
     pub(crate) fn load_mqtt(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        let routes = shard_key(Table::MqttRoute, self.id.0, &[]);
-        for_each(io.rows, &routes, |key, value| {
-            let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
-            self.mqtt.topics.routes.set(name, Some(RouteRow::decode(value).ok()?));
-            Some(())
-        })?;
-        let map = self.config.map.clone();
-        map.slots_of(self.id)
+        self.topics().load_routes(io)?;
+        let map = self.engine.config().map.clone();
+        map.slots_of(self.engine.id())
             .try_for_each(|slot| self.load_sessions(slot, io.rows))
     }
 
@@ -69,7 +61,7 @@ impl Shard {
 
     fn load_queue_row(&mut self, name: &str, key: &Key) -> Option<()> {
         let position = Position::of_key(key)?;
-        self.clock = self.clock.max(position.seq);
+        self.engine.advance_clock(position.seq);
         self.mqtt.sessions.load_queued(name, position);
         Some(())
     }
@@ -81,7 +73,7 @@ impl Shard {
         let mut transaction = Transaction::of_shard();
         match (Table::of_key(key)?, self.mqtt.sessions.contains(name)) {
             (Table::MqttSession, false) => {
-                let (row, now) = (SessionRow::decode(value.clone()).ok()?, self.stamp(io).0);
+                let (row, now) = (SessionRow::decode(value.clone()).ok()?, self.engine.stamp(io).0);
                 if row.expiry > 0 {
                     let sent = if row.left_at == 0 { now } else { row.sent };
                     let row = SessionRow {
@@ -107,41 +99,7 @@ impl Shard {
                 transaction.writes.push(Write::Put(key.clone(), value.clone()));
             }
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         Some(())
     }
-
-    /// Restores a retained value to the shard that has its topic now.
-    pub(crate) fn restore_retained(&self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
-        let key = retained_key(self.id, topic_of_retained(key)?);
-        transaction.writes.push(Write::Put(key, value.clone()));
-        Some(())
-    }
-}
-
-/// Visits and counts the rows under a prefix; `None` says that one is damaged.
-fn for_each(
-    rows: &dyn Rows,
-    prefix: &Key,
-    mut visit: impl FnMut(&Key, &[u8]) -> Option<()>,
-) -> Result<usize, RowsError> {
-    let (mut from, mut count) = (prefix.to_vec(), 0);
-    loop {
-        let page = rows.scan(prefix, &from, PAGE)?;
-        for (key, value) in &page {
-            visit(key, value).ok_or_else(|| damaged(key))?;
-        }
-        count += page.len();
-        let Some((last, _)) = page.get(PAGE - 1) else {
-            return Ok(count);
-        };
-        from = [last, &[0][..]].concat();
-    }
-}
-
-fn damaged(key: &[u8]) -> RowsError {
-    RowsError(format!(
-        "a row of MQTT cannot be read, its key is {}",
-        key.escape_ascii()
-    ))
 }

@@ -1,12 +1,9 @@
 //! The rows of MQTT and their keys. Those of a session begin with the client's full JID, in the slot of its account.
 
-use super::SECOND;
-use super::link::{Message, Options};
-use crate::engine::{Io, Shard};
-use crate::link::ShardId;
-use crate::pubsub::ItemRow;
-use crate::tables::{Table, named_key, shard_key};
-use heronry_rows::{Key, Rows, Value};
+use crate::link::mqtt::{Message, Options, SECOND};
+use crate::pubsub::topic::peer::account_of;
+use crate::tables::{Table, named_key};
+use heronry_rows::Key;
 use heronry_xmpp::jid;
 
 /// A session. Times are the shard's microseconds.
@@ -126,32 +123,6 @@ impl Position {
     }
 }
 
-/// A shard has subscribers to a filter, or a client is in a shared subscription.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(super) struct RouteRow {
-    #[prost(uint32, tag = "1")]
-    pub(super) shard: u32,
-    /// The client's options, if the subscription is shared.
-    #[prost(message, optional, tag = "2")]
-    pub(super) shared: Option<Options>,
-    /// Whether that client is connected.
-    #[prost(bool, tag = "3")]
-    pub(super) connected: bool,
-}
-
-/// The retained value of a topic, in the form in which it was published.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct RetainedRow {
-    /// Without a payload if there is a message.
-    #[prost(message, required, tag = "1")]
-    pub(super) item: ItemRow,
-    #[prost(message, optional, tag = "2")]
-    pub(super) message: Option<Message>,
-    /// The id of the item that set it.
-    #[prost(string, tag = "3")]
-    pub(super) id: String,
-}
-
 /// How far a fan-out is that takes several batches.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ProgressRow {
@@ -163,11 +134,6 @@ pub(super) struct ProgressRow {
     pub(super) client: String,
     #[prost(uint64, tag = "3")]
     pub(super) rows: u64,
-}
-
-/// The bare JID in a client's full JID.
-pub(super) fn account_of(client: &str) -> &str {
-    client.split_once('/').map_or(client, |(account, _)| account)
 }
 
 pub(super) fn client_key(table: Table, client: &str, rest: &[u8]) -> Key {
@@ -196,29 +162,4 @@ pub(super) fn subscription_key(client: &str, filter: &str) -> Key {
 /// The row says whether it has come from a backup.
 pub(super) fn received_key(client: &str, id: u32) -> Key {
     client_key(Table::MqttReceived, client, &id.to_be_bytes())
-}
-
-pub(super) fn retained_key(shard: ShardId, topic: &str) -> Key {
-    shard_key(Table::MqttRetained, shard.0, topic.as_bytes())
-}
-
-/// The qualified topic in the key of a retained value.
-pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
-    std::str::from_utf8(key.get(3..)?).ok()
-}
-
-impl Shard {
-    /// A row, decoded. A failure of the store is logged.
-    pub(super) fn mqtt_row<M: prost::Message + Default>(&self, key: &Key, io: &Io<'_>) -> Option<M> {
-        let row = self.overlay.over(io.rows).row(key);
-        let row = row.inspect_err(|error| tracing::error!(%error, "a row of MQTT cannot be read"));
-        M::decode(row.ok()??).ok()
-    }
-
-    /// Up to `limit` rows under `prefix`, from `from` on. A failure of the store is logged.
-    pub(super) fn mqtt_rows(&self, prefix: &Key, from: &Key, limit: usize, io: &Io<'_>) -> Vec<(Key, Value)> {
-        let rows = self.overlay.over(io.rows).scan(prefix, from, limit);
-        rows.inspect_err(|error| tracing::error!(%error, "rows of MQTT cannot be read"))
-            .unwrap_or_default()
-    }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use percent_encoding::percent_decode_str;
 
 use super::Result;
-use super::dispatch::Client;
 use super::room::Room;
+use crate::link::rooms::Client;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::muc::Affiliation;

@@ -1,6 +1,6 @@
 //! Admin requests: reading and modifying the lists of roles and affiliations (XEP-0045 §8.5, §9, §10.5, §10.8).
 
-use base64::Engine;
+use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prost::Message;
 

@@ -1,6 +1,6 @@
 //! XEP-0486: the avatar of a room, in its vCard.
 
-use base64::Engine;
+use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use sha1::{Digest, Sha1};

@@ -1,9 +1,9 @@
 //! Mediated invitations and their refusal (XEP-0045 §7.8.2). A direct invitation (XEP-0249) is a message between two users.
 
 use super::Result;
-use super::dispatch::Client;
 use super::room::{Room, require};
 use super::routing::{Sender, address};
+use crate::link::rooms::Client;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::muc::{Affiliation, NS_USER};

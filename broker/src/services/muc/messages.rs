@@ -1,11 +1,11 @@
 //! Messages to all occupants, and the subject (XEP-0045 §7.4, §8.1).
 
 use super::Result;
-use super::dispatch::Audience;
 use super::room::{Room, check_size, require};
 use super::routing::{Sender, root_of};
 use crate::archive::Class;
 use crate::engine::Event;
+use crate::link::rooms::Audience;
 use crate::rows::unreadable;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::random;

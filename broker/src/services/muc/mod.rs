@@ -11,7 +11,7 @@ mod avatar;
 mod config;
 pub(crate) mod directory;
 mod disco;
-pub mod dispatch;
+
 mod entering;
 mod hats;
 mod history;
@@ -31,8 +31,10 @@ mod settings;
 pub(crate) mod shard;
 mod sweep;
 
+pub use crate::link::rooms as dispatch;
 pub(crate) use disco::SPECS;
 pub use settings::{Limits, Settings};
+pub(crate) use shard::{RoomService, Rooms};
 
 use heronry_xmpp::stanza::StanzaError;
 

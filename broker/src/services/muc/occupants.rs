@@ -1,9 +1,9 @@
 //! Occupants of a room: finding them by nickname, client and user, and keeping their rows and the room's counts in step.
 
 use super::Result;
-use super::dispatch::{Action, Client, Seat};
 use super::room::Room;
 use super::rows::{Occupant, folded};
+use crate::link::rooms::{Action, Client, Seat};
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::xep::muc::Role;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::Result;
 use super::config::{RoomConfig, field, invalid};
-use super::dispatch::{Action, Close};
 use super::presence::Cause;
 use super::room::{Room, require};
 use super::routing::{Sender, address, form_in};
 use super::rows::{RoomRow, StateRow, Tie, tie_key};
+use crate::link::rooms::{Action, Close};
 use crate::pubsub::Creators;
 use crate::tables::Table;
 use heronry_xmpp::jid::Jid;

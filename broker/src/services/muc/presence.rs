@@ -1,13 +1,13 @@
 //! Presence of occupants as a room sends it (XEP-0045 §7.2.2 to §7.2.4, §17.3), with occupant ids (XEP-0421).
 
-use base64::Engine;
+use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::dispatch::Audience;
 use super::room::Room;
 use super::routing::Sender;
 use super::rows::Occupant;
 use super::{Result, hats, retraction};
+use crate::link::rooms::Audience;
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::signer::Signer;

@@ -1,11 +1,11 @@
 //! Private messages and iq between occupants (XEP-0045 §7.5, §17.4), and self-ping (XEP-0410).
 
-use super::dispatch::Client;
 use super::presence::pseudonym;
 use super::room::{Room, require};
 use super::routing::{Sender, root_of};
 use super::{Result, avatar};
-use crate::account::ping;
+use crate::engine::account::ping;
+use crate::link::rooms::Client;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
 use heronry_xmpp::xep::muc::NS_USER;

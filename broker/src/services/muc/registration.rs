@@ -2,10 +2,10 @@
 
 use super::Result;
 use super::config::{field, required};
-use super::dispatch::Client;
 use super::presence::Cause;
 use super::room::{Room, require};
 use super::routing::{Sender, address, form_in};
+use crate::link::rooms::Client;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{MessageType, StanzaError};
 use heronry_xmpp::xep::data_forms::{FieldType, Form, Kind, boolean};

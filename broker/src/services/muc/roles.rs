@@ -2,11 +2,11 @@
 
 use super::Result;
 use super::config::field;
-use super::dispatch::Audience;
 use super::presence::Cause;
 use super::room::{Room, require};
 use super::routing::{Sender, address};
 use super::rows::{AffiliationRow, Occupant};
+use crate::link::rooms::Audience;
 use heronry_xmpp::stanza::{MessageType, StanzaError};
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind, boolean};
 use heronry_xmpp::xep::muc::{Affiliation, Role, Status};

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use super::dispatch::{Action, Audience, Broadcast, Client, Dispatch, Step};
 use super::rows::{RoomRow, StateRow, directory_key};
 use super::{Limits, Result};
 use crate::engine::{Config, Event};
 use crate::link::ShardId;
+use crate::link::rooms::{Action, Audience, Broadcast, Client, Dispatch, Step};
 use crate::rows::EvaluationRows;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Timestamp, Write};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::dispatch::Client;
 use super::room::{Room, check_size};
 use super::rows::Occupant;
 use super::{Result, avatar, registration, retraction, roles};
-use crate::account::ping;
 use crate::archive;
+use crate::engine::account::ping;
+use crate::link::rooms::Client;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{ErrorType, IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xep::data_forms::{self, Form};

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::config::RoomConfig;
-use super::dispatch::Client;
 use super::hats::Hat;
 use crate::link::ShardId;
+use crate::link::rooms::Client;
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;

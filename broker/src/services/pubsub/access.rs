@@ -3,8 +3,9 @@
 
 use super::config::{AccessModel, Config, PublishModel};
 use super::errors;
-use super::evaluation::{Evaluation, Node, Refusal, RosterRelation};
+use super::evaluation::{Evaluation, Node, Refusal};
 use super::rows::{Affiliation, SubscriptionRow, subscriber_of, subscription_key, subscriptions_prefix};
+use crate::engine::account::roster::relation::RosterRelation;
 use crate::rows::decode;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};

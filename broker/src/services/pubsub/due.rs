@@ -3,11 +3,12 @@
 
 use super::config::{AccessModel, SendLast};
 use super::effect::Finding;
-use super::evaluation::{Evaluation, Node, RosterRelation};
+use super::evaluation::{Evaluation, Node};
 use super::index::deadline_key;
 use super::items::end_of_item;
 use super::offline::PUBLISHER;
 use super::rows::{Affiliation, item_key, leases_prefix, order_key, subscriber_of};
+use crate::engine::account::roster::relation::RosterRelation;
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;

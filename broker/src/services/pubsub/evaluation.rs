@@ -9,15 +9,14 @@ use super::effect::{Notify, PubsubEffect};
 use super::errors;
 use super::limits::Limits;
 use super::payload::Action;
-use super::pressure::Pressure;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key, state_key};
-use crate::account::roster::row::ContactRow;
-use crate::engine::{Config, RefusalReason};
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::{Config, Pressure, RefusalReason};
 use crate::link::ShardId;
-use crate::mqtt::topic::AsTopic;
 use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::collection_nodes::relation::{Relatives, Role};
 use crate::pubsub::order_by::{InOrder, OrderReading};
+use crate::pubsub::topic::AsTopic;
 use crate::rows::EvaluationRows;
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -89,31 +88,6 @@ impl Waiver {
             Self::None => 0,
             Self::Room => 100_000,
             Self::All => u64::MAX,
-        }
-    }
-}
-
-/// What somebody is to an account, as the account's roster says (§4.5).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RosterRelation {
-    /// Whether it is subscribed to the account's presence.
-    pub subscribed: bool,
-    /// The roster groups it is in.
-    pub groups: Vec<String>,
-}
-
-impl RosterRelation {
-    /// Whether somebody who is `next` may be let in less than before.
-    pub(crate) fn loses(&self, next: &Self) -> bool {
-        let left = |group| !next.groups.contains(group);
-        self.subscribed && (!next.subscribed || self.groups.iter().any(left))
-    }
-
-    /// What a contact is, as its row says.
-    pub(crate) fn of(contact: ContactRow) -> Self {
-        Self {
-            subscribed: contact.state().discloses(),
-            groups: contact.groups,
         }
     }
 }

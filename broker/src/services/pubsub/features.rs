@@ -57,7 +57,7 @@ pub(super) static OF_SERVICES: &[&str] = &[
     "http://jabber.org/protocol/disco#info",
     "http://jabber.org/protocol/disco#items",
     "http://jabber.org/protocol/pubsub#last-published",
-    crate::account::ping::NS,
+    crate::engine::account::ping::NS,
 ];
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::address::NodeId;
 use super::event::AUTHORIZATION_FORM_TYPE;
-use crate::account::{commands, disco};
 use crate::engine::Config;
+use crate::engine::account::{commands, disco};
 use crate::pubsub::node_search::{self, Search};
 use crate::pubsub::types::Types;
 use heronry_xmpp::jid::BareJid;

@@ -7,7 +7,7 @@ use super::event::item_element;
 use super::limits::Limits;
 use super::payload::{ItemsQuery, Since};
 use super::rows::{ItemRow, item_key, order_key, order_prefix, read_order};
-use crate::account::disco;
+use crate::engine::account::disco;
 use crate::pubsub::compare_and_publish;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::stanza::StanzaError;

@@ -13,8 +13,8 @@ use super::index::{
 };
 use super::rows::{Affiliation, AffiliationRow, affiliation_key};
 use super::subscribe::subscription_element;
-use crate::account::disco;
 use crate::engine::Config;
+use crate::engine::account::disco;
 use crate::link::ShardId;
 use crate::pubsub::node_search::area::{Area, GeoPoint};
 use crate::pubsub::node_search::{self, Search};

@@ -12,7 +12,7 @@
 //! - [`rows`], `index`: rows of nodes and of shards; [`effect`]: what shards owe each other.
 
 mod access;
-pub mod address;
+
 mod affiliations;
 pub mod aggregator;
 mod approval;
@@ -57,13 +57,15 @@ pub mod since;
 pub mod social_feed;
 mod subscribe;
 mod subscribers;
+pub(crate) mod topic;
 pub mod types;
 mod void;
 
-pub(crate) use shard::PubsubService;
+pub(crate) use shard::{Pubsub, PubsubService};
 
+pub use crate::engine::account::roster::relation::RosterRelation;
+pub use crate::link::address;
 pub use access::Creators;
-pub use evaluation::RosterRelation;
 pub use limits::Limits;
 
 pub(crate) use access::Found;
@@ -89,7 +91,7 @@ pub(crate) use merging::Merging;
 pub(crate) use options::Options;
 pub use payload::node_of;
 pub(crate) use payload::{Action, keeps_payload};
-pub(crate) use pressure::Pressure;
+
 pub(crate) use rows::{
     Affiliation, ItemRow, NodeRow, StateRow, SubscriptionRow, node_key, of_node, state_key, subscriber_of,
 };

@@ -6,7 +6,7 @@ use super::address::{ID_BYTES_MAX, NodeId};
 use super::errors;
 use super::limits::Limits;
 use super::rows::{Affiliation, place};
-use crate::account::disco;
+use crate::engine::account::disco;
 use crate::pubsub::archive;
 use crate::pubsub::order_by::Order;
 use heronry_xmpp::jid::{BareJid, Jid};

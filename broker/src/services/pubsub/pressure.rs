@@ -1,21 +1,10 @@
 //! Backpressure. Whether subscribers can be notified of more: their shards say how they keep up. A publish that would
 //! only add to what waits is refused, to be tried again; what was accepted is delivered.
 
-use std::time::Duration;
-
 use super::evaluation::{Evaluation, Node};
 use crate::engine::RefusalReason;
 use crate::link::ShardId;
 use heronry_xmpp::stanza::StanzaError;
-
-/// How another shard, or this one, keeps up with what it is owed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Pressure {
-    /// Durable effects for it that are not done.
-    pub(crate) owed: u64,
-    /// How long a notification waits there now, at least.
-    pub(crate) delay: Duration,
-}
 
 impl Evaluation<'_> {
     /// Whether everybody who is subscribed can be notified of something new, in the time that the node's configuration gives.

@@ -8,8 +8,8 @@ use super::provisioning::tokens::Proofs;
 use super::route::{Request, service_of};
 use super::row::Row;
 use super::{Limits, Result};
-use crate::engine::Shard;
 use crate::engine::session::Session;
+use crate::engine::{Activity, Engine};
 use crate::rows::{EvaluationRows, decode};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Value};
@@ -17,23 +17,6 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random::Random;
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
-
-/// What an operator counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Activity {
-    /// `registered`, `claimed`, `disowned` or `unregistered`.
-    Registry(&'static str),
-    /// `allowed` or `denied`.
-    Decision(&'static str),
-    /// An owner was asked.
-    Question,
-    /// `relayed`, `twin`, `queued` or `timeout`.
-    Bridge(&'static str),
-    /// A search has examined so many rows of one shard.
-    Searched(usize),
-    /// A request got an error with this condition.
-    Refused(&'static str),
-}
 
 /// How a request is answered.
 pub(super) enum Reply {
@@ -86,7 +69,7 @@ pub(super) struct Caused {
 
 /// See the module's description.
 pub(super) struct Evaluation<'a> {
-    pub(super) shard: &'a Shard,
+    pub(super) engine: &'a Engine,
     pub(super) limits: &'a Limits,
     pub(super) home: BareJid,
     /// In the shard's microseconds; no two evaluations have the same.
@@ -101,15 +84,15 @@ pub(super) struct Evaluation<'a> {
 
 impl<'a> Evaluation<'a> {
     pub(super) fn new(
-        shard: &'a Shard,
+        engine: &'a Engine,
         rows: &'a dyn Rows,
         home: BareJid,
         now: u64,
         random: &'a mut dyn Random,
     ) -> Self {
         Self {
-            shard,
-            limits: &shard.config.limits.things,
+            engine,
+            limits: &engine.config().limits.things,
             home,
             now,
             random,
@@ -136,7 +119,7 @@ impl<'a> Evaluation<'a> {
 
     /// Up to `limit` index entries that begin with a term, from the entry `from` on: each with the key of its row.
     pub(super) fn find(&self, term: &Term, from: &[u8], limit: usize) -> Result<Vec<(Key, Key)>> {
-        self.scan(&term.prefix(self.shard.id), from, limit)
+        self.scan(&term.prefix(self.engine.id()), from, limit)
     }
 
     pub(super) fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>> {
@@ -207,7 +190,7 @@ impl<'a> Evaluation<'a> {
 
     /// The sessions of the home's account, the most recently bound last.
     pub(super) fn sessions(&self) -> impl Iterator<Item = &'a Session> + use<'a> {
-        let sessions = &self.shard.sessions;
+        let sessions = self.engine.sessions();
         sessions
             .of_account(self.home.as_str())
             .iter()
@@ -242,10 +225,11 @@ impl<'a> Evaluation<'a> {
                 .collect::<BTreeSet<Term>>()
         });
         for term in old.difference(&new) {
-            self.rows.delete(term.clone().entry(self.shard.id, key));
+            self.rows.delete(term.clone().entry(self.engine.id(), key));
         }
         for term in new.difference(&old) {
-            self.rows.put_bytes(term.clone().entry(self.shard.id, key), key.clone());
+            self.rows
+                .put_bytes(term.clone().entry(self.engine.id(), key), key.clone());
         }
     }
 }

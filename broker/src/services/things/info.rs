@@ -4,7 +4,7 @@ use super::Result;
 use super::evaluation::{Evaluation, Reply};
 use super::registry::location;
 use super::route::Request;
-use crate::account::ping;
+use crate::engine::account::ping;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::date_time::date_time;
@@ -52,7 +52,7 @@ pub(super) fn describe(cx: &mut Evaluation<'_>, request: &Request) -> Result<Rep
     };
     let mut features = std::collections::BTreeSet::from([disco::NS_INFO, location::NS, NS_HERONRY, own]);
     features.extend(request.to.local().is_none().then_some(ping::NS));
-    for generation in &cx.shard.config.things.generations {
+    for generation in &cx.engine.config().things.generations {
         features.extend(
             interfaces
                 .iter()

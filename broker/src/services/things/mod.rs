@@ -21,11 +21,13 @@ mod row;
 mod shard;
 mod updates;
 
+pub use crate::engine::Activity;
 pub use config::{Limits, Settings};
-pub use evaluation::Activity;
 pub(crate) use info::SPECS;
 pub(crate) use listing::Listing;
+#[cfg(test)]
 pub(crate) use row::is_row;
+
 pub(crate) use shard::{Things, ThingsService};
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

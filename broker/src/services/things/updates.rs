@@ -140,7 +140,7 @@ impl PackageRow {
 
 /// An administrator's `<publishPackage/>` or `<deletePackage/>`: a rollout begins with the first subscriber.
 pub(super) fn administer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
-    if !cx.shard.config.is_admin(&request.from) {
+    if !cx.engine.config().is_admin(&request.from) {
         return Err(StanzaError::forbidden().with_text("only for accounts in [auth] admins"));
     }
     let attribute = |name| iot::required(&request.payload, name).map(str::to_owned);

@@ -6,23 +6,27 @@
 mod quota;
 mod ticket;
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 
 use self::quota::QuotaRow;
-pub use self::ticket::{FileId, SigningKey, Ticket};
 use crate::engine::session::Receipt;
-use crate::engine::{Config, Effect, Io, SessionIndex, Shard, Transaction};
-use crate::link::Forward;
+use crate::engine::{Config, Departure, Effect, Engine, Io, NotRestored, SessionIndex, Transaction};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
 use crate::services::Service;
 use crate::tables::{Table, account_key};
+use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
 use heronry_xmpp::xep::http_upload::{self, SlotRequest};
 use heronry_xmpp::xml::Element;
+
+pub use self::ticket::{FileId, SigningKey, Ticket};
 
 /// What makes the service's address of a domain.
 const PREFIX: &str = "upload.";
@@ -51,49 +55,7 @@ pub struct UploadConfig {
     pub quota_period: Duration,
 }
 
-/// The upload service of each domain.
-pub(crate) struct UploadService;
-
-impl Service for UploadService {
-    fn domains(&self, config: &Config) -> Vec<Box<str>> {
-        let domains = config.domains.iter().filter(|_| config.upload.is_some());
-        domains.map(|domain| format!("{PREFIX}{domain}").into()).collect()
-    }
-
-    fn has(&self, config: &Config, to: &Jid) -> bool {
-        config.upload.is_some()
-            && to
-                .domain()
-                .strip_prefix(PREFIX)
-                .is_some_and(|domain| config.serves(domain))
-    }
-
-    fn sent(
-        &self,
-        shard: &mut Shard,
-        sender: SessionIndex,
-        frame: u64,
-        repeat: bool,
-        stanza: Arc<Stanza>,
-        io: &mut Io<'_>,
-    ) {
-        if is_get(&stanza) && stanza.is_payload("request", http_upload::NS) {
-            shard.answer_slot_request(sender, frame, repeat, &stanza, io);
-        } else {
-            let reply = stateless_reply(&shard.config, &stanza);
-            shard.settle(sender, frame, reply, io);
-        }
-    }
-
-    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
-        let reply = stateless_reply(&shard.config, &forward.stanza);
-        let mut transaction = Transaction::of_shard();
-        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
-        shard.finish(transaction, io);
-    }
-}
-
-impl Shard {
+impl UploadService<'_> {
     fn answer_slot_request(
         &mut self,
         sender: SessionIndex,
@@ -102,19 +64,19 @@ impl Shard {
         request: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(sender) else {
+        let Some(session) = self.engine.session(sender) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        if repeat && self.answer_again(sender, frame, &account, io) {
+        if repeat && self.engine.answer_again(sender, frame, &account, io) {
             return;
         }
         let mut transaction = Transaction::of(&account);
         let reply = match self.grant_slot(&mut transaction, &account, request, io) {
             Ok(slot) => Arc::new(request.result(Some(&slot))),
-            Err(error) => return self.bounce(sender, frame, request, error, io),
+            Err(error) => return self.engine.bounce(sender, frame, request, error, io),
         };
-        self.note_executed(
+        self.engine.note_executed(
             &mut transaction,
             &account,
             id,
@@ -123,9 +85,9 @@ impl Shard {
             std::slice::from_ref(&reply),
             io,
         );
-        self.answer_to(&mut transaction, sender, frame, reply, io);
+        self.engine.answer_to(&mut transaction, sender, frame, reply, io);
         transaction.effects.push(Effect::Done(id, frame));
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// Charges the account's quota, and returns `<slot/>`.
@@ -136,17 +98,19 @@ impl Shard {
         request: &Stanza,
         io: &mut Io<'_>,
     ) -> Result<Element, StanzaError> {
-        let issued = self.stamp(io).0;
+        let issued = self.engine.stamp(io).0;
         let now = issued / MICROS;
         let config = self
-            .config
+            .engine
+            .config()
             .upload
             .as_ref()
-            .filter(|_| self.feature_level >= crate::levels::UPLOADS);
+            .filter(|_| self.engine.feature_level() >= crate::levels::UPLOADS);
         let config =
             config.ok_or_else(|| StanzaError::service_unavailable().with_text("uploads need feature level 8"))?;
         // Anonymous sessions, components and remote servers have no account here.
         let registered = self
+            .engine
             .account(account, io)
             .map_err(|_| StanzaError::internal_server_error())?;
         registered.ok_or_else(|| StanzaError::forbidden().with_text("only registered accounts may upload"))?;
@@ -162,6 +126,7 @@ impl Shard {
 
         let key = account_key(Table::UploadQuota, account.as_str(), &[]);
         let quota = self
+            .engine
             .row_after(transaction, &key, io)
             .and_then(|row| QuotaRow::decode(row).ok());
         let quota = quota.unwrap_or_default().charge(request.size, config, now)?;
@@ -202,4 +167,76 @@ fn stateless_reply(config: &Config, stanza: &Stanza) -> Option<Stanza> {
         _ => return stanza.error(&StanzaError::service_unavailable()),
     };
     Some(stanza.result(Some(&result)))
+}
+
+/// The upload slots of a shard's accounts, during one of its steps. The quota is a row of the account.
+pub(crate) struct UploadService<'a> {
+    engine: &'a mut Engine,
+}
+
+impl<'a> UploadService<'a> {
+    /// The service for one step.
+    pub(crate) fn new(engine: &'a mut Engine, _: &'a mut ()) -> Self {
+        Self { engine }
+    }
+}
+
+impl Service for UploadService<'_> {
+    type Task = Infallible;
+    type Collector = Infallible;
+
+    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
+
+    fn tick(&mut self, _: &mut Io<'_>) {}
+
+    fn perform(&mut self, _: Infallible, _: &mut Io<'_>) {}
+
+    fn durable_arrives(
+        &mut self,
+        _: &mut Transaction,
+        _: (ShardId, u64),
+        effect: Durable,
+        _: &mut Io<'_>,
+    ) -> Option<Durable> {
+        Some(effect)
+    }
+
+    fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
+
+    fn account_removed(&mut self, _: &BareJid, _: &mut usize, _: &mut Io<'_>) -> bool {
+        true
+    }
+
+    fn restore(&mut self, _: &mut Transaction, _: &mut Vec<&(Key, Value)>, _: &mut Io<'_>) -> Result<(), NotRestored> {
+        Ok(())
+    }
+
+    fn domains(config: &Config) -> Vec<Box<str>> {
+        let domains = config.domains.iter().filter(|_| config.upload.is_some());
+        domains.map(|domain| format!("{PREFIX}{domain}").into()).collect()
+    }
+
+    fn has(config: &Config, to: &Jid) -> bool {
+        config.upload.is_some()
+            && to
+                .domain()
+                .strip_prefix(PREFIX)
+                .is_some_and(|domain| config.serves(domain))
+    }
+
+    fn sent(&mut self, sender: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        if is_get(&stanza) && stanza.is_payload("request", http_upload::NS) {
+            self.answer_slot_request(sender, frame, repeat, &stanza, io);
+        } else {
+            let reply = stateless_reply(self.engine.config(), &stanza);
+            self.engine.settle(sender, frame, reply, io);
+        }
+    }
+
+    fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        let reply = stateless_reply(self.engine.config(), &forward.stanza);
+        let mut transaction = Transaction::of_shard();
+        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        self.engine.finish(transaction, io);
+    }
 }

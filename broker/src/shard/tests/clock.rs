@@ -36,7 +36,7 @@ fn time_does_not_go_back_when_the_clock_does() {
             random: &mut Seed::new(1),
             out: &mut Vec::new(),
         };
-        shard.stamp(&io).0
+        shard.engine.stamp(&io).0
     };
     let stamps = [1000, 1000, 10, 1001, 2000].map(&mut stamp);
     assert_eq!(stamps, [1000, 1001, 1002, 1003, 2000]);

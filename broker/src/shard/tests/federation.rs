@@ -131,7 +131,10 @@ fn a_dead_domain_is_dialed_ever_less_often_and_then_forgotten() {
     assert!((7..=12).contains(&dials), "{dials}");
     assert!(broker.heard(juliet).contains("<remote-server-timeout"));
     broker.pass(Duration::from_secs(60));
-    assert_eq!((rows(&broker), broker.shard().federation.status()), (0, Vec::new()));
+    assert_eq!(
+        (rows(&broker), broker.shard().engine.federation_status()),
+        (0, Vec::new())
+    );
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn a_refused_presence_is_not_attached_to_the_next_leader() {
     for refused in ["<presence to='a b@example.org'/>", "<presence type='asleep'/>"] {
         assert!(broker.say(juliet, refused).contains("type='error'"));
         broker.fail_over(true);
-        let sessions = broker.shard().sessions.iter();
+        let sessions = broker.shard().engine.sessions().iter();
         assert_eq!(Vec::from_iter(sessions.map(|(_, session)| session.priority)), [None]);
     }
 }

@@ -24,7 +24,7 @@ mod scans;
 mod silence;
 mod strangers;
 mod subscribers;
-pub(super) mod terms;
+pub(crate) mod terms;
 mod tokens;
 
 use base64::Engine as _;

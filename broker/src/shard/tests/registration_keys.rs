@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::account::registration::keys::{Inviters, KeyCommand, RegistrationKey};
+use crate::engine::account::registration::keys::{Inviters, KeyCommand, RegistrationKey};
 use crate::shard::Administer;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::testing::Seeded;

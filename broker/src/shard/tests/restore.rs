@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use prost::Message;
 
-use crate::account::management::{AccountRow, key as account_row_key};
-use crate::account::roster::row::contact_key;
-use crate::account::stored::{StoredCountRow, StoredRow, stored_count_key, stored_key};
+use crate::engine::account::management::{AccountRow, key as account_row_key};
+use crate::engine::account::roster::row::contact_key;
+use crate::engine::account::stored::{StoredCountRow, StoredRow, stored_count_key, stored_key};
 use crate::engine::session::{Item, QueueRow, queue_key, session_key};
 use crate::link::{Conn, EdgeId, Origin, SessionId, ShardId, ToEdge, ToShard};
 use crate::shard::{
@@ -293,7 +293,7 @@ fn an_effect_that_was_not_done_is_done() {
 #[test]
 fn a_message_for_another_server_is_queued_once_however_often_it_comes() {
     let mut lone = begun();
-    Arc::make_mut(&mut lone.shard.config).federation = true;
+    lone.shard.engine.config_mut().federation = true;
     lone.advance(Phase::Effects);
     let rows = [1, 2].map(|at: u64| {
         let stanza = message_of(MessageType::Chat, "juliet").with_to(BareJid::parse("juliet@b.example").unwrap());

@@ -139,7 +139,7 @@ fn sweep_outlasts_its_leader_and_leaks_no_message() {
 #[test]
 fn idle_room_is_rows_and_no_memory() {
     let mut hall = Hall::new(|_| {});
-    let is_in_memory = |hall: &Hall| format!("{:?}", hall.broker.shard().rooms).contains(ROOM);
+    let is_in_memory = |hall: &Hall| format!("{:?}", hall.broker.shard().services).contains(ROOM);
     assert!(is_in_memory(&hall));
     hall.broker.cut(hall.owner);
     assert_eq!(

@@ -1,7 +1,7 @@
 //! What other servers went through with strangers, by its number in `docs/security.md`.
 
 use super::*;
-use crate::account::commands::administration::Task;
+use crate::engine::account::commands::administration::Task;
 use crate::shard::Account;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Mechanism, Password, ScramHash, ScramKeys};

@@ -168,7 +168,7 @@ impl World {
     pub(in crate::testkit) fn configure(&mut self, change: impl Fn(&mut crate::shard::Config)) {
         change(&mut self.shard_config);
         for host in &mut self.hosts {
-            change(Arc::make_mut(&mut host.shard.config));
+            change(host.shard.engine.config_mut());
         }
     }
 }

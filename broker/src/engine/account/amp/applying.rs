@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::account::amp::{self, Action, Fate, Moment, Rules};
-use crate::account::delivery::Disposition;
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::account::amp::{self, Action, Fate, Moment, Rules};
+use crate::engine::account::delivery::Disposition;
+use crate::engine::{Engine, Hooks, Io, Router, SessionIndex, Transaction};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-impl Shard {
+impl Engine {
     /// What its sender is told when a message goes no further because of its rules; `None`: it goes on.
     ///
     /// Whom a notification is for gets it once, or once more when a leader dies between that and the message.
@@ -40,30 +40,6 @@ impl Shard {
         }
         self.say(transaction, reply, io);
         None
-    }
-
-    /// A stanza that is for nobody here. The rules of a message may have it that its sender hears something else than the error.
-    pub(crate) fn goes_nowhere(
-        &mut self,
-        place: SessionIndex,
-        frame: u64,
-        stanza: &Stanza,
-        error: &StanzaError,
-        io: &mut Io<'_>,
-    ) {
-        let Some(session) = self.sessions.get(place).map(|session| session.id) else {
-            return;
-        };
-        let rules = Rules::of(stanza);
-        let rule = rules
-            .as_ref()
-            .zip(stanza.to.as_ref())
-            .and_then(|(rules, to)| rules.met(moment(Fate::Nowhere, to, io)));
-        let mut replies: Vec<Stanza> = rule.and_then(|rule| amp::reply(stanza, rule)).into_iter().collect();
-        if rule.is_none_or(|rule| rule.action == Action::Notify) {
-            replies.extend(stanza.error(error));
-        }
-        self.answered(session, frame, replies.into_iter().map(Arc::new).collect(), io);
     }
 
     fn is_at(&self, place: SessionIndex, to: &Jid) -> bool {
@@ -101,6 +77,32 @@ impl Shard {
         if let Some(reply) = reply {
             self.durably(transaction, reply, io);
         }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// A stanza that is for nobody here. The rules of a message may have it that its sender hears something else than the error.
+    pub(crate) fn goes_nowhere(
+        &mut self,
+        place: SessionIndex,
+        frame: u64,
+        stanza: &Stanza,
+        error: &StanzaError,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.engine.sessions.get(place).map(|session| session.id) else {
+            return;
+        };
+        let rules = Rules::of(stanza);
+        let rule = rules
+            .as_ref()
+            .zip(stanza.to.as_ref())
+            .and_then(|(rules, to)| rules.met(moment(Fate::Nowhere, to, io)));
+        let mut replies: Vec<Stanza> = rule.and_then(|rule| amp::reply(stanza, rule)).into_iter().collect();
+        if rule.is_none_or(|rule| rule.action == Action::Notify) {
+            replies.extend(stanza.error(error));
+        }
+        self.answered(session, frame, replies.into_iter().map(Arc::new).collect(), io);
     }
 }
 

@@ -1,12 +1,12 @@
 //! Block list checks. Whether an account wants to hear of somebody (XEP-0191): nearly always yes, and then without
 //! reading a row.
 
-use crate::account::{avatars, blocking};
-use crate::engine::{Io, SessionIndex, Shard};
+use crate::engine::account::{avatar, blocking};
+use crate::engine::{Engine, Io, SessionIndex};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
-impl Shard {
+impl Engine {
     /// Whether `account` blocks `other`, or the whole service does (XEP-0133 §4.11).
     pub(crate) fn blocks(&self, account: &BareJid, other: &Jid, io: &Io<'_>) -> bool {
         if self.config.is_barred(other) {
@@ -45,7 +45,7 @@ impl Shard {
                     session.presence = session
                         .presence
                         .take()
-                        .map(|presence| avatars::with_hash(presence, hash));
+                        .map(|presence| avatar::with_hash(presence, hash));
                 }
             }
         }

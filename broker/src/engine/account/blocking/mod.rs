@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::account::blocking_reports;
-use crate::account::roster::row::contacts;
+use crate::engine::account::blocking_reports;
+use crate::engine::account::roster::row::contacts;
 use crate::feature::{Audience, Context, Feature, Payload, Said, Target};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::Jid;

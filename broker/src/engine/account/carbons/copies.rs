@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::account::delivery::Disposition;
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::account::delivery::Disposition;
+use crate::engine::{Engine, Io, SessionIndex, Transaction};
 use crate::feature::Audience;
 use crate::link::{Forward, Origin};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Kind, Stanza};
 use heronry_xmpp::xep::carbons::{self, Direction};
 
-impl Shard {
+impl Engine {
     /// §6: what a resource sends, for the others.
     pub(crate) fn carbons_of_sent(
         &mut self,

@@ -9,8 +9,9 @@ pub(crate) mod orders;
 mod session;
 
 use self::administration::{Order, Task};
-use crate::account::disco;
-use crate::account::registration::invitations;
+use crate::engine::account::disco;
+use crate::engine::account::registration::invitations;
+use crate::engine::{Engine, Hooks, Router};
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::levels;
 use heronry_rows::Key;
@@ -311,4 +312,23 @@ pub(crate) fn refusal(request: &Stanza, error: &StanzaError) -> Option<Stanza> {
 /// Whether a stanza is for a command.
 pub(crate) fn is_command(stanza: &Stanza) -> bool {
     stanza.is_payload(heronry_xmpp::xep::commands::COMMAND, NS)
+}
+
+/// Carries out the commands of administrators, during one step of a shard.
+pub(crate) struct Administration<'a, H> {
+    pub(in crate::engine) engine: &'a mut Engine,
+    pub(in crate::engine) hooks: &'a mut H,
+}
+
+impl<H: Hooks> Router<'_, H> {
+    pub(crate) fn administration(&mut self) -> Administration<'_, H> {
+        let (engine, hooks) = (&mut *self.engine, &mut *self.hooks);
+        Administration { engine, hooks }
+    }
+}
+
+impl<H: Hooks> Administration<'_, H> {
+    pub(in crate::engine) fn router(&mut self) -> Router<'_, H> {
+        Router::new(self.engine, self.hooks)
+    }
 }

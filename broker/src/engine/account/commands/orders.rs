@@ -3,24 +3,27 @@
 //! A part that changes something is noted with its answer, which a repeat gets. If a failover has lost the note, the part is done again: what is
 //! done already stays as it is and counts as done.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use prost::Message;
 
-use crate::account::commands::administration::last_login::{self, LastLoginRow};
-use crate::account::commands::administration::{Notice, Order, Outcome, Task, Users};
-use crate::account::commands::{self, Gather};
-use crate::account::management::{Account, AccountListing, Administer, Administered};
-use crate::account::notices::headline;
-use crate::account::roster::long::RosterListing;
-use crate::account::roster::row::{RosterRow, roster_key};
+use super::Administration;
+use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::engine::account::commands::administration::{Notice, Order, Outcome, Task, Users};
+use crate::engine::account::commands::{self, Gather};
+use crate::engine::account::management::{Account, AccountListing, Administer, Administered};
+use crate::engine::account::notices::headline;
+use crate::engine::account::roster::long::RosterListing;
+use crate::engine::account::roster::row::{RosterRow, roster_key};
 use crate::engine::endings::Ending;
+use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Act, Audit, Effect, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::{
+    Act, Audit, Collector, Effect, Gathering, Hooks, Io, Next, Output, RefusalReason, SessionIndex, Transaction,
+};
 use crate::link::{Forward, Origin, SessionId, ShardId};
-use crate::mqtt::Cause;
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Condition, IqType, Kind, Stanza, StanzaError};
@@ -40,7 +43,6 @@ const ANNOUNCED: usize = 2048;
 /// What is under way.
 #[derive(Debug, Default)]
 pub(crate) struct Commands {
-    gatherings: HashMap<(SessionId, u64), Gathering>,
     announcements: VecDeque<Announcement>,
 }
 
@@ -59,31 +61,22 @@ enum Part {
     /// It has done its part.
     Done(Outcome),
     /// The answer is in many rows.
-    ToRead(Subject),
+    ToRead(Box<dyn Subject>),
     /// These accounts have many MQTT clients, which end first.
     AfterClients(Vec<Jid>, Cause),
 }
 
 /// Answers of shards.
 #[derive(Debug)]
-struct Gathering {
+pub(crate) struct Answers {
     asked: Gather,
     request: Arc<Stanza>,
-    /// How many shards have not answered.
-    left: usize,
     parts: Vec<Outcome>,
     /// Why a shard has done nothing (XEP-0133 §5).
     conflict: Option<StanzaError>,
 }
 
-impl Commands {
-    /// Whether the command in this frame waits for shards.
-    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
-        self.gatherings.contains_key(&(session, frame))
-    }
-}
-
-impl Shard {
+impl<H: Hooks> Administration<'_, H> {
     /// Gives an order to the shards that it concerns.
     pub(crate) fn order(
         &mut self,
@@ -94,26 +87,28 @@ impl Shard {
         request: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
         let mut shards: Vec<ShardId> = match asked.order.subjects.is_empty() {
-            true => (0..self.config.map.shards()).map(ShardId).collect(),
+            true => (0..self.engine.config.map.shards()).map(ShardId).collect(),
             false => asked
                 .order
                 .subjects
                 .iter()
-                .map(|jid| self.config.shard_of(jid.bare_str()))
+                .map(|jid| self.engine.config.shard_of(jid.bare_str()))
                 .collect(),
         };
         shards.sort_unstable();
         shards.dedup();
-        let is_full = self.commands.gatherings.len() >= GATHERINGS_MAX
-            || self.peers.forwards() + shards.len() > self.config.limits.forwards_max;
+        let is_full = self.engine.gatherings_of("command") >= GATHERINGS_MAX
+            || self.engine.peers.forwards() + shards.len() > self.engine.config.limits.forwards_max;
         if is_full {
             io.count_refusal(RefusalReason::CommandsFull);
-            return self.bounce(place, frame, request, StanzaError::resource_constraint(), io);
+            return self
+                .engine
+                .bounce(place, frame, request, StanzaError::resource_constraint(), io);
         }
         // To the domain: that is for no account, and the shards know what it is.
         let Ok(domain) = BareJid::new(None, account.domain()) else {
@@ -127,69 +122,63 @@ impl Shard {
             stanza: Arc::new(request.clone().with_to(domain)),
             query: None,
         };
-        let gathering = Gathering {
+        let answers = Answers {
             asked,
             request: Arc::new(request.clone()),
-            left: shards.len(),
             parts: Vec::new(),
             conflict: None,
         };
-        // First: this shard's own answer comes at once.
-        self.commands.gatherings.insert((id, frame), gathering);
-        let mut transaction = Transaction::of(&account);
-        for shard in shards {
-            transaction.effects.push(Effect::Forward(shard, forward.clone()));
-        }
-        self.finish(transaction, io);
+        let gathering = Gathering {
+            kind: "command",
+            account,
+            collector: Collector::Order(Box::new(answers)),
+        };
+        let requests = shards.into_iter().map(|shard| (shard, forward.clone()));
+        self.engine.gather(gathering, requests.collect(), io);
     }
 
-    /// Takes the part of a shard, if the frame is a command that waits for such. The last one completes the command.
-    pub(crate) fn command_answered(
+    /// Takes the answer of a shard, and completes the command after the last one.
+    pub(crate) fn take_answer(
         &mut self,
-        session: SessionId,
-        frame: u64,
+        mut answers: Box<Answers>,
+        (session, frame): (SessionId, u64),
         replies: &[Arc<Stanza>],
+        is_last: bool,
         io: &mut Io<'_>,
-    ) -> bool {
-        let Some(gathering) = self.commands.gatherings.get_mut(&(session, frame)) else {
-            return false;
-        };
-        gathering.left = gathering.left.saturating_sub(1);
+    ) -> Next {
         for reply in replies {
             match reply
                 .stanza_error()
                 .filter(|error| error.condition == Condition::Conflict)
             {
-                Some(error) => gathering.conflict = Some(error),
-                None => gathering.parts.push(part_of(reply)),
+                Some(error) => answers.conflict = Some(error),
+                None => answers.parts.push(part_of(reply)),
             }
         }
-        if gathering.left > 0 {
-            return true;
+        if !is_last {
+            return Next::Wait(Collector::Order(answers));
         }
-        let Some(gathering) = self.commands.gatherings.remove(&(session, frame)) else {
-            return true;
-        };
-        if let Some(place) = self.sessions.find(session) {
-            self.complete(place, frame, gathering, io);
+        if let Some(place) = self.engine.sessions.find(session) {
+            self.complete(place, frame, *answers, io);
         }
-        true
+        Next::Done
     }
 
-    fn complete(&mut self, place: SessionIndex, frame: u64, gathering: Gathering, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place) else {
+    fn complete(&mut self, place: SessionIndex, frame: u64, answers: Answers, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        let Gathering {
+        let Answers {
             asked,
             request,
             parts,
             conflict,
-            ..
-        } = gathering;
+        } = answers;
         if let Some(conflict) = conflict {
-            return self.settle(place, frame, commands::refusal(&request, &conflict), io);
+            return self
+                .engine
+                .settle(place, frame, commands::refusal(&request, &conflict), io);
         }
         self.audit(&asked.order, &session.full.clone().into(), io);
         let outcome = Outcome::of_all(&asked.order, parts);
@@ -203,7 +192,7 @@ impl Shard {
         let mut transaction = Transaction::of(&account);
         if let Some(row) = asked.row {
             transaction.delete(row);
-            self.note_executed(
+            self.engine.note_executed(
                 &mut transaction,
                 &account,
                 id,
@@ -213,9 +202,9 @@ impl Shard {
                 io,
             );
         }
-        self.answer_to(&mut transaction, place, frame, reply, io);
+        self.engine.answer_to(&mut transaction, place, frame, reply, io);
         transaction.effects.push(Effect::Done(id, frame));
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 
     /// Who has ordered what, for the audit log.
@@ -235,10 +224,10 @@ impl Shard {
         // Whatever it does is in batches of several accounts.
         let mut transaction = Transaction::of_shard();
         let task = task_of(&forward.stanza);
-        let replies = match self.executed_part(forward, io) {
+        let replies = match self.engine.executed_part(forward, io) {
             Some(replies) => replies,
             None => match self.outcome(task, forward, io) {
-                Ok(Part::ToRead(subject)) => return self.scan(receipt, forward.clone(), subject, io),
+                Ok(Part::ToRead(subject)) => return self.engine.scan(receipt, forward.clone(), subject, io),
                 Ok(Part::AfterClients(accounts, cause)) => {
                     // It is begun: that an account has no session any more is no failure.
                     let order = Box::new(Forward {
@@ -246,12 +235,14 @@ impl Shard {
                         ..forward.clone()
                     });
                     let accounts: Vec<&str> = accounts.iter().map(Jid::as_str).collect();
-                    return self.end_clients_before(Ending::Order(receipt, order), &accounts, cause, io);
+                    return self
+                        .router()
+                        .end_clients_first(Ending::Order(receipt, order), &accounts, cause, io);
                 }
                 Ok(Part::Done(outcome)) => {
                     let replies = vec![Arc::new(forward.stanza.result(Some(&outcome.to_element())))];
                     if !matches!(task.map(act), Some(Act::ReadAccount | Act::ListAccounts)) {
-                        self.note_executed_part(&mut transaction, forward, &replies, io);
+                        self.engine.note_executed_part(&mut transaction, forward, &replies, io);
                     }
                     replies
                 }
@@ -261,39 +252,44 @@ impl Shard {
         if task == Some(Task::DeleteUser) {
             // Pubsub nodes let in nobody any more because of the account's roster.
             let answer = || Effect::Answer(receipt, replies.clone());
-            self.answer_when_all_is_heard(&mut transaction, answer(), answer(), io);
+            self.engine
+                .answer_when_all_is_heard(&mut transaction, answer(), answer(), io);
         } else {
             transaction.answer(receipt, replies);
         }
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 
     fn outcome(&mut self, task: Option<Task>, forward: &Forward, io: &mut Io<'_>) -> Result<Part, StanzaError> {
         let stanza = &forward.stanza;
-        if !stanza.from.as_ref().is_some_and(|from| self.config.is_admin(from)) {
+        if !stanza
+            .from
+            .as_ref()
+            .is_some_and(|from| self.engine.config.is_admin(from))
+        {
             return Err(StanzaError::forbidden());
         }
         let command = stanza.payload_element().map_err(|_| StanzaError::bad_request())?;
         let task = task
             .filter(|_| commands::is_command(stanza))
             .ok_or_else(StanzaError::item_not_found)?;
-        let order =
-            Order::parse(task, &command, &self.config).map_err(|text| StanzaError::bad_request().with_text(text))?;
+        let order = Order::parse(task, &command, &self.engine.config)
+            .map_err(|text| StanzaError::bad_request().with_text(text))?;
         let mut outcome = Outcome::default();
         match task {
             Task::Count(users) => match AccountListing::count(users, self.slots()) {
-                Some(listing) => return Ok(Part::ToRead(Subject::Accounts(listing))),
+                Some(listing) => return Ok(Part::ToRead(Box::new(listing))),
                 None => outcome.says(users.fields().0, self.present(users).len().to_string()),
             },
             Task::List(users) => match AccountListing::list(users, self.slots(), order.max) {
-                Some(listing) => return Ok(Part::ToRead(Subject::Accounts(listing))),
+                Some(listing) => return Ok(Part::ToRead(Box::new(listing))),
                 None => {
                     let present = self.present(users).into_iter().take(order.max);
                     let present = present.map(str::to_owned).collect();
                     outcome.fields.insert(users.fields().1.to_owned(), present);
                 }
             },
-            Task::Stop(_) if !self.alone => {
+            Task::Stop(_) if !self.engine.alone => {
                 outcome.conflict = Some("the nodes of a cluster are drained and stopped one at a time".to_owned());
             }
             Task::Stop(_) if order.text.is_empty() => {}
@@ -302,7 +298,7 @@ impl Shard {
                     outcome.fails("too many announcements are under way");
                 }
             }
-            Task::Edit(list) => self.edit_access_list(list, order.entries, io),
+            Task::Edit(list) => self.engine.edit_access_list(list, order.entries, io),
             Task::Delete(notice) => self.delete_notice(notice, io),
             // It was carried out before.
             Task::Set(notice) if forward.repeat && self.is_notice(notice, &order.text) => {}
@@ -317,15 +313,16 @@ impl Shard {
                 }
             }
             _ => {
-                let here = |jid: &&Jid| self.config.shard_of(jid.bare_str()) == self.id;
+                let here = |jid: &&Jid| self.engine.config.shard_of(jid.bare_str()) == self.engine.id;
                 let subjects: Vec<Jid> = order.subjects.iter().filter(here).cloned().collect();
                 if task == Task::GetUserRoster {
                     let accounts = subjects.iter().map(Jid::to_bare).collect();
-                    let listing = RosterListing::new(accounts, self.config.limits.roster_items_max);
-                    return Ok(Part::ToRead(Subject::Rosters(listing)));
+                    let listing = RosterListing::new(accounts, self.engine.config.limits.roster_items_max);
+                    return Ok(Part::ToRead(Box::new(listing)));
                 }
                 if let Some(cause) = ends_clients(task) {
-                    let is_crowded = |jid: &&Jid| jid.is_bare() && self.has_many_clients(jid.as_str(), cause);
+                    let is_crowded =
+                        |jid: &&Jid| jid.is_bare() && self.router().clients().are_many(jid.as_str(), cause);
                     let crowded: Vec<Jid> = subjects.iter().filter(is_crowded).cloned().collect();
                     if !crowded.is_empty() {
                         return Ok(Part::AfterClients(crowded, cause));
@@ -369,8 +366,8 @@ impl Shard {
             | Task::Delete(_) => return,
         };
         let mut transaction = Transaction::of(&account);
-        let done = self.administer_account(&mut transaction, request, io);
-        self.finish(transaction, io);
+        let done = self.router().administer_account(&mut transaction, request, io);
+        self.router().finish(transaction, io);
         match done {
             Administered::Done => {}
             // It is gone since this was done the first time.
@@ -386,13 +383,14 @@ impl Shard {
         let account = subject.to_bare();
         let places = match subject.resource() {
             Some(resource) => self
+                .engine
                 .sessions
                 .of_resource(account.as_str(), resource)
                 .into_iter()
                 .collect(),
-            None => self.sessions.of_account(account.as_str()).to_vec(),
+            None => self.engine.sessions.of_account(account.as_str()).to_vec(),
         };
-        let has_clients = self.end_clients(subject, "ended-by-admin", io);
+        let has_clients = self.router().clients().end(subject, "ended-by-admin", io);
         if places.is_empty() {
             if repeat || has_clients {
                 return;
@@ -401,17 +399,18 @@ impl Shard {
         }
         let mut transaction = Transaction::of(&account);
         for place in places {
-            self.expel(&mut transaction, place, StreamError::reset(), "ended-by-admin", io);
+            self.engine
+                .expel(&mut transaction, place, StreamError::reset(), "ended-by-admin", io);
         }
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 
     /// §4.9.
     fn show_last_login(&self, account: &BareJid, outcome: &mut Outcome, io: &Io<'_>) {
-        if !self.account_exists(account, io) {
+        if !self.engine.account_exists(account, io) {
             return outcome.fails(format!("{account} does not exist"));
         }
-        let row = self.overlay.over(io.rows).row(&last_login::key(account));
+        let row = self.engine.overlay.over(io.rows).row(&last_login::key(account));
         match row.map(|row| row.and_then(|row| LastLoginRow::decode(row).ok())) {
             Ok(Some(row)) => {
                 outcome.says("accountjids", account.as_str());
@@ -427,35 +426,36 @@ impl Shard {
 
     /// §4.10: of what the document names, that which the account's shard knows.
     fn show_statistics(&self, account: &BareJid, outcome: &mut Outcome, io: &Io<'_>) {
-        if !self.account_exists(account, io) {
+        if !self.engine.account_exists(account, io) {
             return outcome.fails(format!("{account} does not exist"));
         }
-        let row = self.overlay.over(io.rows).row(&roster_key(account));
+        let row = self.engine.overlay.over(io.rows).row(&roster_key(account));
         let Ok(row) = row.inspect_err(|error| tracing::error!(%error, "a roster cannot be read")) else {
             return outcome.fails(format!("the roster of {account} cannot be read"));
         };
         let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
         outcome.says("accountjids", account.as_str());
         outcome.says("rostersize", roster.items.to_string());
-        let places = self.sessions.of_account(account.as_str()).iter();
-        for session in places.filter_map(|place| self.sessions.get(*place)) {
+        let places = self.engine.sessions.of_account(account.as_str()).iter();
+        for session in places.filter_map(|place| self.engine.sessions.get(*place)) {
             outcome.says("onlineresources", session.full.resource());
         }
     }
 
     fn slots(&self) -> Vec<u16> {
-        self.config.map.slots_of(self.id).collect()
+        self.engine.config.map.slots_of(self.engine.id).collect()
     }
 
     /// The accounts with sessions such as these.
     fn present(&self, users: Users) -> HashSet<&str> {
         let sessions = || {
-            self.sessions
+            self.engine
+                .sessions
                 .iter()
                 .map(|(_, session)| session)
                 .filter(|session| !session.is_domain())
         };
-        let clients = || self.mqtt.sessions.connected_accounts();
+        let clients = || self.hooks.client_index().connected_accounts();
         let active = || sessions().filter(|session| session.presence.is_some());
         let active = || {
             active()
@@ -479,31 +479,37 @@ impl Shard {
 
     /// §4.23: to every resource that is available. A message of the day is there `since` then, others since 0. Says whether there is room for it.
     fn announce(&mut self, from: Option<&Jid>, text: &str, since: u64) -> bool {
-        if self.commands.announcements.len() >= ANNOUNCEMENTS_MAX {
+        if self.engine.commands.announcements.len() >= ANNOUNCEMENTS_MAX {
             return false;
         }
         let mut message = headline(text);
         message.from = from.cloned();
-        let available = self.sessions.iter().filter(|(_, session)| session.presence.is_some());
+        let available = self
+            .engine
+            .sessions
+            .iter()
+            .filter(|(_, session)| session.presence.is_some());
         let available = available.map(|(_, session)| session.id).collect();
         let announcement = Announcement {
             message,
             since,
             left: available,
         };
-        self.commands.announcements.push_back(announcement);
+        self.engine.commands.announcements.push_back(announcement);
         true
     }
 
     /// Brings announcements to some more sessions. One that is under way when the shard gets another leader ends there.
     pub(crate) fn tick_commands(&mut self, io: &mut Io<'_>) {
-        let Some(mut announcement) = self.commands.announcements.pop_front() else {
+        let Some(mut announcement) = self.engine.commands.announcements.pop_front() else {
             return;
         };
         let left = &mut announcement.left;
         for id in left.split_off(left.len().saturating_sub(ANNOUNCED)) {
-            let Some(place) = self.sessions.find(id) else { continue };
-            let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+            let Some(place) = self.engine.sessions.find(id) else {
+                continue;
+            };
+            let Some(full) = self.engine.sessions.get(place).map(|session| session.full.clone()) else {
                 continue;
             };
             let mut transaction = Transaction::of(&full.bare());
@@ -511,11 +517,12 @@ impl Shard {
                 self.has_heard(&mut transaction, &full.bare(), announcement.since, io);
             }
             let message = Arc::new(announcement.message.clone().with_to(full));
-            self.enqueue(&mut transaction, place, Origin::None, message, None, io);
-            self.finish(transaction, io);
+            self.engine
+                .enqueue(&mut transaction, place, Origin::None, message, None, io);
+            self.router().finish(transaction, io);
         }
         if !announcement.left.is_empty() {
-            self.commands.announcements.push_front(announcement);
+            self.engine.commands.announcements.push_front(announcement);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The broker's own capabilities (XEP-0115 §6.3, XEP-0390 §5.2).
 
-use crate::account::disco;
 use crate::engine::Config;
+use crate::engine::account::disco;
 use heronry_xmpp::xep::caps;
 
 /// Names this software to whoever keeps capabilities.

@@ -5,22 +5,21 @@ pub mod capabilities;
 
 use std::collections::BTreeSet;
 
-use crate::account::stored_retrieval::StoredRetrieval;
-use crate::account::{amp, avatars, blocking_reports, commands, multicast};
 use crate::component::delegation;
 use crate::engine::Config;
-use crate::extensions::MESSAGES;
+use crate::engine::account::stored_retrieval::StoredRetrieval;
+use crate::engine::account::{amp, blocking_reports, commands, multicast};
+use crate::extensions::{self, MESSAGES};
 use crate::feature::{Context, Feature, Payload, Target};
-use crate::pubsub::features;
-use crate::pubsub::{attachments, compare_and_publish, order_by, pep, social_feed};
-use crate::services;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
-pub(crate) use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
-use heronry_xmpp::xep::{caps, data_policy::DataPolicy, offline, signed_forms};
+use heronry_xmpp::xep::data_policy::DataPolicy;
+use heronry_xmpp::xep::{caps, offline, signed_forms};
 use heronry_xmpp::xml::Element;
+
+pub(crate) use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
 
 /// Answers disco#info and disco#items.
 #[derive(Debug)]
@@ -113,7 +112,7 @@ fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&
     let domain = request.to.as_ref().filter(|_| target == Target::Host).map(Jid::domain);
     let services = domain
         .into_iter()
-        .flat_map(|domain| services::of_domain(context.config, domain));
+        .flat_map(|domain| extensions::services_of(context.config, domain));
     let components = domain
         .into_iter()
         .flat_map(|domain| context.config.components_of(domain));
@@ -157,15 +156,7 @@ fn account_info(context: &Context<'_>) -> Element {
             .with_attr("category", "pubsub")
             .with_attr("type", "pep")
     });
-    let of_nodes = [
-        features::OF_NODES,
-        pep::SPEC.account_features,
-        compare_and_publish::SERVICE_FEATURES,
-        order_by::SERVICE_FEATURES,
-        attachments::SERVICE_FEATURES,
-        social_feed::SERVICE_FEATURES,
-    ];
-    let of_nodes = of_nodes.into_iter().filter(|_| has_nodes).flatten();
+    let of_nodes = extensions::node_features().filter(|_| has_nodes);
     let features = specs(context.config, |feature| feature.is_offered(context))
         .flat_map(|spec| spec.account_features)
         .chain(of_nodes);
@@ -186,7 +177,7 @@ fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Ite
         &caps::SPEC_2,
         &blocking_reports::SPEC,
         &multicast::SPEC,
-        &avatars::SPEC,
+        &extensions::AVATAR_CONVERSION,
     ]
     .into_iter()
     .chain(config.registration_keys.signed.then_some(&signed_forms::SPEC))

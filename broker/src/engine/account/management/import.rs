@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::row::{AccountRow, key};
 use super::{Account, Administered};
-use crate::engine::{Effect, Io, Shard, Transaction};
+use crate::engine::{Effect, Hooks, Io, Router, Transaction};
 use heronry_rows::RowsError;
 use heronry_xmpp::stream::StreamError;
 
@@ -33,7 +33,7 @@ pub enum Imported {
     Exists,
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Writes many accounts in one batch. All of them wait for it: nobody logs in with keys that are not committed.
     pub(super) fn import(&mut self, ticket: u64, accounts: &[Account], existing: Existing, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
@@ -57,7 +57,7 @@ impl Shard {
         transaction.effects.push(Effect::Administered(ticket, result));
         if wrote {
             for account in accounts {
-                self.pipeline.will_write(account.jid.as_str());
+                self.engine.pipeline.will_write(account.jid.as_str());
             }
         }
         self.finish(transaction, io);
@@ -70,8 +70,8 @@ impl Shard {
         existing: Existing,
         io: &mut Io<'_>,
     ) -> Result<Imported, RowsError> {
-        let Some(row) = self.account(&account.jid, io)? else {
-            let at = self.stamp(io);
+        let Some(row) = self.engine.account(&account.jid, io)? else {
+            let at = self.engine.stamp(io);
             transaction.put(key(&account.jid), &AccountRow::new(at.0, at.0, &account.keys));
             return Ok(Imported::Created);
         };
@@ -82,7 +82,7 @@ impl Shard {
             Existing::Keep => Ok(Imported::Kept),
             Existing::Refuse => Ok(Imported::Exists),
             Existing::Replace => {
-                let at = self.stamp(io);
+                let at = self.engine.stamp(io);
                 transaction.put(key(&account.jid), &row.with_keys(at.0, &account.keys));
                 self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);
                 Ok(Imported::Replaced)
@@ -99,6 +99,7 @@ mod tests {
     use super::*;
     use crate::engine::{Administer, Config, Output};
     use crate::link::{Conn, EdgeId, ShardId, ToShard};
+    use crate::shard::Shard;
     use heronry_rows::{Key, Rows, Timestamp, Value};
     use heronry_xmpp::jid::BareJid;
     use heronry_xmpp::random::testing::Seeded;

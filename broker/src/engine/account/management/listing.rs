@@ -1,6 +1,10 @@
 //! AccountListing: the accounts of a shard counted or listed for an administrator (XEP-0133 §4.13, §4.14, §4.18, §4.19), a slice of rows at a time.
 
-use crate::account::commands::administration::{Outcome, Users};
+use crate::engine::account::commands::administration::{Outcome, Users};
+use crate::engine::scans::Subject;
+use crate::engine::session::Receipt;
+use crate::engine::{Engine, Io};
+use crate::link::Forward;
 use crate::rows::unreadable;
 use crate::tables::Table;
 use heronry_rows::{Key, Rows};
@@ -123,4 +127,18 @@ impl AccountListing {
 fn address(key: &Key) -> Option<String> {
     let address = key.get(3..key.len().checked_sub(1)?)?;
     String::from_utf8(address.to_vec()).ok()
+}
+
+impl Subject for AccountListing {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
+        self.read(rows)
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
+        engine.reply(
+            receipt,
+            Some(request.stanza.result(Some(&self.outcome().to_element()))),
+            io,
+        );
+    }
 }

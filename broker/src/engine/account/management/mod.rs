@@ -10,22 +10,25 @@ use std::sync::Arc;
 
 use prost::Message;
 
-pub use self::import::{Existing, Imported};
-pub(crate) use self::listing::AccountListing;
 use self::row::disabled_key;
-pub(crate) use self::row::{AccountRow, key};
-pub use self::row::{Listed, accounts_beginning, accounts_of};
-pub use self::sessions::SessionInfo;
-use crate::account::registration::keys::{KeyCommand, RegistrationKey};
+use crate::engine::account::registration::keys::{KeyCommand, RegistrationKey};
 use crate::engine::endings::Ending;
-use crate::engine::{Effect, Findings, HeldToken, Inspect, Io, Output, Phase, Restore, Shard, TraceStep, Transaction};
-use crate::mqtt::Cause;
+use crate::engine::hooks::{Cause, Clients};
+use crate::engine::{
+    Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
+};
 use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::stream::StreamError;
 use heronry_xmpp::xep::sasl2::UserAgent;
+
+pub use self::import::{Existing, Imported};
+pub(crate) use self::listing::AccountListing;
+pub(crate) use self::row::{AccountRow, key};
+pub use self::row::{Listed, accounts_beginning, accounts_of};
+pub use self::sessions::SessionInfo;
 
 /// An account as an operator hands it over.
 #[derive(Clone, Debug)]
@@ -207,18 +210,18 @@ impl Administer {
     }
 }
 
-impl Shard {
-    /// Carries out an operator's request; [`Output::Administered`] says what came of it, once it is committed.
-    pub fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
-        if !self.is_leading() || self.restoring && !matches!(request, Administer::Restore(_)) {
+impl<H: Hooks> Router<'_, H> {
+    /// See [`Shard::administer`](crate::shard::Shard::administer).
+    pub(crate) fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
+        if !self.engine.is_leading() || self.engine.restoring && !matches!(request, Administer::Restore(_)) {
             let result = Administered::Unavailable;
             return io.out.push(Output::Administered { ticket, result });
         }
         if let Some((account, cause)) = request.ends_clients()
-            && self.has_many_clients(account.as_str(), cause)
+            && self.clients().are_many(account.as_str(), cause)
         {
             let request = Ending::Administer(ticket, Box::new(request));
-            return self.end_clients_before(request, &[account.as_str()], cause, io);
+            return self.end_clients_first(request, &[account.as_str()], cause, io);
         }
         match request {
             Administer::Restore(step) => self.restore(ticket, step, io),
@@ -229,13 +232,13 @@ impl Shard {
                 let result = self.poll_trace(id, jid, io);
                 io.out.push(Output::Administered { ticket, result });
             }
-            Administer::Keys(command) => self.manage_keys(ticket, command, io),
+            Administer::Keys(command) => self.registrar().manage_keys(ticket, command, io),
             Administer::Sessions { account, from } => {
                 let result = self.list_sessions(account.as_ref(), from);
                 io.out.push(Output::Administered { ticket, result });
             }
             Administer::Federation => {
-                let result = Administered::Federation(self.federation.status());
+                let result = Administered::Federation(self.engine.federation_status());
                 io.out.push(Output::Administered { ticket, result });
             }
             // Accounts without a row (XEP-0175) have sessions, too.
@@ -250,7 +253,8 @@ impl Shard {
                 let mut transaction = request.account().map_or_else(Transaction::of_shard, Transaction::of);
                 let result = self.administer_account(&mut transaction, request, io);
                 let late = Effect::Administered(ticket, Administered::Unavailable);
-                self.answer_when_heard(&mut transaction, Effect::Administered(ticket, result), late);
+                self.engine
+                    .answer_when_heard(&mut transaction, Effect::Administered(ticket, result), late);
                 self.finish(transaction, io);
             }
         }
@@ -264,10 +268,10 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> Administered {
         // Requests about many accounts never come here: see `administer`.
-        let Some(account) = request.account().filter(|_| !self.restoring) else {
+        let Some(account) = request.account().filter(|_| !self.engine.restoring) else {
             return Administered::Unavailable;
         };
-        match (self.account(account, io), request) {
+        match (self.engine.account(account, io), request) {
             (Err(error), _) => {
                 tracing::error!(%error, "an account cannot be read");
                 Administered::Unavailable
@@ -278,13 +282,13 @@ impl Shard {
             }
             (Ok(Some(_)), Administer::Add(_)) => Administered::Exists,
             (Ok(None), Administer::Add(account)) => {
-                let at = self.stamp(io);
+                let at = self.engine.stamp(io);
                 // Later than the version of any account that had this address before.
                 transaction.put(key(&account.jid), &AccountRow::new(at.0, at.0, &account.keys));
                 Administered::Done
             }
             (Ok(Some(row)), Administer::SetKeys(account)) => {
-                let at = self.stamp(io);
+                let at = self.engine.stamp(io);
                 transaction.put(key(&account.jid), &row.with_keys(at.0, &account.keys));
                 self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);
                 Administered::Done
@@ -292,7 +296,7 @@ impl Shard {
             (Ok(Some(_)), Administer::Delete(jid)) => self.remove(transaction, &jid, io),
             (Ok(Some(row)), Administer::Disable(jid)) => {
                 if !row.disabled {
-                    let version = self.stamp(io).0;
+                    let version = self.engine.stamp(io).0;
                     transaction.put(key(&jid), &row.disable(version));
                     transaction.writes.push(Write::Put(disabled_key(&jid), Value::new()));
                     self.end_all(transaction, &jid, StreamError::not_authorized(), "account-disabled", io);
@@ -310,9 +314,10 @@ impl Shard {
                 Administered::Done
             }
             (Ok(Some(_)), Administer::IsActive { .. }) => Administered::Unknown,
-            (Ok(Some(row)), Administer::Tokens(jid)) => self.tokens_held(&jid, row.version, io),
+            (Ok(Some(row)), Administer::Tokens(jid)) => self.engine.tokens_held(&jid, row.version, io),
             (Ok(Some(row)), Administer::Revoke { account, client }) => {
-                self.revoke_tokens(transaction, &account, client, row.version, io)
+                self.engine
+                    .revoke_tokens(transaction, &account, client, row.version, io)
             }
             (Ok(Some(_)), Administer::Messages { account, drop }) => {
                 let stored = self.stored_messages(transaction, &account, drop, io);
@@ -344,12 +349,14 @@ impl Shard {
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
-        self.expel_clients(transaction, account, reason, io);
-        for place in self.sessions.of_account(account.as_str()).to_vec() {
-            self.expel(transaction, place, error.clone(), reason, io);
+        self.clients().expel(transaction, account, reason, io);
+        for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
+            self.engine.expel(transaction, place, error.clone(), reason, io);
         }
     }
+}
 
+impl Engine {
     /// Notes whether the account blocks anybody, where every login and every stanza for it looks.
     pub(crate) fn note_blocks(&self, transaction: &mut Transaction, account: &BareJid, any: bool, io: &Io<'_>) {
         match self.account(account, io) {

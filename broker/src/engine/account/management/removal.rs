@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Administered;
-use crate::archive::Archive;
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::hooks::Clients;
+use crate::engine::{Hooks, Io, Router, Service, Transaction};
 use crate::tables::{OnRemoval, Table, account_key};
 use heronry_rows::{Rows, Write};
 use heronry_xmpp::jid::BareJid;
@@ -17,10 +17,10 @@ const FEW_ROWS: usize = 64;
 /// Rows of one table that are deleted below that level; the account's limits keep them fewer.
 const ROWS: usize = 65_536;
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Removes the account of this turn.
     pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
-        self.remove_clients(&account.into(), io);
+        self.clients().remove(&account.into(), io);
         self.end_all(
             transaction,
             account,
@@ -28,17 +28,12 @@ impl Shard {
             "account-removed",
             io,
         );
-        self.revoke_grants(transaction, account, io);
-        self.forget_directed_presences(transaction, account);
-        let view = self.overlay.over(io.rows);
-        if Archive::new(account, &view, &self.config, io.now)
-            .delete(&mut transaction.writes)
-            .is_err()
-        {
+        if self.services().removing_account(transaction, account, io).is_err() {
             return Administered::Unavailable;
         }
+        let view = self.engine.overlay.over(io.rows);
         let deleted = |table: &&Table| table.on_removal() == OnRemoval::Deleted;
-        let has_ranges = self.feature_level >= crate::levels::RANGE_DELETIONS;
+        let has_ranges = self.engine.feature_level >= crate::levels::RANGE_DELETIONS;
         for table in Table::ALL.iter().filter(deleted) {
             let prefix = account_key(*table, account.as_str(), &[]);
             let Ok(rows) = view.scan(&prefix, &prefix, if has_ranges { FEW_ROWS } else { ROWS }) else {
@@ -53,7 +48,7 @@ impl Shard {
             }
         }
         self.part_from_contacts(transaction, account, io);
-        self.part_from_nodes(transaction, account, io);
+        self.engine.announce_removal(transaction, account, io);
         // What the ended sessions left to the store goes too.
         let stored = account_key(Table::Stored, account.as_str(), &[]);
         transaction.take_back(&stored);
@@ -63,12 +58,12 @@ impl Shard {
 
     /// Both subscriptions with every contact end (RFC 6121 §2.5.2), so that nobody waits for somebody who is gone.
     fn part_from_contacts(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
-        for (contact, row) in self.contacts_of(account, io) {
+        for (contact, row) in self.engine.contacts_of(account, io) {
             for verb in row.state().removal() {
                 let stanza = Stanza::presence(verb.presence_type(), [])
                     .with_from(account)
                     .with_to(contact.clone());
-                self.durably(transaction, Arc::new(stanza), io);
+                self.engine.durably(transaction, Arc::new(stanza), io);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::account::uses::Uses;
+use crate::engine::account::uses::Uses;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;

@@ -1,14 +1,16 @@
 //! Sessions and stored messages of accounts, as operators see and end them.
 
+use prost::Message;
+
 use super::Administered;
-use crate::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
+use crate::engine::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
+use crate::engine::hooks::{ClientIndex, Clients};
 use crate::engine::session::Session;
-use crate::engine::{Io, Loss, Shard, Transaction};
+use crate::engine::{Hooks, Io, Loss, Router, Transaction};
 use crate::link::NodeId;
 use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stream::StreamError;
-use prost::Message;
 
 /// Sessions that one page of a list looks at.
 const PAGE: u32 = 2048;
@@ -58,12 +60,12 @@ impl From<&Session> for SessionInfo {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// [`SessionInfo::bound_at`] of a session that is bound in this step.
     pub(crate) fn bound_at(&self, io: &Io<'_>) -> u32 {
         let seconds = u32::try_from(io.now.0 / 1_000_000).ok();
         seconds
-            .filter(|_| self.feature_level >= crate::levels::BOUND_AT)
+            .filter(|_| self.engine.feature_level >= crate::levels::BOUND_AT)
             .unwrap_or_default()
     }
 
@@ -72,19 +74,20 @@ impl Shard {
         let Some(account) = account else {
             if let Some(skipped) = from.checked_sub(FIRST_CLIENT) {
                 let sessions: Vec<_> = self
-                    .mqtt
-                    .sessions
+                    .hooks
+                    .client_index()
                     .listed(skipped as usize)
                     .take(PAGE as usize)
                     .collect();
                 let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
                 return Administered::Sessions { sessions, next };
             }
-            let clients = self.mqtt.sessions.listed(0).next().map(|_| FIRST_CLIENT);
-            let sessions = self.sessions.numbered(from..from.saturating_add(PAGE));
+            let clients = self.hooks.client_index().listed(0).next().map(|_| FIRST_CLIENT);
+            let sessions = self.engine.sessions.numbered(from..from.saturating_add(PAGE));
             return Administered::Sessions {
                 sessions: sessions.map(SessionInfo::from).collect(),
                 next: self
+                    .engine
                     .sessions
                     .is_beyond(from.saturating_add(PAGE))
                     .then_some(from + PAGE)
@@ -92,13 +95,18 @@ impl Shard {
             };
         };
         // The first page has all XMPP sessions, of which an account has few.
-        let places = self.sessions.of_account(account.as_str()).iter().filter(|_| from == 0);
-        let clients = self.mqtt.sessions.listed_of(account, from as usize);
+        let places = self
+            .engine
+            .sessions
+            .of_account(account.as_str())
+            .iter()
+            .filter(|_| from == 0);
+        let clients = self.hooks.client_index().listed_of(account, from as usize);
         let mut sessions: Vec<_> = clients.take(PAGE as usize).collect();
         let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
         sessions.splice(
             ..0,
-            places.filter_map(|place| self.sessions.get(*place).map(SessionInfo::from)),
+            places.filter_map(|place| self.engine.sessions.get(*place).map(SessionInfo::from)),
         );
         Administered::Sessions { sessions, next }
     }
@@ -113,15 +121,16 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> Administered {
         let client = account.with_resource(resource);
-        let is_client = client.is_ok_and(|client| self.end_clients(&client.into(), "ended-by-operator", io));
-        let Some(place) = self.sessions.of_resource(account.as_str(), resource) else {
+        let is_client = client.is_ok_and(|client| self.clients().end(&client.into(), "ended-by-operator", io));
+        let Some(place) = self.engine.sessions.of_resource(account.as_str(), resource) else {
             return if is_client {
                 Administered::Done
             } else {
                 Administered::Unknown
             };
         };
-        self.expel(transaction, place, StreamError::reset(), "ended-by-operator", io);
+        self.engine
+            .expel(transaction, place, StreamError::reset(), "ended-by-operator", io);
         Administered::Done
     }
 
@@ -133,7 +142,7 @@ impl Shard {
         drop: bool,
         io: &mut Io<'_>,
     ) -> Result<Administered, RowsError> {
-        let view = self.overlay.over(io.rows);
+        let view = self.engine.overlay.over(io.rows);
         let count = view.row(&stored_count_key(account))?;
         let count = count
             .and_then(|row| StoredCountRow::decode(row).ok())
@@ -149,7 +158,8 @@ impl Shard {
         let messages = rows.len() as u32;
         let bytes = rows.iter().map(|(_, value)| value.len() as u64).sum::<u64>();
         rows.into_iter().for_each(|(key, _)| transaction.delete(key));
-        self.count_loss(Loss::Dropped, account.as_str(), messages.into(), io);
+        self.engine
+            .count_loss(Loss::Dropped, account.as_str(), messages.into(), io);
         if (messages as usize) < DROPPED {
             transaction.delete(stored_count_key(account));
         } else {

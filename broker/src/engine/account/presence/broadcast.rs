@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::account::last_activity;
-use crate::account::roster::row::{ContactRow, contacts, state_of};
-use crate::account::{delivery, presence};
 use crate::component::privilege::PresenceAccess;
+use crate::engine::account::roster::row::{ContactRow, contacts, state_of};
+use crate::engine::account::{delivery, last_activity, presence};
 use crate::engine::foreign::Outgoing;
+use crate::engine::hooks::{ClientIndex, Nodes};
 use crate::engine::session::Session;
-use crate::engine::{Effect, Io, PendingBroadcast, SessionIndex, Shard, Transaction};
+use crate::engine::{
+    Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, Service, SessionIndex, Transaction,
+};
 use crate::feature::Audience;
 use crate::link::{Origin, PresenceBroadcast, ShardId, ToPeer};
 use heronry_rows::RowsError;
@@ -20,7 +22,7 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xep::delay::delayed;
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// Presence without a `to` (§4.2, §4.4, §4.5): the resource becomes available, changes, or becomes unavailable.
     pub(crate) fn own_presence(
         &mut self,
@@ -34,28 +36,32 @@ impl Shard {
         match kind {
             PresenceType::Available => self.becomes_available(place, frame, repeat, &presence::shown(stanza), io),
             PresenceType::Unavailable => {
-                let Some(session) = self.sessions.get(place) else {
+                let Some(session) = self.engine.sessions.get(place) else {
                     return;
                 };
                 let (id, account) = (session.id, session.full.bare());
-                let before = self.most_available(&account).filter(|_| !repeat);
+                let before = self.engine.most_available(&account).filter(|_| !repeat);
                 let mut transaction = Transaction::of(&account);
                 let broadcast = PendingBroadcast::Frame(id, frame);
                 if repeat {
                     // The attachment came without the presence that this ends, and the former leader may have told nobody.
-                    if let Some(session) = self.sessions.get_mut(place) {
+                    if let Some(session) = self.engine.sessions.get_mut(place) {
                         session.presence.get_or_insert_with(|| Arc::clone(stanza));
                     }
                 }
-                self.exit_rooms(&mut transaction, place, Some(frame), io);
-                if !self.becomes_unavailable(&mut transaction, place, Some(stanza), Some(&broadcast), io) {
+
+                if !self
+                    .engine
+                    .becomes_unavailable(&mut transaction, place, Some(stanza), Some(&broadcast), io)
+                {
                     transaction.effects.push(Effect::Done(id, frame));
                 }
-                self.hand_over_unconfirmed(&mut transaction, &account, before, io);
+                self.engine
+                    .hand_over_unconfirmed(&mut transaction, &account, before, io);
                 self.finish(transaction, io);
             }
             // §3: subscriptions are always to somebody.
-            _ => self.bounce(place, frame, stanza, StanzaError::bad_request(), io),
+            _ => self.engine.bounce(place, frame, stanza, StanzaError::bad_request(), io),
         }
     }
 
@@ -67,11 +73,11 @@ impl Shard {
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
             return;
         };
-        let before = self.most_available(&account).filter(|_| !repeat);
-        let Some(session) = self.sessions.get_mut(place) else {
+        let before = self.engine.most_available(&account).filter(|_| !repeat);
+        let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };
         let was_taking = session.takes_bare();
@@ -81,7 +87,7 @@ impl Shard {
         let former = session.presence.replace(Arc::clone(stanza)).filter(|_| !initial);
         let (id, takes) = (session.id, session.takes_bare());
         let mut transaction = Transaction::of(&account);
-        let contacts = self.contacts_of(&account, io);
+        let contacts = self.engine.contacts_of(&account, io);
         let broadcast = PendingBroadcast::Frame(id, frame);
         if !self.broadcast(&mut transaction, place, stanza, &contacts, initial, &broadcast, io) {
             transaction.effects.push(Effect::Done(id, frame));
@@ -89,20 +95,233 @@ impl Shard {
         if initial {
             self.meet_the_others(&mut transaction, &account, place, io);
             self.deliver_requests(&mut transaction, &account, place, &contacts, io);
-            self.subscriber_available(&mut transaction, place, io);
-            self.greet(&mut transaction, place, io);
+            self.nodes().session_available(&mut transaction, place, io);
+            self.administration().greet(&mut transaction, place, io);
         }
         self.capabilities_said(&mut transaction, place, former.as_deref(), repeat, io);
-        let reads_store = self.hand_over_unconfirmed(&mut transaction, &account, before, io);
+        let reads_store = self
+            .engine
+            .hand_over_unconfirmed(&mut transaction, &account, before, io);
         self.finish(transaction, io);
         if takes && (!was_taking || repeat) && reads_store != Some(place) {
-            self.drain_stored(&account, place, io);
+            self.engine.drain_stored(&account, place, io);
         }
         if initial {
-            self.thing_wakes(&account, io);
+            self.services().account_wakes(&account, io);
         }
     }
 
+    /// §4.2.2, §4.4.2: to everybody with a subscription to it and to the account's own resources; at first it also asks for the presence of
+    /// everybody the account has a subscription to (§4.3.1). Says whether anybody is told, for which `teller` waits.
+    #[expect(clippy::too_many_arguments, reason = "who says what to whom, and who waits for it")]
+    fn broadcast(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        stanza: &Arc<Stanza>,
+        contacts: &[(Jid, ContactRow)],
+        initial: bool,
+        broadcast: &PendingBroadcast,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+            return false;
+        };
+        let to = self.engine.those_who_see(&account, contacts, io);
+        let probes = contacts
+            .iter()
+            .filter(|(_, row)| initial && row.state().receives())
+            .filter(|(contact, _)| !self.engine.blocks(&account, contact, io))
+            .map(|(contact, _)| contact.to_bare());
+        let probes = probes.collect();
+        self.engine
+            .to_own_resources(transaction, &account, stanza, Some(place), io);
+        self.engine
+            .tell(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
+    }
+
+    /// A new resource sees the account's other ones.
+    fn meet_the_others(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        place: SessionIndex,
+        io: &mut Io<'_>,
+    ) {
+        for presence in self.available_clients(account.as_str()) {
+            self.engine.show(transaction, place, None, &presence, io);
+        }
+        for (other, presence) in self.engine.shown_by(account) {
+            if other != place {
+                self.engine.show(transaction, place, None, &presence, io);
+            }
+        }
+    }
+
+    /// §3.1.3, rule 4: requests that wait are delivered to every resource that becomes available. Those of somebody who has been blocked
+    /// since go on waiting (XEP-0191 §3.3).
+    fn deliver_requests(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        place: SessionIndex,
+        contacts: &[(Jid, ContactRow)],
+        io: &mut Io<'_>,
+    ) {
+        let requests = contacts
+            .iter()
+            .filter_map(|(contact, row)| Some((contact, row.request.clone()?)));
+        for (contact, request) in requests {
+            if let Ok(request) = Stanza::decode(request)
+                && !self.engine.blocks(account, contact, io)
+            {
+                self.engine
+                    .enqueue(transaction, place, Origin::None, Arc::new(request), None, io);
+            }
+        }
+    }
+
+    /// A presence for accounts of this shard.
+    pub(crate) fn tell_arrives(&mut self, from: ShardId, tell: PresenceBroadcast, io: &mut Io<'_>) {
+        let PresenceBroadcast {
+            number,
+            presence,
+            to,
+            probes,
+        } = tell;
+        let Some(sender) = presence.from.clone() else { return };
+        for to in to {
+            if self.engine.config.is_foreign(&to) {
+                self.engine
+                    .send_foreign_now(Outgoing::ephemeral(Stanza::clone(&presence).with_to(to)), io);
+                continue;
+            }
+            let account = to.to_bare();
+            self.engine.copy_contact_presence(&account, &presence, io);
+            if presence.kind == Kind::Presence(PresenceType::Unavailable) {
+                if self.nodes().knows_device(&account, &sender) {
+                    let mut transaction = Transaction::of(&account);
+                    self.nodes()
+                        .presence_arrives(&mut transaction, &account, &sender, PresenceType::Unavailable, io);
+                    self.finish(transaction, io);
+                }
+                self.engine.forget_who_leaves(&to, &sender, io);
+            }
+            let places = self.engine.shown_to(&to);
+            // Most are for somebody who is away: no row is read for them.
+            if places.is_empty() || self.engine.blocks(&account, &sender, io) {
+                continue;
+            }
+            let mut transaction = Transaction::of(&account);
+            for place in places {
+                self.engine.show(&mut transaction, place, Some(&to), &presence, io);
+            }
+            self.finish(transaction, io);
+        }
+        for account in probes {
+            if !self.engine.config.serves(account.domain()) {
+                // §4.3.1: from bare JID to bare JID.
+                let probe = Stanza::presence(PresenceType::Probe, []).with_from(sender.to_bare());
+                self.engine
+                    .send_foreign_now(Outgoing::ephemeral(probe.with_to(account)), io);
+                continue;
+            }
+            let mut transaction = Transaction::of(&account);
+            self.probed(&mut transaction, &account, &sender, io);
+            self.finish(transaction, io);
+        }
+        if from != self.engine.id {
+            let message = ToPeer::Acknowledged { number };
+            self.to_peer(from, message, io);
+        }
+    }
+
+    /// §4.3.2: a server asks on behalf of somebody who has a subscription, as it believes. To silence the prober has an answer already: it
+    /// saw nobody.
+    fn probed(&mut self, transaction: &mut Transaction, account: &BareJid, prober: &Jid, io: &mut Io<'_>) {
+        if self.engine.blocks(account, prober, io) {
+            return;
+        }
+        match self.engine.state_between(account, prober, io) {
+            Ok(state) if state.discloses() => {
+                self.show_clients(transaction, account, PresenceType::Available, prober, io);
+                for (_, presence) in self.engine.shown_by(account) {
+                    self.engine
+                        .tell(transaction, presence, vec![prober.clone()], Vec::new(), None, io);
+                }
+            }
+            Ok(_) => {
+                // The two rosters do not agree: the prober's is put right.
+                let unsubscribed = Stanza::presence(PresenceType::Unsubscribed, [])
+                    .with_from(account)
+                    .with_to(prober.to_bare());
+                self.engine.durably(transaction, Arc::new(unsubscribed), io);
+            }
+            Err(error) => tracing::error!(%error, "a probe cannot be answered"),
+        }
+    }
+
+    /// §4.3.2, §4.6.6: what is answered to a probe that a device sends itself.
+    pub(crate) fn probe(&self, to: &Jid, probe: &Stanza, io: &Io<'_>) -> Vec<Arc<Stanza>> {
+        let (account, Some(prober)) = (to.to_bare(), probe.from.as_ref()) else {
+            return Vec::new();
+        };
+        let own = prober.bare_str() == account.as_str();
+        let sees = own
+            || self
+                .engine
+                .state_between(&account, prober, io)
+                .is_ok_and(|state| state.discloses());
+        let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
+        let places = match self.engine.blocks(&account, prober, io) {
+            true => &[][..],
+            false => self.engine.sessions.of_account(account.as_str()),
+        };
+        let sessions = places.iter().filter_map(|place| self.engine.sessions.get(*place));
+        let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
+            sessions
+                .filter_map(|session| session.presence.as_deref().cloned())
+                .collect()
+        } else {
+            // Mere availability, of that very resource.
+            let shown = sessions
+                .filter(asked)
+                .filter(|session| (sees && session.presence.is_some()) || session.shows_itself_to(prober));
+            shown
+                .map(|session| Stanza::presence(PresenceType::Available, []).with_from(&session.full))
+                .collect()
+        };
+        if sees && !self.engine.blocks(&account, prober, io) {
+            answers.extend(
+                self.available_clients(to.as_str())
+                    .into_iter()
+                    .map(Arc::unwrap_or_clone),
+            );
+        }
+        let answers = if !answers.is_empty() {
+            answers
+        } else if sees {
+            let unavailable = echo(probe, PresenceType::Unavailable, to);
+            // Rule 3: since when, if nobody is connected at all.
+            let left = match places {
+                [] => last_activity::left_at(&self.engine.overlay.over(io.rows), &account),
+                _ => None,
+            };
+            vec![match left {
+                Some(left) => delayed(unavailable, left.0, account.domain()),
+                None => unavailable,
+            }]
+        } else {
+            vec![echo(probe, PresenceType::Unsubscribed, &Jid::from(&account))]
+        };
+        answers
+            .into_iter()
+            .map(|answer| Arc::new(answer.with_to(prober.clone())))
+            .collect()
+    }
+}
+
+impl Engine {
     /// The resource shows itself no more: it says so, or has nothing left to say it with (§4.5.2). Says whether anybody is told, for
     /// which `teller` waits.
     pub(super) fn becomes_unavailable(
@@ -119,7 +338,20 @@ impl Shard {
         let was_available = session.presence.take().is_some();
         session.priority = None;
         let account = session.full.bare();
-        self.subscriber_unavailable(transaction, place, io);
+        let (id, full) = (session.id, session.full.clone());
+        let frame = match broadcast {
+            Some(PendingBroadcast::Frame(_, frame)) => Some(*frame),
+            _ => None,
+        };
+        let is_last = self
+            .sessions_of_account(account.as_str())
+            .all(|session| session.priority.is_none());
+        transaction.departures.push(Departure {
+            session: id,
+            full,
+            frame,
+            is_last,
+        });
         let Some(session) = self.sessions.get(place) else {
             return false;
         };
@@ -168,33 +400,6 @@ impl Shard {
         to
     }
 
-    /// §4.2.2, §4.4.2: to everybody with a subscription to it and to the account's own resources; at first it also asks for the presence of
-    /// everybody the account has a subscription to (§4.3.1). Says whether anybody is told, for which `teller` waits.
-    #[expect(clippy::too_many_arguments, reason = "who says what to whom, and who waits for it")]
-    fn broadcast(
-        &mut self,
-        transaction: &mut Transaction,
-        place: SessionIndex,
-        stanza: &Arc<Stanza>,
-        contacts: &[(Jid, ContactRow)],
-        initial: bool,
-        broadcast: &PendingBroadcast,
-        io: &mut Io<'_>,
-    ) -> bool {
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
-            return false;
-        };
-        let to = self.those_who_see(&account, contacts, io);
-        let probes = contacts
-            .iter()
-            .filter(|(_, row)| initial && row.state().receives())
-            .filter(|(contact, _)| !self.blocks(&account, contact, io))
-            .map(|(contact, _)| contact.to_bare());
-        let probes = probes.collect();
-        self.to_own_resources(transaction, &account, stanza, Some(place), io);
-        self.tell(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
-    }
-
     /// The contacts with a subscription to the account, and the components that need none (XEP-0356 §7.1).
     fn those_who_see(&self, account: &BareJid, contacts: &[(Jid, ContactRow)], io: &Io<'_>) -> Vec<Jid> {
         let sees = contacts
@@ -221,46 +426,6 @@ impl Shard {
         places.extend(also.filter(|place| !places.contains(place)));
         for place in places {
             self.show(transaction, place, None, stanza, io);
-        }
-    }
-
-    /// A new resource sees the account's other ones.
-    fn meet_the_others(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        place: SessionIndex,
-        io: &mut Io<'_>,
-    ) {
-        for presence in self.available_clients(account.as_str()) {
-            self.show(transaction, place, None, &presence, io);
-        }
-        for (other, presence) in self.shown_by(account) {
-            if other != place {
-                self.show(transaction, place, None, &presence, io);
-            }
-        }
-    }
-
-    /// §3.1.3, rule 4: requests that wait are delivered to every resource that becomes available. Those of somebody who has been blocked
-    /// since go on waiting (XEP-0191 §3.3).
-    fn deliver_requests(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        place: SessionIndex,
-        contacts: &[(Jid, ContactRow)],
-        io: &mut Io<'_>,
-    ) {
-        let requests = contacts
-            .iter()
-            .filter_map(|(contact, row)| Some((contact, row.request.clone()?)));
-        for (contact, request) in requests {
-            if let Ok(request) = Stanza::decode(request)
-                && !self.blocks(account, contact, io)
-            {
-                self.enqueue(transaction, place, Origin::None, Arc::new(request), None, io);
-            }
         }
     }
 
@@ -324,54 +489,6 @@ impl Shard {
         shards > 0
     }
 
-    /// A presence for accounts of this shard.
-    pub(crate) fn tell_arrives(&mut self, from: ShardId, tell: PresenceBroadcast, io: &mut Io<'_>) {
-        let PresenceBroadcast {
-            number,
-            presence,
-            to,
-            probes,
-        } = tell;
-        let Some(sender) = presence.from.clone() else { return };
-        for to in to {
-            if self.config.is_foreign(&to) {
-                self.send_foreign_now(Outgoing::ephemeral(Stanza::clone(&presence).with_to(to)), io);
-                continue;
-            }
-            let account = to.to_bare();
-            self.copy_contact_presence(&account, &presence, io);
-            if presence.kind == Kind::Presence(PresenceType::Unavailable) {
-                self.stops_sharing(&account, &sender, io);
-                self.forget_who_leaves(&to, &sender, io);
-            }
-            let places = self.shown_to(&to);
-            // Most are for somebody who is away: no row is read for them.
-            if places.is_empty() || self.blocks(&account, &sender, io) {
-                continue;
-            }
-            let mut transaction = Transaction::of(&account);
-            for place in places {
-                self.show(&mut transaction, place, Some(&to), &presence, io);
-            }
-            self.finish(transaction, io);
-        }
-        for account in probes {
-            if !self.config.serves(account.domain()) {
-                // §4.3.1: from bare JID to bare JID.
-                let probe = Stanza::presence(PresenceType::Probe, []).with_from(sender.to_bare());
-                self.send_foreign_now(Outgoing::ephemeral(probe.with_to(account)), io);
-                continue;
-            }
-            let mut transaction = Transaction::of(&account);
-            self.probed(&mut transaction, &account, &sender, io);
-            self.finish(transaction, io);
-        }
-        if from != self.id {
-            let message = ToPeer::Acknowledged { number };
-            self.to_peer(from, message, io);
-        }
-    }
-
     /// §8.5.2.1.2, §8.5.3: every available resource of a bare JID; the resource of a full JID.
     pub(crate) fn shown_to(&self, to: &Jid) -> Vec<SessionIndex> {
         match to.resource() {
@@ -380,94 +497,12 @@ impl Shard {
         }
     }
 
-    /// §4.3.2: a server asks on behalf of somebody who has a subscription, as it believes. To silence the prober has an answer already: it
-    /// saw nobody.
-    fn probed(&mut self, transaction: &mut Transaction, account: &BareJid, prober: &Jid, io: &mut Io<'_>) {
-        if self.blocks(account, prober, io) {
-            return;
-        }
-        match self.state_between(account, prober, io) {
-            Ok(state) if state.discloses() => {
-                self.show_clients(transaction, account, PresenceType::Available, prober, io);
-                for (_, presence) in self.shown_by(account) {
-                    self.tell(transaction, presence, vec![prober.clone()], Vec::new(), None, io);
-                }
-            }
-            Ok(_) => {
-                // The two rosters do not agree: the prober's is put right.
-                let unsubscribed = Stanza::presence(PresenceType::Unsubscribed, [])
-                    .with_from(account)
-                    .with_to(prober.to_bare());
-                self.durably(transaction, Arc::new(unsubscribed), io);
-            }
-            Err(error) => tracing::error!(%error, "a probe cannot be answered"),
-        }
-    }
-
-    /// §4.3.2, §4.6.6: what is answered to a probe that a device sends itself.
-    pub(crate) fn probe(&self, to: &Jid, probe: &Stanza, io: &Io<'_>) -> Vec<Arc<Stanza>> {
-        let (account, Some(prober)) = (to.to_bare(), probe.from.as_ref()) else {
-            return Vec::new();
-        };
-        let own = prober.bare_str() == account.as_str();
-        let sees = own
-            || self
-                .state_between(&account, prober, io)
-                .is_ok_and(|state| state.discloses());
-        let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
-        let places = match self.blocks(&account, prober, io) {
-            true => &[][..],
-            false => self.sessions.of_account(account.as_str()),
-        };
-        let sessions = places.iter().filter_map(|place| self.sessions.get(*place));
-        let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
-            sessions
-                .filter_map(|session| session.presence.as_deref().cloned())
-                .collect()
-        } else {
-            // Mere availability, of that very resource.
-            let shown = sessions
-                .filter(asked)
-                .filter(|session| (sees && session.presence.is_some()) || session.shows_itself_to(prober));
-            shown
-                .map(|session| Stanza::presence(PresenceType::Available, []).with_from(&session.full))
-                .collect()
-        };
-        if sees && !self.blocks(&account, prober, io) {
-            answers.extend(
-                self.available_clients(to.as_str())
-                    .into_iter()
-                    .map(Arc::unwrap_or_clone),
-            );
-        }
-        let answers = if !answers.is_empty() {
-            answers
-        } else if sees {
-            let unavailable = echo(probe, PresenceType::Unavailable, to);
-            // Rule 3: since when, if nobody is connected at all.
-            let left = match places {
-                [] => last_activity::left_at(&self.overlay.over(io.rows), &account),
-                _ => None,
-            };
-            vec![match left {
-                Some(left) => delayed(unavailable, left.0, account.domain()),
-                None => unavailable,
-            }]
-        } else {
-            vec![echo(probe, PresenceType::Unsubscribed, &Jid::from(&account))]
-        };
-        answers
-            .into_iter()
-            .map(|answer| Arc::new(answer.with_to(prober.clone())))
-            .collect()
-    }
-
     pub(crate) fn state_between(
         &self,
         account: &BareJid,
         other: &Jid,
         io: &Io<'_>,
-    ) -> Result<crate::account::subscription::states::State, RowsError> {
+    ) -> Result<crate::engine::account::subscription::states::State, RowsError> {
         state_of(&self.overlay.over(io.rows), account, other.bare_str())
     }
 
@@ -486,4 +521,26 @@ fn echo(probe: &Stanza, kind: PresenceType, from: &Jid) -> Stanza {
     let mut answer = Stanza::presence(kind, []).with_from(from.clone());
     answer.id.clone_from(&probe.id);
     answer
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// The presence of the connected clients at a bare or full JID.
+    pub(crate) fn available_clients(&self, address: &str) -> Vec<Arc<Stanza>> {
+        self.hooks.client_index().presences(address, PresenceType::Available)
+    }
+
+    /// Sends somebody a presence of this type from each connected client of an account.
+    pub(crate) fn show_clients(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        type_: PresenceType,
+        to: &Jid,
+        io: &mut Io<'_>,
+    ) {
+        for presence in self.hooks.client_index().presences(account.as_str(), type_) {
+            self.engine
+                .tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
+        }
+    }
 }

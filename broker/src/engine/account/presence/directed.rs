@@ -4,14 +4,14 @@
 
 use prost::Message;
 
-use crate::account::blocking;
+use crate::engine::account::blocking;
 use crate::engine::session::{SessionFlagsRow, SessionRow, session_key};
-use crate::engine::{Io, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::{Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 
-impl Shard {
+impl Engine {
     /// Directed presence (§4.6.3): the session notes to whom it has shown itself. Says whether it has done so for the first time.
     pub(crate) fn directed(
         &mut self,
@@ -86,25 +86,6 @@ impl Shard {
         }
     }
 
-    /// A contact may no longer see the account's resources: they are unavailable to it, also those that have only shown themselves to it
-    /// (§3.2.2, §4.6.1).
-    pub(crate) fn hide(&mut self, transaction: &mut Transaction, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
-        if self.blocks(account, contact, io) {
-            // It has seen them leave.
-            return;
-        }
-        self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
-        for place in self.sessions.of_account(account.as_str()).to_vec() {
-            let shown = self.take_back(transaction, place, |shown| blocking::covers(contact, shown), io);
-            let is_available = self
-                .sessions
-                .get(place)
-                .is_some_and(|session| session.presence.is_some());
-            let to = if is_available { vec![contact.clone()] } else { shown };
-            self.leave(transaction, place, to, io);
-        }
-    }
-
     /// XEP-0191 §3.3: an address is blocked, and sees those leave that have shown themselves to it, or to whom it stands for.
     pub(crate) fn withdraw(
         &mut self,
@@ -157,6 +138,30 @@ impl Shard {
         if let Some(mut row) = row.and_then(|row| SessionRow::decode(row).ok()) {
             row.flags = session.flags.as_deref().map(SessionFlagsRow::from);
             transaction.put(key, &row);
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// A contact may no longer see the account's resources: they are unavailable to it, also those that have only shown themselves to it
+    /// (§3.2.2, §4.6.1).
+    pub(crate) fn hide(&mut self, transaction: &mut Transaction, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
+        if self.engine.blocks(account, contact, io) {
+            // It has seen them leave.
+            return;
+        }
+        self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
+        for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
+            let shown = self
+                .engine
+                .take_back(transaction, place, |shown| blocking::covers(contact, shown), io);
+            let is_available = self
+                .engine
+                .sessions
+                .get(place)
+                .is_some_and(|session| session.presence.is_some());
+            let to = if is_available { vec![contact.clone()] } else { shown };
+            self.engine.leave(transaction, place, to, io);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::engine::{Effect, Io, PendingBroadcast, SessionIndex, Shard, Transaction};
+use crate::engine::{Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
 use crate::link::SessionId;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
@@ -30,7 +30,7 @@ fn unavailable_key(account: &BareJid, session: SessionId) -> Key {
     account_key(Table::Unavailable, account.as_str(), &session.to_bytes())
 }
 
-impl Shard {
+impl Engine {
     /// The session is about to end: whoever saw its resource is told.
     pub(crate) fn broadcast_unavailable(
         &mut self,
@@ -87,35 +87,6 @@ impl Shard {
         }
     }
 
-    /// A former leader may not have told everybody that this session has ended.
-    pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
-        let key = unavailable_key(account, session);
-        let row = self.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
-            tracing::error!(%error, "a farewell cannot be read");
-            None
-        });
-        let Some(row) = row else { return };
-        let row = UnavailableRow::decode(row).ok();
-        let full = row.as_ref().and_then(|row| account.with_resource(&row.resource).ok());
-        let mut transaction = Transaction::of(account);
-        let mut told = false;
-        if let (Some(row), Some(full)) = (row, full)
-            // What its successor shows has been seen since.
-            && self.sessions.of_resource(account.as_str(), full.resource()).is_none()
-            && self.available_clients(full.as_str()).is_empty()
-        {
-            let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
-            let to = self.those_to_leave(account, row.was_available, directed, io);
-            let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
-            let broadcast = PendingBroadcast::Unavailable(account.clone(), session);
-            told = self.tell(&mut transaction, unavailable, to, Vec::new(), Some(&broadcast), io);
-        }
-        if !told {
-            transaction.delete(key);
-        }
-        self.finish(transaction, io);
-    }
-
     /// One of those that are told of a presence has been.
     pub(crate) fn broadcast_done(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
         let Some(left) = self.telling.get_mut(&broadcast) else {
@@ -160,10 +131,43 @@ impl Shard {
         }
         self.broadcast_done(broadcast, io);
     }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// A former leader may not have told everybody that this session has ended.
+    pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
+        let key = unavailable_key(account, session);
+        let row = self.engine.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
+            tracing::error!(%error, "a farewell cannot be read");
+            None
+        });
+        let Some(row) = row else { return };
+        let row = UnavailableRow::decode(row).ok();
+        let full = row.as_ref().and_then(|row| account.with_resource(&row.resource).ok());
+        let mut transaction = Transaction::of(account);
+        let mut told = false;
+        if let (Some(row), Some(full)) = (row, full)
+            // What its successor shows has been seen since.
+            && self.engine.sessions.of_resource(account.as_str(), full.resource()).is_none()
+            && self.available_clients(full.as_str()).is_empty()
+        {
+            let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
+            let to = self.engine.those_to_leave(account, row.was_available, directed, io);
+            let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
+            let broadcast = PendingBroadcast::Unavailable(account.clone(), session);
+            told = self
+                .engine
+                .tell(&mut transaction, unavailable, to, Vec::new(), Some(&broadcast), io);
+        }
+        if !told {
+            transaction.delete(key);
+        }
+        self.finish(transaction, io);
+    }
 
     /// Some shard has a leader again.
     pub(crate) fn broadcast_late_unavailable(&mut self, io: &mut Io<'_>) {
-        for (account, session) in std::mem::take(&mut self.late_unavailable) {
+        for (account, session) in std::mem::take(&mut self.engine.late_unavailable) {
             self.repeat_unavailable(&account, session, io);
         }
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use prost::Message;
 
 use self::rows::{RegistrationRow, RegistrationsRow, registrations_key};
-use crate::engine::Config;
+use crate::engine::{Config, Engine};
 use crate::feature::{Consequence, Context, Feature, Payload, Target};
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::spec::Spec;
@@ -182,5 +182,17 @@ impl Default for Limits {
             attempts_max: 4,
             failures_max: 16,
         }
+    }
+}
+
+/// Sends push notifications, during one step of a shard.
+pub(crate) struct Pushes<'a> {
+    engine: &'a mut Engine,
+}
+
+impl Engine {
+    /// Its push notifications.
+    pub(crate) fn pushes(&mut self) -> Pushes<'_> {
+        Pushes { engine: self }
     }
 }

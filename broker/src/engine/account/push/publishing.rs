@@ -6,9 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Pushes;
 use super::reason::Reason;
 use super::rows::{PendingRow, RegistrationRow};
-use crate::engine::{Event, Io, Output, Shard, Transaction};
+use crate::engine::hooks::Nodes;
+use crate::engine::{Config, Event, Hooks, Io, Output, Router, Transaction};
+use crate::link::address::{NodeAddress, NodeId};
 use crate::link::{Durable, ShardId};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Value, Write};
@@ -34,7 +37,7 @@ enum Outcome {
     Late,
 }
 
-impl Shard {
+impl Pushes<'_> {
     /// Notifies a registration of these stanzas, oldest first.
     pub(super) fn notify_registration(
         &mut self,
@@ -51,9 +54,9 @@ impl Shard {
             return;
         };
         registration.count = registration.count.saturating_add(count as u32);
-        registration.notified_at = self.stamp(io).0;
+        registration.notified_at = self.engine.stamp(io).0;
 
-        let (settings, body_max) = (&self.config.push, self.config.limits.push.body_bytes_max);
+        let (settings, body_max) = (&self.engine.config.push, self.engine.config.limits.push.body_bytes_max);
         let sender = settings
             .tells(registration, Detail::Sender)
             .then(|| last.sender.clone());
@@ -97,7 +100,7 @@ impl Shard {
         let Some(shard) = self.shard_of_push_answer(stanza) else {
             return false;
         };
-        self.enqueue_durable(
+        self.engine.enqueue_durable(
             transaction,
             shard,
             Durable::Stanza(Arc::new(stanza.clone())),
@@ -107,51 +110,35 @@ impl Shard {
         true
     }
 
-    /// Takes a notification for a pubsub node of this shard, or the answer to one of this shard. Says whether the stanza is either.
-    pub(crate) fn take_push(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
-        if stanza.kind.is_request()
-            && stanza.id.as_ref().is_some_and(|id| id.starts_with(ID_PREFIX))
-            && let Some(mut answer) = self.pushed_to_node(transaction, stanza, io)
-        {
-            answer.to = answer.to.map(|account| account.to_bare().to_domain().into());
-            return self.route_push_answer(transaction, &answer, io);
-        }
-        let Some((_, id)) = self.shard_of_push_answer(stanza).zip(stanza.id.as_deref()) else {
-            return false;
-        };
-        match stanza.stanza_error() {
-            None => self.end_push_attempt(transaction, id, Outcome::Accepted, io),
-            Some(error) if may_pass(&error) => {}
-            Some(_) => self.end_push_attempt(transaction, id, Outcome::Refused, io),
-        }
-        true
-    }
-
     /// Repeats or gives up the notifications whose deadline has come.
     pub(crate) fn tick_push(&mut self, io: &mut Io<'_>) {
         let (prefix, rows) = (
-            shard_key(Table::PushDeadline, self.id.0, &[]),
-            self.overlay.over(io.rows),
+            shard_key(Table::PushDeadline, self.engine.id.0, &[]),
+            self.engine.overlay.over(io.rows),
         );
-        for due in self.push_deadlines.due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK) {
+        for due in self
+            .engine
+            .push_deadlines
+            .due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK)
+        {
             let mut transaction = Transaction::of_shard();
             self.end_push_attempt(&mut transaction, &String::from_utf8_lossy(&due.name), Outcome::Late, io);
             if transaction.writes.is_empty() {
                 // A deadline without a notification would be due for ever.
                 transaction.delete(due.key);
             }
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     fn shard_of_push_answer(&self, stanza: &Stanza) -> Option<ShardId> {
         let (shard, _) = stanza.id.as_deref()?.strip_prefix(ID_PREFIX)?.split_once('.')?;
         let is_answer = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error))
-            && self.config.serves(stanza.to.as_ref()?.as_str());
+            && self.engine.config.serves(stanza.to.as_ref()?.as_str());
         shard
             .parse()
             .ok()
-            .filter(|shard| is_answer && *shard < self.config.map.shards())
+            .filter(|shard| is_answer && *shard < self.engine.config.map.shards())
             .map(ShardId)
     }
 
@@ -166,16 +153,17 @@ impl Shard {
     ) {
         let Some(service) = Jid::parse(&registration.service)
             .ok()
-            .filter(|service| self.config.push.allows(service.domain()))
+            .filter(|service| self.engine.config.push.allows(service.domain()))
         else {
             return;
         };
         if pending.attempts == 0 {
-            registration.notification = format!("{ID_PREFIX}{}.{}", self.id.0, random::token(io.random));
+            registration.notification = format!("{ID_PREFIX}{}.{}", self.engine.id.0, random::token(io.random));
             (pending.account, pending.count) = (account.as_str().to_owned(), registration.count);
         }
         count(if pending.attempts == 0 { "sent" } else { "repeated" }, io);
-        let wait = Backoff::new(self.config.limits.push.retry_after, Duration::MAX).delay_after(pending.attempts);
+        let wait =
+            Backoff::new(self.engine.config.limits.push.retry_after, Duration::MAX).delay_after(pending.attempts);
         pending.deadline = io
             .now
             .0
@@ -186,10 +174,11 @@ impl Shard {
         transaction
             .writes
             .push(Write::Put(self.push_deadline_key(pending.deadline, id), Value::new()));
-        self.push_deadlines.note(pending.deadline);
+        self.engine.push_deadlines.note(pending.deadline);
 
         let summary = Summary {
             count: self
+                .engine
                 .config
                 .push
                 .tells(registration, Detail::Count)
@@ -199,10 +188,19 @@ impl Shard {
         };
         let publish = push::publish(registration.node.as_deref(), registration.options.as_deref(), &summary);
         let iq = Stanza::iq(IqType::Set, id, Some(&publish)).with_to(service.clone());
-        match self.config.own_node(&service, registration.node.as_deref()) {
+        match self.engine.config.own_node(&service, registration.node.as_deref()) {
             Some(node) => self.push_to_node(transaction, &node, iq.with_from(account), io),
-            None => self.durably(transaction, Arc::new(iq.with_from(account.to_domain())), io),
+            None => self
+                .engine
+                .durably(transaction, Arc::new(iq.with_from(account.to_domain())), io),
         }
+    }
+
+    /// Has a node evaluate a notification exactly once, with the rights of the account that it is from.
+    fn push_to_node(&mut self, transaction: &mut Transaction, node: &NodeAddress, publish: Stanza, io: &mut Io<'_>) {
+        let (shard, row) = (self.engine.config.map.shard_of(node.slot()), publish.encode());
+        self.engine
+            .enqueue_durable(transaction, shard, Durable::Stanza(Arc::new(publish)), row, io);
     }
 
     fn end_push_attempt(&mut self, transaction: &mut Transaction, id: &str, outcome: Outcome, io: &mut Io<'_>) {
@@ -221,7 +219,7 @@ impl Shard {
             else {
                 return;
             };
-            let (registration, limits) = (&mut registrations[index], &shard.config.limits.push);
+            let (registration, limits) = (&mut registrations[index], &shard.engine.config.limits.push);
             match outcome {
                 Outcome::Accepted => {
                     count("accepted", io);
@@ -253,6 +251,39 @@ impl Shard {
     }
 }
 
+impl<H: Hooks> Router<'_, H> {
+    /// Takes a notification for a pubsub node of this shard, or the answer to one of this shard. Says whether the stanza is either.
+    pub(crate) fn take_push(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+        let is_notification =
+            stanza.kind.is_request() && stanza.id.as_ref().is_some_and(|id| id.starts_with(ID_PREFIX));
+        let answer = is_notification.then(|| self.nodes().publish_push(transaction, stanza, io));
+        if let Some(mut answer) = answer.flatten() {
+            answer.to = answer.to.map(|account| account.to_bare().to_domain().into());
+            return self.engine.pushes().route_push_answer(transaction, &answer, io);
+        }
+        let Some((_, id)) = self
+            .engine
+            .pushes()
+            .shard_of_push_answer(stanza)
+            .zip(stanza.id.as_deref())
+        else {
+            return false;
+        };
+        match stanza.stanza_error() {
+            None => self
+                .engine
+                .pushes()
+                .end_push_attempt(transaction, id, Outcome::Accepted, io),
+            Some(error) if may_pass(&error) => {}
+            Some(_) => self
+                .engine
+                .pushes()
+                .end_push_attempt(transaction, id, Outcome::Refused, io),
+        }
+        true
+    }
+}
+
 /// §7.1: whether an error is about the push service being out of order, and not about the registration.
 fn may_pass(error: &StanzaError) -> bool {
     use Condition::{InternalServerError, RemoteServerNotFound, RemoteServerTimeout, ServiceUnavailable};
@@ -265,4 +296,12 @@ fn may_pass(error: &StanzaError) -> bool {
 
 fn count(event: &'static str, io: &mut Io<'_>) {
     io.out.push(Output::Count(Event::Push(event)));
+}
+
+impl Config {
+    /// The address of a node, if `service` is a pubsub service of this cluster.
+    pub(crate) fn own_node(&self, service: &Jid, node: Option<&str>) -> Option<NodeAddress> {
+        self.pubsub_services.iter().find(|own| ***own == *service.as_str())?;
+        Some(NodeAddress::new(service.to_bare(), NodeId::new(node?)?))
+    }
 }

@@ -1,6 +1,6 @@
 //! Reasons to wake a client: which stanzas are worth a push notification.
 
-use crate::account::chat_state;
+use crate::engine::account::chat_state;
 use heronry_xmpp::stanza::{Kind, MessageType, PresenceType, Stanza};
 use heronry_xmpp::xep::{carbons, hints, pubsub, stanza_ids};
 use heronry_xmpp::xml::{CLIENT, Element};

@@ -2,7 +2,8 @@
 
 use prost::Message;
 
-use crate::engine::{Io, Shard, Transaction};
+use super::Pushes;
+use crate::engine::{Io, Transaction};
 use crate::rows::Deadlines;
 use crate::tables::{Table, account_key, shard_key};
 use heronry_rows::{Key, Write};
@@ -79,7 +80,7 @@ pub(super) fn registrations_key(account: &BareJid) -> Key {
     account_key(Table::PushRegistrations, account.as_str(), &[])
 }
 
-impl Shard {
+impl Pushes<'_> {
     /// Lets `change` work on the registrations of an account, and writes them if it has changed any.
     pub(super) fn change_registrations(
         &mut self,
@@ -89,7 +90,7 @@ impl Shard {
         change: impl FnOnce(&mut Self, &mut Transaction, &mut Vec<RegistrationRow>, &mut Io<'_>),
     ) {
         let key = registrations_key(account);
-        let before = self.row_after(transaction, &key, io).unwrap_or_default();
+        let before = self.engine.row_after(transaction, &key, io).unwrap_or_default();
         let before = RegistrationsRow::decode(before).unwrap_or_default();
         let mut after = before.clone();
         change(self, transaction, &mut after.all, io);
@@ -97,21 +98,22 @@ impl Shard {
             return;
         }
         if after.all.is_empty() {
-            self.note_uses(transaction, account, |uses| uses.push = false, io);
+            self.engine
+                .note_uses(transaction, account, |uses| uses.push = false, io);
             return transaction.delete(key);
         }
         transaction.replace(key, &after);
     }
 
     pub(super) fn pending_push(&self, transaction: &mut Transaction, id: &str, io: &Io<'_>) -> Option<PendingRow> {
-        PendingRow::decode(self.row_after(transaction, &self.pending_push_key(id), io)?).ok()
+        PendingRow::decode(self.engine.row_after(transaction, &self.pending_push_key(id), io)?).ok()
     }
 
     pub(super) fn pending_push_key(&self, id: &str) -> Key {
-        shard_key(Table::PushPending, self.id.0, id.as_bytes())
+        shard_key(Table::PushPending, self.engine.id.0, id.as_bytes())
     }
 
     pub(super) fn push_deadline_key(&self, deadline: u64, id: &str) -> Key {
-        Deadlines::key(Table::PushDeadline, self.id.0, deadline, id.as_bytes())
+        Deadlines::key(Table::PushDeadline, self.engine.id.0, deadline, id.as_bytes())
     }
 }

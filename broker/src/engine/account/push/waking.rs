@@ -8,11 +8,12 @@
 
 use std::sync::Arc;
 
+use super::Pushes;
 use super::reason::Reason;
 use super::rows::RegistrationRow;
-use crate::account::stored::is_result;
+use crate::engine::account::stored::is_result;
 use crate::engine::session::Session;
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::{Io, SessionIndex, Transaction};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
@@ -25,7 +26,7 @@ impl Session {
     }
 }
 
-impl Shard {
+impl Pushes<'_> {
     /// A session is given a stanza. Says whether a registration was notified.
     pub(crate) fn wake_session(
         &mut self,
@@ -35,7 +36,7 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> bool {
         let writes = transaction.writes.len();
-        if let Some(session) = self.sessions.get(place).filter(|session| session.needs_waking()) {
+        if let Some(session) = self.engine.sessions.get(place).filter(|session| session.needs_waking()) {
             let full = session.full.clone();
             self.wake(transaction, &full.bare(), stanza, io, |_, registration| {
                 registration.resource == full.resource()
@@ -54,7 +55,7 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         self.heed_push_service(transaction, account, stanza, io);
-        let sleeps = |place: &SessionIndex| self.sessions.get(*place).is_some_and(Session::needs_waking);
+        let sleeps = |place: &SessionIndex| self.engine.sessions.get(*place).is_some_and(Session::needs_waking);
         if is_archived || places.iter().all(sleeps) {
             self.wake(transaction, account, stanza, io, |shard, registration| {
                 shard.registered_session(account, registration).is_none()
@@ -70,7 +71,7 @@ impl Shard {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
-        if self.uses(account, io).is_some_and(|uses| uses.push) {
+        if self.engine.uses(account, io).is_some_and(|uses| uses.push) {
             self.heed_push_service(transaction, account, stanza, io);
             self.wake(transaction, account, stanza, io, |shard, registration| {
                 shard
@@ -82,7 +83,7 @@ impl Shard {
 
     /// A session is about to lose its socket: its device may not have read what it has not acknowledged.
     pub(crate) fn wake_for_unconfirmed(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place).filter(|session| session.uses.push) else {
+        let Some(session) = self.engine.sessions.get(place).filter(|session| session.uses.push) else {
             return;
         };
         let (full, account) = (session.full.clone(), session.full.bare());
@@ -103,24 +104,26 @@ impl Shard {
     /// The edge says whether a session's device is inactive (XEP-0352). Only accounts with registrations keep that.
     pub(crate) fn client_state(&mut self, place: SessionIndex, inactive: bool, io: &mut Io<'_>) {
         let changes = |session: &&Session| session.uses.push && session.needs_waking() != inactive;
-        let Some(session) = self.sessions.get(place).filter(changes) else {
+        let Some(session) = self.engine.sessions.get(place).filter(changes) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
         match inactive {
-            true => self.remember(&mut transaction, place, |flags| flags.inactive = true),
+            true => self
+                .engine
+                .remember(&mut transaction, place, |flags| flags.inactive = true),
             false => self.note_awake(&mut transaction, place, io),
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// A device has bound or resumed a session, or is active again: counts begin anew, and notifications are not repeated.
     pub(crate) fn note_awake(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place).filter(|session| session.uses.push) else {
+        let Some(session) = self.engine.sessions.get(place).filter(|session| session.uses.push) else {
             return;
         };
         let (full, account) = (session.full.clone(), session.full.bare());
-        self.remember(transaction, place, |flags| flags.inactive = false);
+        self.engine.remember(transaction, place, |flags| flags.inactive = false);
         self.change_registrations(transaction, &account, io, |shard, _, registrations, _| {
             for registration in registrations {
                 // The device may have come back as another resource.
@@ -170,8 +173,11 @@ impl Shard {
     }
 
     fn registered_session(&self, account: &BareJid, registration: &RegistrationRow) -> Option<&Session> {
-        self.sessions
-            .get(self.sessions.of_resource(account.as_str(), &registration.resource)?)
+        self.engine.sessions.get(
+            self.engine
+                .sessions
+                .of_resource(account.as_str(), &registration.resource)?,
+        )
     }
 }
 

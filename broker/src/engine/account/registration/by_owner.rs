@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::account::management::{AccountRow, key};
-use crate::account::registration;
-use crate::engine::{Administered, Effect, Event, Io, Output, SessionIndex, Shard, Transaction};
+use super::Registrar;
+use crate::engine::account::management::{AccountRow, key};
+use crate::engine::account::registration;
+use crate::engine::hooks::Clients;
+use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction};
 use crate::link::{Conn, EdgeId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -20,7 +22,7 @@ pub(crate) fn is_removal(from: &FullJid, request: &Stanza) -> bool {
         && registration::asks_for_removal(request)
 }
 
-impl Shard {
+impl<H: Hooks> Registrar<'_, H> {
     /// XEP-0077 §3.1: makes an account for somebody who has none to ask with.
     pub(crate) fn register(
         &mut self,
@@ -37,7 +39,7 @@ impl Shard {
             Err(error) => Event::Refused(error.condition.name()),
         }));
         transaction.to_edge(edge, ToEdge::Registered { conn, result });
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 
     fn make_account(
@@ -47,18 +49,18 @@ impl Shard {
         keys: &[ScramKeys],
         io: &mut Io<'_>,
     ) -> Result<(), StanzaError> {
-        if !self.config.registration {
+        if !self.engine.config.registration {
             return Err(StanzaError::service_unavailable());
         }
         if account.local().is_none() || is_anonymous(account) || keys.is_empty() {
             return Err(StanzaError::not_acceptable());
         }
-        match self.account(account, io) {
+        match self.engine.account(account, io) {
             // Type wait: the account may be in the backup that is being restored.
-            Ok(_) if self.restoring => Err(StanzaError::recipient_unavailable()),
-            Ok(None) if self.is_reserved(account, io) => Err(StanzaError::conflict()),
+            Ok(_) if self.engine.restoring => Err(StanzaError::recipient_unavailable()),
+            Ok(None) if self.engine.is_reserved(account, io) => Err(StanzaError::conflict()),
             Ok(None) => {
-                let at = self.stamp(io);
+                let at = self.engine.stamp(io);
                 transaction.put(key(account), &AccountRow::new(at.0, at.0, keys));
                 Ok(())
             }
@@ -80,31 +82,42 @@ impl Shard {
         keys: &[ScramKeys],
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let repeat = repeat || session.inbound.is_repeat(frame);
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        if repeat && self.answer_again(place, frame, &account, io) {
+        if repeat && self.engine.answer_again(place, frame, &account, io) {
             return;
         }
-        let row = match self.account(&account, io) {
-            Ok(Some(row)) if self.config.registration && !keys.is_empty() => row,
-            Ok(Some(_)) => return self.bounce(place, frame, stanza, StanzaError::service_unavailable(), io),
-            Ok(None) => return self.bounce(place, frame, stanza, StanzaError::registration_required(), io),
-            Err(error) => return self.bounce(place, frame, stanza, unreadable(error), io),
+        let row = match self.engine.account(&account, io) {
+            Ok(Some(row)) if self.engine.config.registration && !keys.is_empty() => row,
+            Ok(Some(_)) => {
+                return self
+                    .engine
+                    .bounce(place, frame, stanza, StanzaError::service_unavailable(), io);
+            }
+            Ok(None) => {
+                return self
+                    .engine
+                    .bounce(place, frame, stanza, StanzaError::registration_required(), io);
+            }
+            Err(error) => return self.engine.bounce(place, frame, stanza, unreadable(error), io),
         };
-        let at = self.stamp(io);
+        let at = self.engine.stamp(io);
         let mut transaction = Transaction::of(&account);
         transaction.put(key(&account), &row.with_keys(at.0, keys));
-        self.expel_clients(&mut transaction, &account, "password-changed", io);
-        for other in self.sessions.of_account(account.as_str()).to_vec() {
+        self.router()
+            .clients()
+            .expel(&mut transaction, &account, "password-changed", io);
+        for other in self.engine.sessions.of_account(account.as_str()).to_vec() {
             if other != place {
-                self.expel(&mut transaction, other, StreamError::reset(), "password-changed", io);
+                self.engine
+                    .expel(&mut transaction, other, StreamError::reset(), "password-changed", io);
             }
         }
         let reply = Arc::new(stanza.result(None));
-        self.note_executed(
+        self.engine.note_executed(
             &mut transaction,
             &account,
             id,
@@ -113,26 +126,28 @@ impl Shard {
             std::slice::from_ref(&reply),
             io,
         );
-        self.answer_to(&mut transaction, place, frame, reply, io);
+        self.engine.answer_to(&mut transaction, place, frame, reply, io);
         transaction.effects.push(Effect::Done(id, frame));
         io.out.push(Output::Count(Event::Account("password-changed")));
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 
     /// XEP-0077 §3.2: the account goes, with everything it has; its sessions hear that they are not authorized any more.
     pub(crate) fn remove_own(&mut self, place: SessionIndex, frame: u64, request: &Stanza, io: &mut Io<'_>) {
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
             return;
         };
         if !registration::asks_for_nothing_else(request) {
-            return self.bounce(place, frame, request, StanzaError::bad_request(), io);
+            return self
+                .engine
+                .bounce(place, frame, request, StanzaError::bad_request(), io);
         }
         let mut transaction = Transaction::of(&account);
         let reply = Arc::new(request.result(None));
-        self.answer_to(&mut transaction, place, frame, reply, io);
-        if self.remove(&mut transaction, &account, io) == Administered::Done {
+        self.engine.answer_to(&mut transaction, place, frame, reply, io);
+        if self.router().remove(&mut transaction, &account, io) == Administered::Done {
             io.out.push(Output::Count(Event::Account("removed")));
         }
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 }

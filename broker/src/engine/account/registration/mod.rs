@@ -11,13 +11,14 @@ pub(crate) mod by_owner;
 pub(crate) mod invitations;
 pub mod keys;
 
-use crate::engine::Config;
+use crate::engine::{Config, Engine, Hooks, Router};
 use crate::feature::{Context, Feature, Payload, Target};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
-pub(crate) use heronry_xmpp::xep::registration::NS;
 use heronry_xmpp::xml::Element;
+
+pub(crate) use heronry_xmpp::xep::registration::NS;
 
 /// Says what is on file for an account.
 #[derive(Debug)]
@@ -80,4 +81,23 @@ pub(crate) fn asks_for_nothing_else(request: &Stanza) -> bool {
     request
         .payload_element()
         .is_ok_and(|query| query.children().count() == 1)
+}
+
+/// Registers accounts and redeems keys, during one step of a shard.
+pub(crate) struct Registrar<'a, H> {
+    pub(in crate::engine) engine: &'a mut Engine,
+    pub(in crate::engine) hooks: &'a mut H,
+}
+
+impl<H: Hooks> Router<'_, H> {
+    pub(crate) fn registrar(&mut self) -> Registrar<'_, H> {
+        let (engine, hooks) = (&mut *self.engine, &mut *self.hooks);
+        Registrar { engine, hooks }
+    }
+}
+
+impl<H: Hooks> Registrar<'_, H> {
+    pub(in crate::engine) fn router(&mut self) -> Router<'_, H> {
+        Router::new(self.engine, self.hooks)
+    }
 }

@@ -3,11 +3,11 @@
 
 use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, roster_key};
 use super::{item, payload};
-use crate::account::foreign_interests;
-use crate::account::subscription::states::State;
 use crate::component::privilege;
+use crate::engine::account::foreign_interests;
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::account::subscription::states::State;
 use crate::feature::{Audience, Context};
-use crate::pubsub::RosterRelation;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 

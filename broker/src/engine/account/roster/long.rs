@@ -1,18 +1,18 @@
 //! Long rosters, which are read beside the shard's thread: those that clients ask for, and those that administrators do.
 
-use crate::account::commands::administration::Outcome;
-use crate::account::roster::payload::{self, Item};
-use crate::account::roster::reading::RosterReading;
-use crate::account::roster::row::contacts;
+use crate::engine::account::commands::administration::Outcome;
+use crate::engine::account::roster::payload::{self, Item};
+use crate::engine::account::roster::reading::RosterReading;
+use crate::engine::account::roster::row::contacts;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
-use crate::feature::{Audience, Consequence, Said};
+use crate::engine::{Effect, Engine, Io, SessionIndex, Transaction};
+use crate::feature::Audience;
 use crate::link::Forward;
 use crate::tables::{Table, account_key};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
 /// Rosters of accounts for an administrator (XEP-0133 §4.8), one after the other.
@@ -67,7 +67,7 @@ impl RosterListing {
     }
 }
 
-impl Shard {
+impl Engine {
     /// A client asks for a long roster.
     pub(crate) fn read_roster(
         &mut self,
@@ -88,7 +88,7 @@ impl Shard {
             stanza: request.clone().into(),
             query: None,
         };
-        self.scan(Self::receipt(self.id, &forward), forward, Subject::Roster(reading), io);
+        self.scan(Self::receipt(self.id, &forward), forward, Box::new(reading), io);
     }
 
     /// It has been read. A change that came meanwhile has not been pushed to who does not have the roster: then it is read again.
@@ -102,17 +102,41 @@ impl Shard {
         };
         let answer = match reading.answer(&self.overlay.over(io.rows)) {
             Ok(Some(answer)) => answer,
-            Ok(None) => return self.scan(receipt, request, Subject::Roster(reading), io),
+            Ok(None) => return self.scan(receipt, request, Box::new(reading), io),
             Err(error) => return self.bounce(place, frame, &request.stanza, error, io),
         };
         let mut transaction = Transaction::of(&account);
         let reply = request.stanza.result(answer.content.as_ref());
         self.answer_to(&mut transaction, place, frame, reply.into(), io);
-        let changes = answer.changes.into_iter();
-        let pushes = changes.map(|change| Consequence::Push(Audience::Origin, change));
-        let consequences = std::iter::once(Consequence::Remember(Said::Roster)).chain(pushes);
-        self.carry_out(&mut transaction, &account, Some(place), consequences.collect(), io);
+        self.remember(&mut transaction, place, |flags| flags.roster = true);
+        for change in &answer.changes {
+            self.push_change(&mut transaction, &account, Some(place), Audience::Origin, change, io);
+        }
         transaction.effects.push(Effect::Done(session, frame));
         self.finish(transaction, io);
+    }
+}
+
+impl Subject for RosterListing {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
+        Ok(self.read(rows))
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
+        engine.reply(
+            receipt,
+            Some(request.stanza.result(Some(&self.outcome().to_element()))),
+            io,
+        );
+    }
+}
+
+impl Subject for RosterReading {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
+        self.read(rows)
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
+        engine.roster_read(receipt, request, *self, io);
     }
 }

@@ -4,9 +4,10 @@ pub(crate) mod change;
 pub(crate) mod long;
 pub mod payload;
 pub(crate) mod reading;
+pub(crate) mod relation;
 pub(crate) mod row;
 
-use crate::account::subscription::states::State;
+use crate::engine::account::subscription::states::State;
 use crate::feature::{Audience, Context, Feature, Payload, Said, Target};
 use crate::rows::unreadable;
 use change::{change, contact};

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::account::subscription::states::{State, Subscription};
+use crate::engine::account::subscription::states::{State, Subscription};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{IqType, StanzaError};
 use heronry_xmpp::xml::Element;
@@ -187,7 +187,7 @@ pub fn query<'a>(items: impl IntoIterator<Item = &'a Item>, version: u64) -> Ele
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::account::subscription::states::Side;
+    use crate::engine::account::subscription::states::Side;
     use heronry_xmpp::stanza::Condition;
     use heronry_xmpp::xml::Limits;
 

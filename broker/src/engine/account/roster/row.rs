@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::account::subscription::states::{Side, State};
+use crate::engine::account::subscription::states::{Side, State};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, Jid};

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::account::subscription;
-use crate::account::subscription::states::Verb;
+use crate::engine::account::subscription;
+use crate::engine::account::subscription::states::Verb;
+use crate::engine::hooks::Nodes;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
+use crate::engine::{Effect, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
 use crate::feature::{Consequence, Context};
 use crate::rows::EvaluationRows;
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-impl Shard {
+impl<H: Hooks> Router<'_, H> {
     /// A device says `verb` to another account.
     #[expect(clippy::too_many_arguments, reason = "which frame, and what is in it")]
     pub(crate) fn subscription_sent(
@@ -25,20 +26,21 @@ impl Shard {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(place) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
         let mut transaction = Transaction::of(&account);
         let receipt = Receipt {
-            shard: self.id,
+            shard: self.engine.id,
             session: id,
             frame,
         };
         let done = || Effect::Answer(receipt, Vec::new());
-        if repeat && account != *other && self.executed(&account, id, frame, io).is_some() {
+        if repeat && account != *other && self.engine.executed(&account, id, frame, io).is_some() {
             // Whoever led before may not have heard that all nodes know of it.
-            self.answer_when_all_is_heard(&mut transaction, done(), done(), io);
+            self.engine
+                .answer_when_all_is_heard(&mut transaction, done(), done(), io);
             return self.finish(transaction, io);
         }
         if account == *other {
@@ -46,19 +48,20 @@ impl Shard {
             return self.finish(transaction, io);
         }
         let origin = Jid::from(&session.full);
-        let result = self.in_account(&account, &origin, io, |context| {
+        let result = self.engine.in_account(&account, &origin, io, |context| {
             subscription::sent(context, verb, other, stanza)
         });
         match result {
             Ok((writes, consequences)) => {
                 if !writes.is_empty() {
                     transaction.writes = writes;
-                    self.note_executed(&mut transaction, &account, id, frame, settled, &[], io);
+                    self.engine
+                        .note_executed(&mut transaction, &account, id, frame, settled, &[], io);
                 }
-                let waits = self.takes_from_nodes(&account, &consequences, io);
+                let waits = self.nodes().lose_access(&account, &consequences, io);
                 self.carry_out(&mut transaction, &account, Some(place), consequences, io);
                 if waits {
-                    self.answer_when_heard(&mut transaction, done(), done());
+                    self.engine.answer_when_heard(&mut transaction, done(), done());
                 } else {
                     transaction.effects.push(Effect::Done(id, frame));
                 }
@@ -66,7 +69,7 @@ impl Shard {
             }
             Err(error) => {
                 io.count_refusal(RefusalReason::Subscription);
-                self.bounce(place, frame, stanza, error, io);
+                self.engine.bounce(place, frame, stanza, error, io);
             }
         }
     }
@@ -81,15 +84,15 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let Some(from) = stanza.from.clone() else { return };
-        let is_blocked = self.blocks(account, &from, io);
+        let is_blocked = self.engine.blocks(account, &from, io);
         // A subscription that somebody gives up or takes back is over, whatever she thinks of him (§3).
         let ends = matches!(verb, Verb::Unsubscribe | Verb::Unsubscribed);
         // §8.5.1, XEP-0191 §3.3: to an unknown account and to one that blocks the sender alike, nothing happens.
-        if !self.account_exists(account, io) || (is_blocked && !ends) {
+        if !self.engine.account_exists(account, io) || (is_blocked && !ends) {
             return;
         }
         let other = from.to_bare();
-        let result = self.in_account(account, &from, io, |context| {
+        let result = self.engine.in_account(account, &from, io, |context| {
             subscription::received(context, verb, &other, stanza)
         });
         match result {
@@ -103,7 +106,9 @@ impl Shard {
             Err(_) => io.count_refusal(RefusalReason::SubscriptionRequests),
         }
     }
+}
 
+impl Engine {
     /// Evaluates something in an account: what it writes, and what it causes.
     pub(crate) fn in_account(
         &mut self,

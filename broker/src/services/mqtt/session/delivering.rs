@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 
+use super::resources::is_client_barred;
 use super::{State, notice_to};
-use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use crate::engine::{Effect, Io, RefusalReason, Transaction};
+use crate::link::mqtt::{Delivery, Fanout, Message, Notice, Options};
 use crate::link::{Conn, EdgeId, ShardId, ToEdge};
-use crate::mqtt::Task;
-use crate::mqtt::credit::DELIVERY_BYTES;
-use crate::mqtt::link::{Delivery, Fanout, Message, Notice, Options};
-use crate::mqtt::peer::Deliver;
-use crate::mqtt::rows::{ProgressRow, QueueRow, account_of};
+use crate::mqtt::rows::{ProgressRow, QueueRow};
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::credit::DELIVERY_BYTES;
+use crate::pubsub::topic::peer::{Deliver, account_of};
 use crate::tables::{Table, shard_key};
 use heronry_rows::Value;
 
@@ -77,7 +78,7 @@ pub(super) fn merged<'s>(subscriptions: impl Iterator<Item = (&'s str, Options)>
     recipients
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// The clients and options of the subscriptions that match a qualified topic, without shared ones.
     pub(super) fn subscribers<'s>(&'s self, topic: &str) -> impl Iterator<Item = (&'s str, Options)> + use<'s> {
         let matching = self.mqtt.sessions.subscriptions.matching(topic).into_iter();
@@ -88,7 +89,7 @@ impl Shard {
         let publication = &deliver.publication;
         let mut recipients = merged(self.subscribers(&publication.topic).filter(|(client, options)| {
             !(options.no_local && *client == publication.publisher)
-                && deliver.readers.contains(account_of(client), &self.config)
+                && deliver.readers.contains(account_of(client), self.engine.config())
         }));
         recipients.extend(
             deliver
@@ -96,23 +97,22 @@ impl Shard {
                 .iter()
                 .map(|member| (&*member.client, Recipient::of(member.options))),
         );
-        recipients.retain(|(client, _)| !self.is_client_barred(client));
+        recipients.retain(|(client, _)| !is_client_barred(self.engine.config(), client));
         recipients
     }
 
     /// A message with QoS 0 does not overtake those whose rows are being committed.
     pub(in crate::services::mqtt) fn volatile_delivery_arrives(&mut self, deliver: Deliver, io: &mut Io<'_>) {
         if self
-            .pipeline
-            .is_committed(self.pipeline.waits_for(Some(deliver.service())))
+            .engine
+            .pipeline()
+            .is_committed(self.engine.pipeline().waits_for(Some(deliver.service())))
         {
             return self.deliver_at_most_once(&deliver, io);
         }
         let mut transaction = deliver.transaction();
-        transaction
-            .effects
-            .push(Effect::Mqtt(Task::DeliverOnce(Box::new(deliver))));
-        self.finish(transaction, io);
+        transaction.effects.push(Task::DeliverOnce(Box::new(deliver)).into());
+        self.engine.finish(transaction, io);
     }
 
     /// To the connected subscribers that get it with QoS 0: one message for all at an edge that get the same.
@@ -148,19 +148,20 @@ impl Shard {
 
     fn fan_out_to_edge(&mut self, edge: EdgeId, fanout: Fanout, io: &mut Io<'_>) {
         let Some(&last) = fanout.conns.last() else { return };
-        let max = self.config.limits.mqtt.qos0_bytes_max;
+        let max = self.engine.config().limits.mqtt.qos0_bytes_max;
         let credit = self.mqtt.sessions.credits.entry(edge).or_default();
         if !credit.take(fanout.conns.len() * DELIVERY_BYTES + fanout.delivery.encoded_len(), max) {
             io.count_refusal(RefusalReason::MqttBehind);
         } else if fanout.conns.len() == 1 {
-            self.ready
-                .push_back(notice_to(edge, Conn(last), Notice::Deliver(fanout.delivery)));
+            self.engine
+                .defer(notice_to(edge, Conn(last), Notice::Deliver(fanout.delivery)));
         } else {
-            self.ready
-                .push_back(Effect::Edge(edge, ToEdge::MqttFanout(Box::new(fanout))));
+            self.engine
+                .defer(Effect::Edge(edge, ToEdge::MqttFanout(Box::new(fanout))));
         }
         let probe = credit.probe(max).map(Notice::Probe);
-        self.ready.extend(probe.map(|probe| notice_to(edge, Conn(last), probe)));
+        self.engine
+            .defer_all(probe.map(|probe| notice_to(edge, Conn(last), probe)));
     }
 
     /// Queues the messages of a durable effect. Rows that do not fit into the batch that notes the effect go into batches before it, each of which
@@ -172,9 +173,10 @@ impl Shard {
         deliver: Deliver,
         io: &mut Io<'_>,
     ) {
-        let progress_key = shard_key(Table::MqttProgress, self.id.0, &from.0.to_be_bytes());
+        let progress_key = shard_key(Table::MqttProgress, self.engine.id().0, &from.0.to_be_bytes());
         let done = self
-            .mqtt_row::<ProgressRow>(&progress_key, io)
+            .engine
+            .row_or_log::<ProgressRow>(&progress_key, io)
             .filter(|done| done.number == number);
         let (rows_by_client, has_volatile) = self.queue_rows_for(&deliver);
         let (mut part, mut bytes, mut is_split) = (Transaction::of_shard(), 0, done.is_some());
@@ -190,7 +192,7 @@ impl Shard {
                 if bytes >= BATCH_BYTES {
                     let client = client.clone();
                     part.put(progress_key.clone(), &ProgressRow { number, client, rows });
-                    self.finish(part, io);
+                    self.engine.finish(part, io);
                     (part, bytes, is_split) = (Transaction::of_shard(), 0, true);
                 }
             }
@@ -201,9 +203,7 @@ impl Shard {
             transaction.delete(progress_key);
         }
         if has_volatile {
-            transaction
-                .effects
-                .push(Effect::Mqtt(Task::DeliverOnce(Box::new(deliver))));
+            transaction.effects.push(Task::DeliverOnce(Box::new(deliver)).into());
         }
     }
 
@@ -244,8 +244,8 @@ impl Shard {
             .clients
             .get(name)
             .filter(|client| client.state == State::Connected);
-        self.ready
-            .extend(client.map(|client| client.notice(Notice::Deliver(row.into()))));
+        self.engine
+            .defer_all(client.map(|client| client.notice(Notice::Deliver(row.into()))));
         client.is_some()
     }
 }

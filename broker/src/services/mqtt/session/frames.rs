@@ -5,10 +5,11 @@ use std::collections::VecDeque;
 use super::lifecycle::Ending;
 use super::subscribing::Granted;
 use super::{Ticket, notice_to, transaction_of};
-use crate::engine::{Io, Shard};
+use crate::engine::Io;
+use crate::link::mqtt::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
 use crate::link::{Conn, EdgeId, ShardId};
+use crate::mqtt::MqttService;
 use crate::mqtt::calls::Call;
-use crate::mqtt::link::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
 use heronry_mqtt::Reason;
 
 /// Requests that wait for their turn, those without a number included. An edge stops reading long before. Beyond: the connection ends.
@@ -96,7 +97,7 @@ impl Frames {
     }
 }
 
-impl Shard {
+impl MqttService<'_> {
     pub(in crate::services::mqtt) fn client_requests(
         &mut self,
         edge: EdgeId,
@@ -136,7 +137,7 @@ impl Shard {
                 transaction
                     .effects
                     .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
-                self.finish(transaction, io);
+                self.engine.finish(transaction, io);
             }
             (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
             (_, None) => {}
@@ -227,7 +228,7 @@ impl Shard {
             if let Some((frame, _, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
                 let reasons = done.reasons.clone();
                 let answer = client.notice(Notice::Done(Done { frame, reasons }));
-                self.ready.extend((frame != 0).then_some(answer));
+                self.engine.defer_all((frame != 0).then_some(answer));
                 self.subscriptions_answered(name, done, io);
             } else if let Some(next) = frames.next_to_begin() {
                 let ticket = client.ticket(name, next.frame);

@@ -4,35 +4,24 @@ use std::sync::Arc;
 
 use super::Client;
 use super::lifecycle::Ending as How;
+use crate::engine::Io;
 use crate::engine::endings::{Ending, Subject};
-use crate::engine::{Io, Shard};
-use crate::mqtt::Task;
+use crate::engine::hooks::Cause;
+use crate::mqtt::{MqttService, Task};
+use crate::services::ServiceTask;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 
 /// Clients of one account that a request ends in its own step.
 const AT_ONCE_MAX: usize = 16;
 
-/// Why a client is ended.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Cause {
-    /// The connection with this number is gone with its edge.
-    Lost(u64),
-    /// Its account may not log in as it did; the text is for metrics.
-    Expelled(&'static str),
-    /// An administrator ends its session, too.
-    Ended(&'static str),
-    /// Its account is removed.
-    Removed,
-}
-
-impl Shard {
+impl MqttService<'_> {
     /// Ends the connections that are lost.
-    pub(super) fn lose_clients(&mut self, is_lost: impl Fn(&Client) -> bool, io: &mut Io<'_>) {
+    pub(super) fn lose_clients(&mut self, is_lost: impl Fn(&Client) -> bool) {
         let clients = self.mqtt.sessions.clients.iter();
         let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client));
         let lost = lost.map(|(name, client)| ending(name, Cause::Lost(client.connection)));
-        self.end_in_turn(lost.collect::<Vec<_>>(), io);
+        self.engine.queue_endings(lost);
     }
 
     /// Whether a request would end more of an account's clients than one step may.
@@ -41,7 +30,7 @@ impl Shard {
     }
 
     /// Ends the clients of accounts in their turns, and then evaluates the request that would have ended them all at once.
-    pub(crate) fn end_clients_before(&mut self, request: Ending, accounts: &[&str], cause: Cause, io: &mut Io<'_>) {
+    pub(crate) fn end_clients_before(&mut self, request: Ending, accounts: &[&str], cause: Cause) {
         let clients = accounts.iter().flat_map(|account| self.clients_to_end(account, cause));
         let mut endings: Vec<_> = clients.map(|name| ending(name, cause)).collect();
         endings.extend(
@@ -52,7 +41,7 @@ impl Shard {
         if let Some((_, last)) = endings.last_mut() {
             *last = request;
         }
-        self.end_in_turn(endings, io);
+        self.engine.queue_endings(endings);
     }
 
     fn clients_to_end<'s>(&'s self, account: &str, cause: Cause) -> impl Iterator<Item = &'s str> + use<'s> {
@@ -83,19 +72,12 @@ impl Shard {
             }
         }
     }
-
-    /// Does what is due for a session whose deadline has come; says whether there was one.
-    pub(crate) fn expire_client(&mut self, io: &mut Io<'_>) -> bool {
-        let first = self.mqtt.sessions.deadlines.first();
-        let is_due = !self.restoring && first.is_some_and(|(at, _)| *at <= io.now.0);
-        if is_due {
-            self.run_mqtt(Task::Expire, io);
-        }
-        is_due
-    }
 }
 
 fn ending(client: &str, cause: Cause) -> (Subject, Ending) {
     let name = Arc::<str>::from(client);
-    (Subject::Client(Arc::clone(&name)), Ending::Mqtt(Task::End(name, cause)))
+    (
+        Subject::Client(Arc::clone(&name)),
+        Ending::Service(ServiceTask::Mqtt(Task::End(name, cause))),
+    )
 }

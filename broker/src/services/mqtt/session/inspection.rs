@@ -1,14 +1,13 @@
 //! Inspection of sessions by operators: filters, will and queue of one client, the subscribers of a topic, and what a
 //! session loses.
 
-use super::Sessions;
-use crate::engine::{Findings, Io, Loss, Shard, SubscribersOf, Subscription, Transaction, Will};
-use crate::link::{Conn, EdgeId};
-use crate::mqtt::index::unqualified;
-use crate::mqtt::rows::{Position, SessionRow, account_of, client_key, session_key};
+use crate::engine::{Findings, Io, Loss, SubscribersOf, Subscription, Transaction, Will};
+use crate::mqtt::MqttService;
+use crate::mqtt::rows::{Position, SessionRow, client_key, session_key};
+use crate::pubsub::topic::index::unqualified;
+use crate::pubsub::topic::peer::account_of;
 use crate::tables::Table;
 use heronry_rows::{Key, Rows, Value};
-use heronry_xmpp::jid::Jid;
 
 /// Subscribers in one answer.
 const PAGE: usize = 128;
@@ -19,21 +18,11 @@ const IDS: u64 = u16::MAX as u64;
 /// So many bytes of a queue have fewer rows than that: each counts at least its position.
 const DISTINCT_BYTES: u64 = IDS * size_of::<Position>() as u64;
 
-impl Sessions {
-    /// The connections of the clients at a bare or full JID.
-    pub(crate) fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)> {
-        let one = self.clients.get(jid.as_str()).map(|client| (jid.as_str(), &**client));
-        let all = self.of_account(jid.bare_str()).take_while(|_| jid.is_bare());
-        let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
-        connected.map(|(name, client)| ((client.edge, client.conn), name))
-    }
-}
-
-impl Shard {
+impl MqttService<'_> {
     /// `None` if there is no such session.
     pub(crate) fn inspect_client(&self, name: &str, io: &Io<'_>) -> Option<Findings> {
         let client = self.mqtt.sessions.clients.get(name)?;
-        let row: SessionRow = self.mqtt_row(&session_key(name), io)?;
+        let row: SessionRow = self.engine.row_or_log(&session_key(name), io)?;
         let subscriptions = self.subscriptions_of_client(name, "", io).into_iter();
         let subscriptions = subscriptions.map(|(filter, row)| Subscription {
             filter,
@@ -42,8 +31,8 @@ impl Shard {
         });
         Some(Findings {
             conn: client.has_connection().then_some(client.conn.0),
-            lost: self.losses_of(name, io),
-            lost_by_account: self.losses_of(account_of(name), io),
+            lost: self.engine.losses_of(name, io),
+            lost_by_account: self.engine.losses_of(account_of(name), io),
             subscriptions: subscriptions.collect(),
             will: row.will.map(|will| Will {
                 topic: will.topic,
@@ -67,8 +56,8 @@ impl Shard {
             let connected = sessions.clients.get(client)?.has_connection();
             Some((client, None, filter, options.qos, connected))
         });
-        let is_here = self.config.shard_of(&page.topic) == self.id;
-        let shared = self.mqtt.topics.routes.members(&page.topic).filter(|_| is_here);
+        let is_here = self.engine.config().shard_of(&page.topic) == self.engine.id();
+        let shared = self.pubsub.topics.routes.members(&page.topic).filter(|_| is_here);
         let shared = shared.filter_map(|(key, row)| {
             let (filter, member) = key.split_once('\0')?;
             let (group, client) = member.split_once('\0')?;
@@ -104,8 +93,8 @@ impl Shard {
             (false, 0) => Loss::MqttSessionEnded,
             (false, _) => Loss::MqttSessionExpired,
         };
-        self.count_loss(loss, name, self.queue_length(name, io), io);
-        self.forget_losses(transaction, name, io);
+        self.engine.count_loss(loss, name, self.queue_length(name, io), io);
+        self.engine.forget_losses(transaction, name, io);
     }
 
     /// Deliveries that are not complete.
@@ -127,10 +116,7 @@ impl Shard {
         }
         let middle = first.seq.midpoint(last.seq);
         let prefix = client_key(Table::MqttQueue, name, &[]);
-        let before = self
-            .overlay
-            .over(io.rows)
-            .scan_back(&prefix, &key_after(name, middle), 1);
+        let before = self.engine.rows(io).scan_back(&prefix, &key_after(name, middle), 1);
         let halves = position_in(&before.unwrap_or_default()).zip(self.row_after_seq(name, middle, io));
         halves.map_or(0, |(before, after)| {
             self.rows_between(name, first, before, io) + self.rows_between(name, after, last, io)
@@ -139,7 +125,7 @@ impl Shard {
 
     fn row_after_seq(&self, name: &str, seq: u64, io: &Io<'_>) -> Option<Position> {
         let prefix = client_key(Table::MqttQueue, name, &[]);
-        position_in(&self.mqtt_rows(&prefix, &key_after(name, seq), 1, io))
+        position_in(&self.engine.scan_or_log(&prefix, &key_after(name, seq), 1, io))
     }
 }
 

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use super::publishing::target_of;
+use super::resources::is_client_barred;
 use super::{State, Ticket, notice_to, transaction_of};
-use crate::account::commands::administration::last_login::{self, LastLoginRow};
-use crate::engine::{Effect, Event, Io, Output, RefusalReason, Shard, Transaction};
+use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
+use crate::link::mqtt::{Connect, Connected, Disconnect, Notice};
 use crate::link::{Conn, EdgeId};
-use crate::mqtt::Task;
-use crate::mqtt::link::{Connect, Connected, Disconnect, Notice};
-use crate::mqtt::rows::{SessionRow, account_of, client_key, end_of, session_key};
+use crate::mqtt::rows::{SessionRow, client_key, end_of, session_key};
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::peer::account_of;
 use crate::tables::Table;
 use heronry_mqtt::Reason;
 use heronry_rows::Write;
@@ -41,7 +44,7 @@ impl Ending {
     }
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// CONNECT (§3.1.4).
     pub(super) fn connect_client(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) {
         let mut transaction = transaction_of(name);
@@ -55,7 +58,10 @@ impl Shard {
             return;
         }
         let row = match is_repeat {
-            true => self.mqtt_row(&session_key(name), io).ok_or(Reason::SERVER_UNAVAILABLE),
+            true => self
+                .engine
+                .row_or_log(&session_key(name), io)
+                .ok_or(Reason::SERVER_UNAVAILABLE),
             false => self.admit_client(name, &connect, io).map(|account| {
                 let row = self.open_session(edge, conn, name, connect, io);
                 transaction.put(session_key(name), &row);
@@ -69,7 +75,7 @@ impl Shard {
                 transaction
                     .effects
                     .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
-                return self.finish(transaction, io);
+                return self.engine.finish(transaction, io);
             }
         };
         let client = self.mqtt.sessions.update(name, &row, State::Connecting);
@@ -80,34 +86,40 @@ impl Shard {
         };
         transaction
             .effects
-            .push(Effect::Mqtt(Task::Connected(client.ticket(name, 0), connected)));
+            .push(Task::Connected(client.ticket(name, 0), connected).into());
         self.note_arrival(name, &row);
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     fn admit_client(&self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Result<BareJid, Reason> {
-        if self.feature_level < crate::levels::MQTT || self.restoring || self.is_closing(account_of(name)) {
+        if self.engine.feature_level() < crate::levels::MQTT
+            || self.engine.is_restoring()
+            || self.engine.is_closing(account_of(name))
+        {
             return Err(Reason::SERVER_UNAVAILABLE);
         }
         let account = FullJid::parse(name)
             .map_err(|_| Reason::CLIENT_IDENTIFIER_NOT_VALID)?
             .bare();
-        let row = self.account(&account, io).map_err(|_| Reason::SERVER_UNAVAILABLE)?;
+        let row = self
+            .engine
+            .account(&account, io)
+            .map_err(|_| Reason::SERVER_UNAVAILABLE)?;
         if row.is_none_or(|row| row.version != connect.version) {
             return Err(Reason::NOT_AUTHORIZED);
         }
-        if self.is_client_barred(name) {
+        if is_client_barred(self.engine.config(), name) {
             return Err(Reason::BANNED);
         }
         if let Some(will) = &connect.will {
-            self.target_of(name, will)?;
+            target_of(self.engine, name, will)?;
         }
         let sessions = &self.mqtt.sessions;
         if !sessions.contains(name)
-            && sessions.count_of(account.as_str()) >= self.config.limits.mqtt.sessions_per_account_max
+            && sessions.count_of(account.as_str()) >= self.engine.config().limits.mqtt.sessions_per_account_max
         {
             io.count_refusal(RefusalReason::SessionsPerAccount);
             return Err(Reason::QUOTA_EXCEEDED);
@@ -125,7 +137,7 @@ impl Shard {
             .is_some_and(|client| client.is_silent);
         let ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
         self.disconnect_client(name, ending.in_outage(is_silent), io);
-        let (mut former, now) = (self.take_disconnected(name, io), self.stamp(io).0);
+        let (mut former, now) = (self.take_disconnected(name, io), self.engine.stamp(io).0);
         if let Some(row) = former.as_mut().filter(|row| row.is_in_grace(now)) {
             row.will = None;
         }
@@ -134,8 +146,8 @@ impl Shard {
             self.settle_session(name, SessionRow { expiry, ..row }, transaction_of(name), io);
             former = self.take_disconnected(name, io);
         }
-        let connection = self.stamp(io).0;
-        let limits = &self.config.limits.mqtt;
+        let connection = self.engine.stamp(io).0;
+        let limits = &self.engine.config().limits.mqtt;
         let in_flight_max = u32::from(limits.in_flight_max.max(1));
         SessionRow {
             edge_node: edge.node.0,
@@ -164,7 +176,7 @@ impl Shard {
             .clients
             .get(name)
             .filter(|client| !client.has_connection())?;
-        let mut row: SessionRow = self.mqtt_row(&session_key(name), io)?;
+        let mut row: SessionRow = self.engine.row_or_log(&session_key(name), io)?;
         self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
         self.extend_grace(&mut row);
         Some(row)
@@ -183,7 +195,7 @@ impl Shard {
             .filter(|client| client.state == State::Connecting)
         {
             client.state = State::Connected;
-            self.ready.push_back(client.notice(Notice::Connected(connected)));
+            self.engine.defer(client.notice(Notice::Connected(connected)));
             self.send_queue(&ticket.client, io);
             self.restart_retrieval(&ticket.client, io);
         }
@@ -198,7 +210,7 @@ impl Shard {
             .get(name)
             .is_some_and(|client| client.queue.is_some());
         let row = has_queue
-            .then(|| self.mqtt_row::<SessionRow>(&session_key(name), io))
+            .then(|| self.engine.row_or_log::<SessionRow>(&session_key(name), io))
             .flatten();
         if let Some(client) = self
             .mqtt
@@ -217,7 +229,7 @@ impl Shard {
 
     /// Ends a client's connection, if it has one.
     pub(super) fn disconnect_client(&mut self, name: &str, ending: Ending, io: &mut Io<'_>) {
-        let now = self.stamp(io).0;
+        let now = self.engine.stamp(io).0;
         let Some(client) = self
             .mqtt
             .sessions
@@ -243,14 +255,14 @@ impl Shard {
         transaction
             .effects
             .push(client.notice(Notice::Closed(ending.reason.0.into())));
-        let mut row: SessionRow = self.mqtt_row(&session_key(name), io).unwrap_or_default();
+        let mut row: SessionRow = self.engine.row_or_log(&session_key(name), io).unwrap_or_default();
         (row.left_at, row.sent) = (now, sent);
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
         if wish.is_outage && row.will.is_some() {
             row.will_grace = self.will_grace();
         }
         if let Some(expiry) = wish.session_expiry.filter(|_| row.expiry > 0) {
-            row.expiry = expiry.min(self.config.limits.mqtt.session_expiry_max);
+            row.expiry = expiry.min(self.engine.config().limits.mqtt.session_expiry_max);
         }
         match row.expiry {
             0 => self.unsubscribe_all(name, io),
@@ -264,7 +276,7 @@ impl Shard {
 
     /// Does what is due for a session without a connection: publishes its will, and ends it or keeps it until its next deadline.
     fn settle_session(&mut self, name: &str, mut row: SessionRow, mut transaction: Transaction, io: &mut Io<'_>) {
-        let now = self.stamp(io).0;
+        let now = self.engine.stamp(io).0;
         let has_expired = row.expires_at() <= now;
         if has_expired {
             self.unsubscribe_all(name, io);
@@ -281,7 +293,7 @@ impl Shard {
                 client.has_received.then_some(Table::MqttReceived),
             ];
             for prefix in tables.into_iter().flatten().map(|table| client_key(table, name, &[])) {
-                match self.mqtt_rows(&prefix, &prefix, FEW_ROWS, io) {
+                match self.engine.scan_or_log(&prefix, &prefix, FEW_ROWS, io) {
                     rows if rows.len() < FEW_ROWS => rows.into_iter().for_each(|(key, _)| transaction.delete(key)),
                     _ => transaction
                         .writes
@@ -293,14 +305,14 @@ impl Shard {
             transaction.put(session_key(name), &row);
             self.mqtt.sessions.update(name, &row, State::Disconnected);
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     pub(in crate::services::mqtt) fn expire_clients(&mut self, io: &mut Io<'_>) {
         self.expire_checks(io);
         self.tick_wills(io);
         if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
-            self.lose_clients(|client| client.state == State::Inherited, io);
+            self.lose_clients(|client| client.state == State::Inherited);
         }
     }
 
@@ -315,13 +327,8 @@ impl Shard {
     /// A term begins: connections that their edge has not named are gone.
     pub(crate) fn attach_mqtt_clients(&mut self, attached: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
         self.begin_term_of_wills(io);
-        self.mqtt.sessions.resume_by = Some(io.elapsed + self.config.limits.asking_timeout);
-        self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)), io);
-    }
-
-    pub(crate) fn mqtt_edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
-        self.mqtt.sessions.credits.remove(&edge);
-        self.lose_clients(|client| client.edge == edge, io);
+        self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
+        self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)));
     }
 
     /// The clients of a bare JID, or the one of a full JID.
@@ -383,9 +390,7 @@ impl Shard {
             .any(|effect| matches!(effect, Effect::Durable { .. }))
         {
             // Durable effects are committed in the order of their numbers, so no other batch may come before this one.
-            transaction
-                .effects
-                .push(Effect::Mqtt(Task::Expel(account.clone(), why)));
+            transaction.effects.push(Task::Expel(account.clone(), why).into());
         } else {
             self.disconnect_clients(&account.into(), why, io);
         }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use prost::Message as _;
 
+use super::Ticket;
 use super::delivering::{BATCH_BYTES, Recipient, merged};
-use super::{Ticket, session_id};
-use crate::engine::{Effect, Io, Shard, Transaction};
-use crate::link::{Forward, SessionId, ShardId};
-use crate::mqtt::Task;
-use crate::mqtt::convert::reason_of;
-use crate::mqtt::link::{FRAMES_MAX, Message, Publish};
+use crate::engine::{Collector, Effect, Gathering, Io, Transaction};
+use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
+use crate::link::{Forward, ShardId};
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::peer::session_id;
+use crate::services::ServiceCollector;
 use heronry_mqtt::{Reason, topic};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza};
@@ -44,7 +45,7 @@ fn message_of(stanza: &Stanza, sender: &str) -> Option<Message> {
     Some(Message::of_payload(&[FROM_JID, sender].concat(), payload))
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// A message for a JID, with the shard of that address. Nobody waits for its answer, and it is not repeated to a new leader of this shard.
     pub(super) fn message_to_jid(
         &mut self,
@@ -54,10 +55,13 @@ impl Shard {
         io: &Io<'_>,
     ) -> Result<(ShardId, Forward), Reason> {
         let from = Jid::parse(client).map_err(|_| Reason::NOT_AUTHORIZED)?;
-        if !self.config.is_account(&to) && !self.reaches(&to) {
+        if !self.engine.config().is_account(&to) && !self.engine.reaches(&to) {
             return Err(Reason::TOPIC_NAME_INVALID);
         }
-        if self.config.is_barred(&from) || self.config.is_barred(&to) || self.blocks(&from.to_bare(), &to, io) {
+        if self.engine.config().is_barred(&from)
+            || self.engine.config().is_barred(&to)
+            || self.engine.blocks(&from.to_bare(), &to, io)
+        {
             return Err(Reason::NOT_AUTHORIZED);
         }
         let payload = Payload {
@@ -65,19 +69,19 @@ impl Shard {
             ..message.to_payload()
         };
         let body = payload.text().map(|text| Element::new("body", CLIENT).with_text(text));
-        let (shard, stamp) = (self.config.shard_of_jid(&to), self.stamp(io).0);
-        let (element, limits) = (payload.to_element(), &self.config.limits);
-        let bytes_max = limits.pubsub.payload_bound(self.feature_level).bytes;
+        let (shard, stamp) = (self.engine.config().shard_of_jid(&to), self.engine.stamp(io).0);
+        let (element, limits) = (payload.to_element(), &self.engine.config().limits);
+        let bytes_max = limits.pubsub.payload_bound(self.engine.feature_level()).bytes;
         let mut stanza = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
         if stanza.size() > bytes_max {
             // The body only repeats the payload for chat clients.
             stanza = Stanza::message(MessageType::Chat, [&element]);
         }
-        if stanza.size() > bytes_max || self.peers.forwards() >= limits.forwards_max {
+        if stanza.size() > bytes_max || self.engine.peers().forwards() >= limits.forwards_max {
             return Err(Reason::QUOTA_EXCEEDED);
         }
         let forward = Forward {
-            session: session_id(self.id, stamp),
+            session: session_id(self.engine.id(), stamp),
             frame: 1,
             settled: 0,
             repeat: false,
@@ -98,37 +102,35 @@ impl Shard {
     ) -> Result<(), Reason> {
         let (shard, mut forward) = self.message_to_jid(&ticket.client, to, &publish.message, io)?;
         if ticket.frame != 0 {
-            (forward.session, forward.frame) = (session_id(self.id, ticket.connection), ticket.frame);
+            (forward.session, forward.frame) = (session_id(self.engine.id(), ticket.connection), ticket.frame);
             (forward.settled, forward.repeat) = (ticket.frame.saturating_sub(FRAMES_MAX as u64), repeat);
             let id = (publish.message.qos == 2).then_some(publish.id);
-            self.mqtt
-                .sessions
-                .sent
-                .insert((forward.session, forward.frame), (ticket, id));
+            let account = forward.stanza.from.as_ref().ok_or(Reason::NOT_AUTHORIZED)?.to_bare();
+            let gathering = Gathering {
+                kind: "mqtt",
+                account,
+                collector: Sent { ticket, id }.into(),
+            };
+            self.engine
+                .await_answers((forward.session, forward.frame), gathering, 1);
         }
-        self.ready.push_back(Effect::Forward(shard, forward));
+        self.engine.defer(Effect::Forward(shard, forward));
         Ok(())
     }
 
     /// A forwarded stanza is answered. Says whether it was a client's.
     pub(crate) fn mqtt_message_answered(
         &mut self,
-        session: SessionId,
-        frame: u64,
+        Sent { ticket, id }: Sent,
         replies: &[Arc<Stanza>],
         io: &mut Io<'_>,
-    ) -> bool {
-        let Some((ticket, id)) = self.mqtt.sessions.sent.remove(&(session, frame)) else {
-            return false;
-        };
+    ) {
         match (replies.iter().find_map(|reply| reply.stanza_error()), id) {
             (None, Some(id)) => self.accept_exactly_once(ticket, id, None, io),
-            (error, _) => self.run_mqtt(
-                Task::Step(ticket, error.as_ref().map_or(Reason::SUCCESS, reason_of)),
-                io,
-            ),
+            (error, _) => self
+                .engine
+                .defer(Task::Step(ticket, error.as_ref().map_or(Reason::SUCCESS, reason_of))),
         }
-        true
     }
 
     /// Gives a message to the clients at its address that have subscribed to its sender. Says whether any has taken it.
@@ -154,7 +156,7 @@ impl Shard {
         let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
         for (name, recipient) in recipients {
             if bytes >= BATCH_BYTES {
-                self.finish(part, io);
+                self.engine.finish(part, io);
                 (part, bytes) = (Transaction::of_shard(), 0);
             }
             let row = recipient.gets(&message);
@@ -181,5 +183,19 @@ impl Shard {
             .into_iter()
             .map(|(client, recipient)| (client.to_owned(), recipient))
             .collect()
+    }
+}
+
+/// A message to an XMPP address that waits for the answer of the recipient's account.
+#[derive(Debug)]
+pub(crate) struct Sent {
+    ticket: Ticket,
+    /// The packet identifier, with QoS 2.
+    id: Option<u32>,
+}
+
+impl From<Sent> for Collector {
+    fn from(collector: Sent) -> Self {
+        Self::Service(ServiceCollector::Mqtt(collector))
     }
 }

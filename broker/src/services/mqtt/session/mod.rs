@@ -7,6 +7,7 @@
 
 mod delivering;
 mod frames;
+mod hooks;
 mod in_turn;
 mod inspection;
 mod lifecycle;
@@ -23,16 +24,18 @@ mod wills;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub(crate) use in_turn::Cause;
-pub(crate) use queue::Queued;
-
-use super::credit::Credit;
-use super::index::{Index, is_private, with_prefix};
-use super::link::{Notice, Options};
-use super::rows::{SessionRow, account_of};
+use super::rows::SessionRow;
 use crate::engine::{Config, Effect, Transaction};
-use crate::link::{Conn, EdgeId, NodeId, SessionId, ShardId, ToEdge};
+use crate::link::mqtt::{Notice, Options};
+use crate::link::{Conn, EdgeId, NodeId, ToEdge};
+use crate::pubsub::topic::credit::Credit;
+use crate::pubsub::topic::index::{Index, is_private, with_prefix};
+use crate::pubsub::topic::peer::account_of;
 use heronry_xmpp::jid::BareJid;
+
+pub(crate) use messages::Sent;
+pub(crate) use queue::Queued;
+pub(crate) use routine::{is_routine_message, is_routine_request};
 
 /// Deadlines of one kind that are acted on in one tick.
 const TICK_MAX: usize = 256;
@@ -51,8 +54,6 @@ pub(crate) struct Sessions {
     credits: BTreeMap<EdgeId, Credit>,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,
-    /// Messages to JIDs that wait for their recipient's shard, with their packet identifier if they have QoS 2.
-    sent: BTreeMap<(SessionId, u64), (Ticket, Option<u32>)>,
     /// Connections that are being checked for others that want their session.
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,
@@ -133,12 +134,6 @@ impl Sessions {
         )
     }
 
-    /// The edges that have connections.
-    pub(crate) fn edges(&self) -> impl Iterator<Item = EdgeId> {
-        let connected = self.clients.values().filter(|client| client.has_connection());
-        connected.map(|client| client.edge)
-    }
-
     pub(super) fn contains(&self, name: &str) -> bool {
         self.clients.contains_key(name)
     }
@@ -195,15 +190,6 @@ impl Sessions {
     pub(super) fn holder(&mut self, ticket: &Ticket) -> Option<&mut Client> {
         let client = self.clients.get_mut(&*ticket.client)?;
         (client.has_connection() && client.connection == ticket.connection).then_some(client)
-    }
-}
-
-/// What stands for a connection where the engine expects a session. XMPP sessions count from 1.
-pub(super) fn session_id(shard: ShardId, connection: u64) -> SessionId {
-    SessionId {
-        term: connection,
-        counter: 0,
-        shard: shard.0,
     }
 }
 

@@ -4,15 +4,17 @@
 //! durable effect are one batch here, so the message is published once however often it is repeated (§4.3.3).
 
 use super::messages::TO_JID;
+use super::resources::is_client_barred;
 use super::{Ticket, qualified, transaction_of};
-use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
-use crate::mqtt::Task;
+use crate::engine::{Engine, Io, RefusalReason, Transaction};
+use crate::link::address::ID_BYTES_MAX;
+use crate::link::mqtt as link;
+use crate::link::mqtt::Message;
 use crate::mqtt::calls::Call;
-use crate::mqtt::index::is_reserved;
-use crate::mqtt::link::{self, Message};
-use crate::mqtt::peer::{EffectBody, PeerBody, Publish};
 use crate::mqtt::rows::received_key;
-use crate::pubsub::address::ID_BYTES_MAX;
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::index::is_reserved;
+use crate::pubsub::topic::peer::{EffectBody, PeerBody, Publish};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::xml::are_chars;
@@ -24,32 +26,7 @@ pub(super) enum Target {
     Jid(Jid),
 }
 
-impl Shard {
-    pub(super) fn target_of(&self, client: &str, message: &Message) -> Result<Target, Reason> {
-        let topic = &message.topic;
-        let item = self.config.limits.pubsub.payload_bound(self.feature_level);
-        if message
-            .exceeds(self.config.limits.mqtt.payload_bytes_max, item)
-            .is_some()
-        {
-            return Err(Reason::QUOTA_EXCEEDED);
-        }
-        if let Some(to) = topic.strip_prefix(TO_JID) {
-            return super::messages::recipient(to)
-                .map(Target::Jid)
-                .ok_or(Reason::TOPIC_NAME_INVALID);
-        }
-        if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
-            return Err(Reason::TOPIC_NAME_INVALID);
-        }
-        if is_reserved(topic) || self.is_client_barred(client) {
-            return Err(Reason::NOT_AUTHORIZED);
-        }
-        qualified(&self.config, client, topic)
-            .map(Target::Topic)
-            .ok_or(Reason::NOT_AUTHORIZED)
-    }
-
+impl MqttService<'_> {
     /// PUBLISH. Unless it is refused or has no number, its frame waits for one step.
     pub(super) fn client_publishes(
         &mut self,
@@ -66,12 +43,12 @@ impl Shard {
             self.accept_exactly_once(ticket, id, None, io);
             return Ok(());
         }
-        let target = self.target_of(&ticket.client, &publish.message);
+        let target = target_of(self.engine, &ticket.client, &publish.message);
         let topic = match target.inspect_err(|_| io.count_refusal(RefusalReason::MqttPublish))? {
             Target::Topic(topic) => topic,
             Target::Jid(to) => return self.client_sends(ticket, repeat, to, &publish, io),
         };
-        let to = self.config.shard_of(&topic);
+        let to = self.engine.config().shard_of(&topic);
         if self.would_overtake_will(&ticket.client, to) {
             io.count_refusal(RefusalReason::ForwardTimeout);
             return Err(Reason::UNSPECIFIED_ERROR);
@@ -95,22 +72,22 @@ impl Shard {
                 },
                 io,
             ),
-            None => self.ready.push_back(query.to(to, 0)),
+            None => self.engine.defer(query.to(to, 0)),
         }
         Ok(())
     }
 
     fn has_received(&self, client: &str, id: u32, io: &Io<'_>) -> bool {
-        self.mqtt_row::<()>(&received_key(client, id), io).is_some()
+        self.engine.row_or_log::<()>(&received_key(client, id), io).is_some()
     }
 
     /// Frees a packet identifier that has come from a backup: its client has released it since, and uses it again.
     fn release_restored(&mut self, client: &str, id: u32, io: &mut Io<'_>) {
         let key = received_key(client, id);
-        if self.mqtt_row::<bool>(&key, io) == Some(true) {
+        if self.engine.row_or_log::<bool>(&key, io) == Some(true) {
             let mut transaction = transaction_of(client);
             transaction.delete(key);
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
@@ -130,8 +107,9 @@ impl Shard {
         if !self.has_received(&ticket.client, id, io) {
             transaction.put(received_key(&ticket.client, id), &());
             if let Some(publish) = publish {
-                let to = self.config.shard_of(&publish.topic);
-                self.enqueue_mqtt(&mut transaction, to, EffectBody::Publish(publish), io);
+                let to = self.engine.config().shard_of(&publish.topic);
+                self.engine
+                    .enqueue_effect(&mut transaction, to, EffectBody::Publish(publish).into(), io);
             }
         }
         self.finish_step(transaction, ticket, Reason::SUCCESS, io);
@@ -156,7 +134,32 @@ impl Shard {
         reason: Reason,
         io: &mut Io<'_>,
     ) {
-        transaction.effects.push(Effect::Mqtt(Task::Step(ticket, reason)));
-        self.finish(transaction, io);
+        transaction.effects.push(Task::Step(ticket, reason).into());
+        self.engine.finish(transaction, io);
     }
+}
+
+pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Result<Target, Reason> {
+    let topic = &message.topic;
+    let item = engine.config().limits.pubsub.payload_bound(engine.feature_level());
+    if message
+        .exceeds(engine.config().limits.mqtt.payload_bytes_max, item)
+        .is_some()
+    {
+        return Err(Reason::QUOTA_EXCEEDED);
+    }
+    if let Some(to) = topic.strip_prefix(TO_JID) {
+        return super::messages::recipient(to)
+            .map(Target::Jid)
+            .ok_or(Reason::TOPIC_NAME_INVALID);
+    }
+    if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
+        return Err(Reason::TOPIC_NAME_INVALID);
+    }
+    if is_reserved(topic) || is_client_barred(engine.config(), client) {
+        return Err(Reason::NOT_AUTHORIZED);
+    }
+    qualified(engine.config(), client, topic)
+        .map(Target::Topic)
+        .ok_or(Reason::NOT_AUTHORIZED)
 }

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use prost::Message;
 
 use super::{Client, Sessions, State, transaction_of};
-use crate::engine::{Effect, Io, Loss, RefusalReason, Shard, Transaction};
-use crate::mqtt::Task;
-use crate::mqtt::link::{Acknowledged, Delivery, Notice};
+use crate::engine::{Io, Loss, RefusalReason, Transaction};
+use crate::link::mqtt::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
+use crate::mqtt::{MqttService, Task};
 use crate::tables::Table;
 use heronry_rows::{Value, Write};
 
@@ -117,7 +117,7 @@ impl Sessions {
     }
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// Adds an encoded [`QueueRow`] to a session's queue. Returns the bytes written: none if there is no session or no room.
     pub(super) fn queue_for_client(
         &mut self,
@@ -126,10 +126,10 @@ impl Shard {
         value: Value,
         io: &mut Io<'_>,
     ) -> usize {
-        let seq = self.stamp(io).0;
+        let seq = self.engine.stamp(io).0;
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
             // Only the route of a shared subscription names a session that may be over.
-            self.count_loss(Loss::MqttSharedMember, name, 1, io);
+            self.engine.count_loss(Loss::MqttSharedMember, name, 1, io);
             return 0;
         };
         let queue = client.queue.get_or_insert_with(|| {
@@ -141,9 +141,9 @@ impl Shard {
                 ..Queue::default()
             })
         });
-        if queue.backlog().1 > self.config.limits.mqtt.queue_bytes_max as u64 {
+        if queue.backlog().1 > self.engine.config().limits.mqtt.queue_bytes_max as u64 {
             io.count_refusal(RefusalReason::MqttQueueFull);
-            self.count_loss(Loss::MqttQueueFull, name, 1, io);
+            self.engine.count_loss(Loss::MqttQueueFull, name, 1, io);
             return 0;
         }
         client.last_id = client.last_id.checked_add(1).unwrap_or(1);
@@ -155,9 +155,9 @@ impl Shard {
         };
         let after = std::mem::replace(&mut queue.last, position).seq;
         transaction.writes.push(Write::Put(position.key(name), value.clone()));
-        if self.is_traced() {
+        if self.engine.is_traced() {
             let message = QueueRow::decode(value.clone()).ok().and_then(|row| row.message);
-            self.trace_client("queued", name, message.as_ref(), io.now);
+            self.engine.trace_client("queued", name, message.as_ref(), io.now);
         }
         let queued = Queued {
             client: name.to_owned(),
@@ -165,7 +165,7 @@ impl Shard {
             position,
             value,
         };
-        transaction.effects.push(Effect::Mqtt(Task::Queued(Box::new(queued))));
+        transaction.effects.push(Task::Queued(Box::new(queued)).into());
         bytes
     }
 
@@ -206,7 +206,7 @@ impl Shard {
         {
             let prefix = client_key(Table::MqttQueue, name, &[]);
             let from = client_key(Table::MqttQueue, name, &(queue.cursor.seq + 1).to_be_bytes());
-            let rows = self.mqtt_rows(&prefix, &from, room.min(ROWS), io).into_iter();
+            let rows = self.engine.scan_or_log(&prefix, &from, room.min(ROWS), io).into_iter();
             if !self.send_rows(
                 name,
                 rows.filter_map(|(key, value)| Some((Position::of_key(&key)?, value))),
@@ -256,18 +256,19 @@ impl Shard {
                 dup,
                 ..row.into()
             };
-            self.ready.push_back(client.notice(Notice::Deliver(delivery)));
+            self.engine.defer(client.notice(Notice::Deliver(delivery)));
         }
         let has_moved = queue.cursor != start;
         client.queue = Some(queue).filter(|queue| !queue.is_empty());
         if expired.is_empty() {
             return has_moved;
         }
-        self.count_loss(Loss::MqttMessageExpired, name, expired.len() as u64, io);
+        self.engine
+            .count_loss(Loss::MqttMessageExpired, name, expired.len() as u64, io);
         let mut transaction = transaction_of(name);
         transaction.writes.extend(expired);
-        transaction.effects.push(Effect::Mqtt(Task::SendQueue(name.to_owned())));
-        self.finish(transaction, io);
+        transaction.effects.push(Task::SendQueue(name.to_owned()).into());
+        self.engine.finish(transaction, io);
         false
     }
 
@@ -288,12 +289,13 @@ impl Shard {
         let mut transaction = transaction_of(name);
         transaction.put(position.key(name), &QueueRow::default());
         transaction.effects.push(client.notice(Notice::Deliver(release)));
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// PUBACK and PUBCOMP.
     pub(super) fn deliveries_complete(&mut self, name: &str, complete: &Acknowledged, io: &mut Io<'_>) {
-        self.count_loss(Loss::MqttTooLarge, name, complete.too_large.into(), io);
+        self.engine
+            .count_loss(Loss::MqttTooLarge, name, complete.too_large.into(), io);
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
             return;
         };
@@ -312,7 +314,7 @@ impl Shard {
             .retrieval
             .as_ref()
             .is_some_and(|retrieval| retrieval.awaits_queue);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         self.send_queue(name, io);
         if awaits_queue {
             self.retained_flushed(name, io);

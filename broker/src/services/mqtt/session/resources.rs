@@ -2,18 +2,32 @@
 
 use std::sync::Arc;
 
-use super::{Client, Sessions, session_id};
-use crate::engine::{Io, SessionInfo, Shard, Transaction};
-use crate::mqtt::SECOND;
-use crate::mqtt::rows::account_of;
+use super::{Client, Sessions};
+use crate::engine::hooks::ClientIndex;
+use crate::engine::{Config, Io, SessionInfo, Transaction};
+use crate::link::mqtt::SECOND;
+use crate::link::{Conn, EdgeId};
+use crate::mqtt::MqttService;
+use crate::pubsub::topic::peer::{account_of, session_id};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 
 /// Clients of one account that somebody is shown who asks for its presence. Of a larger fleet the others are seen when they connect.
 const SHOWN_MAX: usize = 256;
 
-impl Sessions {
-    /// A presence of this type from each connected client at a bare or full JID.
+impl ClientIndex for Sessions {
+    fn edges(&self) -> impl Iterator<Item = EdgeId> {
+        let connected = self.clients.values().filter(|client| client.has_connection());
+        connected.map(|client| client.edge)
+    }
+
+    fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)> {
+        let one = self.clients.get(jid.as_str()).map(|client| (jid.as_str(), &**client));
+        let all = self.of_account(jid.bare_str()).take_while(|_| jid.is_bare());
+        let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
+        connected.map(|(name, client)| ((client.edge, client.conn), name))
+    }
+
     fn presences(&self, address: &str, type_: PresenceType) -> Vec<Arc<Stanza>> {
         let one = self.clients.get(address).map(|client| (address, &**client));
         let all = self.of_account(address).take_while(|_| account_of(address) == address);
@@ -24,25 +38,26 @@ impl Sessions {
             .collect()
     }
 
-    /// The account of each connected client.
-    pub(crate) fn connected_accounts(&self) -> impl Iterator<Item = &str> {
+    fn connected_accounts(&self) -> impl Iterator<Item = &str> {
         let connected = self.clients.iter().filter(|(_, client)| client.has_connection());
         connected.map(|(name, _)| account_of(name))
     }
 
-    /// The sessions of an account after the first `skipped` ones, for operators.
-    pub(crate) fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo> {
+    fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {
+        self.clients
+            .iter()
+            .skip(skipped)
+            .filter_map(|(name, client)| info(name, client))
+    }
+
+    fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo> {
         self.of_account(account.as_str())
             .skip(skipped)
             .filter_map(|(name, client)| info(name, client))
     }
 
-    /// All sessions after the first `skipped` ones, for operators.
-    pub(crate) fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {
-        self.clients
-            .iter()
-            .skip(skipped)
-            .filter_map(|(name, client)| info(name, client))
+    fn may_take_messages(&self, account: &str) -> bool {
+        !self.subscriptions.is_empty() && self.count_of(account) > 0
     }
 }
 
@@ -61,26 +76,7 @@ fn info(name: &str, client: &Client) -> Option<SessionInfo> {
     })
 }
 
-impl Shard {
-    /// The presence of the connected clients at a bare or full JID.
-    pub(crate) fn available_clients(&self, address: &str) -> Vec<Arc<Stanza>> {
-        self.mqtt.sessions.presences(address, PresenceType::Available)
-    }
-
-    /// Sends somebody a presence of this type from each connected client of an account.
-    pub(crate) fn show_clients(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        type_: PresenceType,
-        to: &Jid,
-        io: &mut Io<'_>,
-    ) {
-        for presence in self.mqtt.sessions.presences(account.as_str(), type_) {
-            self.tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
-        }
-    }
-
+impl MqttService<'_> {
     /// Tells who sees the account that a client is available, or that the connection `ended` is over.
     pub(super) fn announce_client(
         &mut self,
@@ -90,13 +86,13 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         if let Ok(full) = FullJid::parse(name) {
-            let ended = ended.map(|connection| session_id(self.id, connection));
-            self.announce_resource(transaction, &full, ended, io);
+            let ended = ended.map(|connection| session_id(self.engine.id(), connection));
+            self.engine.announce_resource(transaction, &full, ended, io);
         }
     }
+}
 
-    /// Whether the blacklist or the whitelist of XEP-0133 shuts a client out.
-    pub(super) fn is_client_barred(&self, name: &str) -> bool {
-        self.config.access_lists.bar_anybody() && Jid::parse(name).is_ok_and(|jid| self.config.is_barred(&jid))
-    }
+/// Whether the blacklist or the whitelist of XEP-0133 shuts a client out.
+pub(super) fn is_client_barred(config: &Config, name: &str) -> bool {
+    config.access_lists.bar_anybody() && Jid::parse(name).is_ok_and(|jid| config.is_barred(&jid))
 }

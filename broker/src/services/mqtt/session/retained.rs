@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, VecDeque};
 use super::delivering::Recipient;
 use super::subscribing::Scope;
 use super::{State, Ticket, transaction_of};
-use crate::engine::{Io, Shard};
+use crate::engine::Io;
 use crate::link::ShardId;
+use crate::link::mqtt::{Notice, Options, RETAINED_PAGES as PAGES};
+use crate::mqtt::MqttService;
 use crate::mqtt::calls::Call;
-use crate::mqtt::index::unqualified;
-use crate::mqtt::link::{Notice, Options, RETAINED_PAGES as PAGES};
-use crate::mqtt::peer::{PeerBody, Read, Reply};
 use crate::mqtt::rows::{SubscriptionRow, subscription_key};
+use crate::pubsub::topic::index::unqualified;
+use crate::pubsub::topic::peer::{PeerBody, Read, Reply};
 
 /// A page with a large value counts once more for so many bytes.
 const LARGE_PAGE_BYTES: usize = 160 << 10;
@@ -38,10 +39,10 @@ impl Retrieval {
     }
 }
 
-impl Shard {
+impl MqttService<'_> {
     pub(super) fn want_retained(&mut self, name: &str, filter: &str, options: Options) {
         if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
-            && let Ok(scope) = Scope::of(&self.config, name, filter)
+            && let Ok(scope) = Scope::of(self.engine.config(), name, filter)
         {
             let retrieval = client.retrieval.get_or_insert_default();
             retrieval.cancel(&scope.filter);
@@ -75,7 +76,7 @@ impl Shard {
         let Some(retrieval) = &mut client.retrieval else { return };
         // With QoS 1 and 2 the values wait in the queue, which drops what does not fit.
         let backlog = client.queue.as_ref().map_or(0, |queue| queue.backlog().1);
-        retrieval.awaits_queue = backlog > self.config.limits.mqtt.queue_bytes_max as u64 / 8;
+        retrieval.awaits_queue = backlog > self.engine.config().limits.mqtt.queue_bytes_max as u64 / 8;
         if !retrieval.awaits_queue {
             retrieval.asked = retrieval.open;
             self.retrieve(name, io);
@@ -108,7 +109,7 @@ impl Shard {
         retrieval.asked += count;
         retrieval.open += count;
         if retrieval.open == 0 {
-            return self.ready.push_back(client.notice(Notice::Flush(())));
+            return self.engine.defer(client.notice(Notice::Flush(())));
         }
         for (to, read) in retrieval.pages.drain(..count).collect::<Vec<_>>() {
             let query = Some(PeerBody::Retained(read));
@@ -126,11 +127,11 @@ impl Shard {
 
     fn note_retrieved(&mut self, name: &str, filter: &str, io: &mut Io<'_>) {
         let key = subscription_key(name, filter);
-        if let Some(mut row) = self.mqtt_row::<SubscriptionRow>(&key, io) {
+        if let Some(mut row) = self.engine.row_or_log::<SubscriptionRow>(&key, io) {
             row.awaits_retained = false;
             let mut transaction = transaction_of(name);
             transaction.put(key, &row);
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
@@ -170,7 +171,7 @@ impl Shard {
                 for message in &reply.retained {
                     self.deliver_to_client(&mut transaction, name, recipient.gets(message), io);
                 }
-                self.finish(transaction, io);
+                self.engine.finish(transaction, io);
             }
         }
         self.retrieve(name, io);

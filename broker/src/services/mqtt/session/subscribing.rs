@@ -5,15 +5,18 @@
 use prost::Message;
 
 use super::frames::Running;
+use super::resources::is_client_barred;
 use super::{Ticket, qualified, transaction_of};
-use crate::engine::{Config, Io, RefusalReason, Shard, Transaction};
+use crate::engine::{Config, Io, RefusalReason, Transaction};
 use crate::link::ShardId;
+use crate::link::address::ID_BYTES_MAX;
+use crate::link::mqtt::{Filter, Options};
+use crate::mqtt::MqttService;
 use crate::mqtt::calls::Call;
-use crate::mqtt::index::{is_private, is_system, is_wild};
-use crate::mqtt::link::{Filter, Options};
-use crate::mqtt::peer::{EffectBody, PeerBody, Read, Route};
-use crate::mqtt::rows::{RouteRow, SubscriptionRow, account_of, split_key, subscription_key};
-use crate::pubsub::address::ID_BYTES_MAX;
+use crate::mqtt::rows::{SubscriptionRow, split_key, subscription_key};
+use crate::pubsub::topic::index::{is_private, is_system, is_wild};
+use crate::pubsub::topic::peer::{EffectBody, PeerBody, Read, Route, account_of};
+use crate::pubsub::topic::rows::RouteRow;
 use heronry_mqtt::{Reason, topic};
 
 /// A subscription whose SUBACK is not sent yet.
@@ -62,7 +65,7 @@ impl<'f> Scope<'f> {
     }
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// SUBSCRIBE. It is answered when the routes are in place: what is published after the SUBACK is delivered.
     pub(super) fn client_subscribes(&mut self, ticket: Ticket, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
         let (mut steps, mut reasons, mut granted) = (1, Vec::new(), Vec::new());
@@ -96,14 +99,14 @@ impl Shard {
         part: usize,
         io: &mut Io<'_>,
     ) -> Result<(Scope<'f>, SubscriptionRow), Reason> {
-        let max = self.config.limits.mqtt.subscriptions_max;
+        let max = self.engine.config().limits.mqtt.subscriptions_max;
         if part >= max as usize {
             return Err(Reason::QUOTA_EXCEEDED);
         }
-        if self.is_client_barred(name) {
+        if is_client_barred(self.engine.config(), name) {
             return Err(Reason::NOT_AUTHORIZED);
         }
-        let scope = Scope::of(&self.config, name, filter)?;
+        let scope = Scope::of(self.engine.config(), name, filter)?;
         let is_new = !self.is_subscribed(name, filter, io);
         if is_new
             && self
@@ -179,7 +182,9 @@ impl Shard {
                 Reason::NO_SUBSCRIPTION_EXISTED.0
             });
             // Members of a shared subscription are chosen by the topic's shard.
-            if existed && let Ok(scope @ Scope { group: Some(_), .. }) = Scope::of(&self.config, &ticket.client, filter)
+            if existed
+                && let Ok(scope @ Scope { group: Some(_), .. }) =
+                    Scope::of(self.engine.config(), &ticket.client, filter)
             {
                 steps += self.await_routes(&ticket, 0, &scope, None, io);
             }
@@ -200,7 +205,8 @@ impl Shard {
             .get(name)
             .is_some_and(|client| client.subscriptions > 0)
             && self
-                .mqtt_row::<SubscriptionRow>(&subscription_key(name, filter), io)
+                .engine
+                .row_or_log::<SubscriptionRow>(&subscription_key(name, filter), io)
                 .is_some()
     }
 
@@ -229,7 +235,7 @@ impl Shard {
             Some(row) => transaction.put(subscription_key(name, filter), &row),
             None => transaction.delete(subscription_key(name, filter)),
         }
-        if let Ok(scope) = Scope::of(&self.config, name, filter) {
+        if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
             let options = row.map(|row| row.options);
             if let Some(retrieval) = client.retrieval.as_mut().filter(|_| row.is_none()) {
                 retrieval.cancel(&scope.filter);
@@ -239,7 +245,7 @@ impl Shard {
                 self.send_routes(&mut transaction, name, &scope, options, connected, io);
             }
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         existed
     }
 
@@ -249,7 +255,7 @@ impl Shard {
             return;
         };
         client.subscriptions += 1;
-        if let Ok(scope) = Scope::of(&self.config, name, filter) {
+        if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
             self.index_subscription(name, &scope, Some(row.options));
         }
         if row.awaits_retained {
@@ -284,15 +290,20 @@ impl Shard {
     ) {
         let key = match scope.group {
             Some(group) => format!("{}\0{group}\0{name}", scope.filter),
-            None => format!("{}\0{}", scope.filter, self.id.0),
+            None => format!("{}\0{}", scope.filter, self.engine.id().0),
         };
         let row = options.map(|options| RouteRow {
-            shard: self.id.0.into(),
+            shard: self.engine.id().0.into(),
             shared: scope.group.map(|_| options),
             connected: connected && scope.group.is_some(),
         });
         for to in scope.shards() {
-            self.enqueue_mqtt(transaction, to, EffectBody::Route(Route { key: key.clone(), row }), io);
+            self.engine.enqueue_effect(
+                transaction,
+                to,
+                EffectBody::Route(Route { key: key.clone(), row }).into(),
+                io,
+            );
         }
     }
 
@@ -302,10 +313,10 @@ impl Shard {
             return;
         }
         for (filter, row) in self.subscriptions_of_client(name, "$share/", io) {
-            if let Ok(scope @ Scope { group: Some(_), .. }) = Scope::of(&self.config, name, &filter) {
+            if let Ok(scope @ Scope { group: Some(_), .. }) = Scope::of(self.engine.config(), name, &filter) {
                 let mut transaction = transaction_of(name);
                 self.send_routes(&mut transaction, name, &scope, Some(row.options), connected, io);
-                self.finish(transaction, io);
+                self.engine.finish(transaction, io);
             }
         }
     }
@@ -327,7 +338,10 @@ impl Shard {
             return Vec::new();
         };
         let prefix = subscription_key(name, start);
-        let rows = self.mqtt_rows(&prefix, &prefix, count as usize, io).into_iter();
+        let rows = self
+            .engine
+            .scan_or_log(&prefix, &prefix, count as usize, io)
+            .into_iter();
         rows.filter_map(|(key, row)| {
             let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;
             Some((filter.to_owned(), SubscriptionRow::decode(row).ok()?))

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use super::notice_to;
-use crate::engine::{Io, Shard};
+use crate::engine::Io;
+use crate::link::mqtt::{Connect, Notice};
 use crate::link::{Conn, EdgeId};
-use crate::mqtt::link::{Connect, Notice};
+use crate::mqtt::MqttService;
 use crate::mqtt::rows::{SessionRow, session_key};
 use heronry_mqtt::Reason;
 
@@ -20,32 +21,32 @@ pub(super) struct Check {
     deadline: Duration,
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// Says whether a CONNECT would end a connection, a session or the wait of a will. Its edge is then asked to confirm it, or it is refused
     /// for being older than the connection.
     pub(super) fn yield_connect(&mut self, new: (EdgeId, Conn), name: &str, connect: &Connect, io: &Io<'_>) -> bool {
         let Some(client) = self.mqtt.sessions.clients.get(name).filter(|_| connect.yields) else {
             return false;
         };
-        let row = self.mqtt_row::<SessionRow>(&session_key(name), io);
+        let row = self.engine.row_or_log::<SessionRow>(&session_key(name), io);
         let (has_will, asked_at) = row.map_or((false, 0), |row| (row.will.is_some(), row.asked_at));
         if client.has_connection() && io.now.0.saturating_sub(connect.age) < asked_at {
             let refusal = Notice::Closed(Reason::SESSION_TAKEN_OVER.0.into());
-            self.ready.push_back(notice_to(new.0, new.1, refusal));
+            self.engine.defer(notice_to(new.0, new.1, refusal));
             return true;
         }
         if !(client.has_connection() || has_will || connect.clean_start) {
             return false;
         }
-        if !(client.has_connection() && has_will && self.feature_level >= crate::levels::MQTT_CHECK) {
-            self.ready.push_back(notice_to(new.0, new.1, Notice::InUse(())));
+        if !(client.has_connection() && has_will && self.engine.feature_level() >= crate::levels::MQTT_CHECK) {
+            self.engine.defer(notice_to(new.0, new.1, Notice::InUse(())));
             return true;
         }
         let check = self.mqtt.sessions.checks.entry(name.into()).or_insert_with(|| {
-            self.ready.push_back(client.notice(Notice::Check(())));
+            self.engine.defer(client.notice(Notice::Check(())));
             Check {
                 waiting: Vec::new(),
-                deadline: io.elapsed + self.config.limits.attach_timeout,
+                deadline: io.elapsed + self.engine.config().limits.attach_timeout,
             }
         });
         check.waiting.push(new);
@@ -59,8 +60,8 @@ impl Shard {
             client.is_silent = is_silent;
         }
         let waiting = sessions.checks.remove(name).into_iter().flat_map(|check| check.waiting);
-        self.ready
-            .extend(waiting.map(|(edge, conn)| notice_to(edge, conn, Notice::InUse(()))));
+        self.engine
+            .defer_all(waiting.map(|(edge, conn)| notice_to(edge, conn, Notice::InUse(()))));
     }
 
     pub(super) fn expire_checks(&mut self, io: &Io<'_>) {

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::TICK_MAX;
-use super::publishing::Target;
-use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use super::publishing::{Target, target_of};
+use crate::engine::{Effect, Io, RefusalReason, Transaction};
 use crate::link::ShardId;
-use crate::mqtt::SECOND;
-use crate::mqtt::link::Message;
-use crate::mqtt::peer::{EffectBody, Publish};
-use crate::mqtt::rows::{SessionRow, account_of};
+use crate::link::mqtt::{Message, SECOND};
+use crate::mqtt::MqttService;
+use crate::mqtt::rows::SessionRow;
+use crate::pubsub::topic::peer::{EffectBody, Publish, account_of};
 
 /// How much later than a client the shard may learn that its connection has ended, in microseconds.
 const NOTICE_DELAY: u64 = 30 * SECOND;
@@ -44,15 +44,15 @@ fn micros(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-impl Shard {
+impl MqttService<'_> {
     /// The grace period in seconds.
     pub(super) fn will_grace(&self) -> u32 {
-        u32::try_from(self.config.will_grace.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
+        u32::try_from(self.engine.config().will_grace.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
     }
 
     pub(super) fn begin_term_of_wills(&mut self, io: &Io<'_>) {
-        let shards = (0..self.config.map.shards()).map(ShardId);
-        let inherited = shards.map(|to| (to, self.last_durable(to, io))).collect();
+        let shards = (0..self.engine.config().map.shards()).map(ShardId);
+        let inherited = shards.map(|to| (to, self.engine.last_durable(to, io))).collect();
         let wills = &mut self.mqtt.sessions.wills;
         (wills.term_began, wills.generation_began, wills.inherited) = (io.now.0, io.now.0, inherited);
     }
@@ -96,18 +96,19 @@ impl Shard {
         let Some(message) = row.will.take().filter(|will| !self.has_returned(name, row, will)) else {
             return;
         };
-        self.trace_client("will published", name, Some(&message), io.now);
-        match self.target_of(name, &message) {
+        self.engine.trace_client("will published", name, Some(&message), io.now);
+        match target_of(self.engine, name, &message) {
             Ok(Target::Topic(topic)) => {
-                let to = self.config.shard_of(&topic);
+                let to = self.engine.config().shard_of(&topic);
                 let publish = Publish {
                     topic,
                     publisher: name.to_owned(),
                     message,
                     ..Publish::default()
                 };
-                self.enqueue_mqtt(transaction, to, EffectBody::Publish(publish), io);
-                let effect = (to, self.last_durable(to, io));
+                self.engine
+                    .enqueue_effect(transaction, to, EffectBody::Publish(publish).into(), io);
+                let effect = (to, self.engine.last_durable(to, io));
                 let wills = &mut self.mqtt.sessions.wills;
                 if wills.under_way.insert(name.into(), effect).is_none() {
                     wills.to_look_at.push_back(name.into());
@@ -130,21 +131,21 @@ impl Shard {
         // An older connection has done its waiting under a former leader.
         let recent = wills
             .term_began
-            .saturating_sub(micros(self.config.limits.asking_timeout));
+            .saturating_sub(micros(self.engine.config().limits.asking_timeout));
         let is_recent = sessions
             .clients
             .get(name)
             .is_some_and(|client| client.connection > recent);
         let inherited = wills.inherited.iter().filter(|_| is_recent);
         let effects = inherited.chain(wills.under_way.get(name));
-        let shards = effects.filter(|(to, number)| !self.has_done(*to, *number));
+        let shards = effects.filter(|(to, number)| !self.engine.has_done(*to, *number));
         self.hold_frames(name, shards.map(|(to, _)| *to).collect(), io);
     }
 
     /// Whether a message of this client could reach that shard before its will. That is so only when the wait for the will has timed out.
     pub(super) fn would_overtake_will(&self, name: &str, shard: ShardId) -> bool {
         let will = self.mqtt.sessions.wills.under_way.get(name);
-        will.is_some_and(|(to, number)| *to == shard && !self.has_done(*to, *number))
+        will.is_some_and(|(to, number)| *to == shard && !self.engine.has_done(*to, *number))
     }
 
     /// Forgets what no will needs any more.
@@ -156,7 +157,7 @@ impl Shard {
                 break;
             };
             match wills.under_way.get(&name) {
-                Some((to, number)) if !self.has_done(*to, *number) => wills.to_look_at.push_back(name),
+                Some((to, number)) if !self.engine.has_done(*to, *number) => wills.to_look_at.push_back(name),
                 _ => {
                     wills.under_way.remove(&name);
                 }
@@ -165,7 +166,7 @@ impl Shard {
         if wills.to_look_at.is_empty() {
             wills.to_look_at = VecDeque::new();
         }
-        if io.now.0.saturating_sub(wills.term_began) > micros(self.config.limits.forward_timeout) {
+        if io.now.0.saturating_sub(wills.term_began) > micros(self.engine.config().limits.forward_timeout) {
             wills.inherited = Vec::new();
         }
         if io.now.0.saturating_sub(wills.generation_began) > generation {

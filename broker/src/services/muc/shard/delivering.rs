@@ -6,11 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::account::stored::is_storable;
-use crate::engine::{Effect, Io, Shard, Transaction};
+use crate::archive::AccountArchives;
+use crate::engine::account::stored::is_storable;
+use crate::engine::foreign::Outgoing;
+use crate::engine::{Effect, Io, Transaction};
 use crate::feature::Target;
+use crate::link::rooms::{Action, Audience, Close, Step};
 use crate::link::{EdgeId, Fanout, Origin, Recipient, SessionId, ToEdge};
-use crate::muc::dispatch::{Action, Audience, Close, Step};
+use crate::muc::RoomService;
 use crate::muc::presence::occupant_id;
 use crate::muc::routing::refusal;
 use crate::tables::Table;
@@ -24,7 +27,7 @@ const SLICE: usize = 1024;
 /// A client's address, with its session unless stanzas are routed to it.
 type Destination = (Jid, Option<SessionId>);
 
-impl Shard {
+impl RoomService<'_> {
     /// Does a step for the listeners after `after`. Returns the last one that it has done if there may be more.
     pub(super) fn deliver_step(
         &mut self,
@@ -104,13 +107,19 @@ impl Shard {
         let mut by_edge: BTreeMap<EdgeId, Vec<Recipient>> = BTreeMap::new();
         clients.retain(|(jid, id)| {
             let Some(id) = *id else { return true };
-            let Some(place) = self.sessions.find(id).filter(|_| !self.rooms.replay.has_had(id, stamp)) else {
+            let Some(place) = self
+                .engine
+                .sessions()
+                .find(id)
+                .filter(|_| !self.rooms.replay.has_had(id, stamp))
+            else {
                 return false;
             };
-            if self.sessions.get(place).is_some_and(|session| session.blocks) && self.blocks_sender(jid, &stanza, io) {
+            if self.engine.session(place).is_some_and(|session| session.blocks) && self.blocks_sender(jid, &stanza, io)
+            {
                 return false;
             }
-            let Some((to, session)) = self.can_share(place, jid).zip(self.sessions.get_mut(place)) else {
+            let Some((to, session)) = self.engine.can_share(place, jid).zip(self.engine.session_mut(place)) else {
                 return true;
             };
             let seq = session.outbound.push_shared(&stanza, shared_stamp, None, to);
@@ -129,33 +138,34 @@ impl Shard {
                 stanza: Arc::clone(&stanza),
                 recipients,
             };
-            self.ready
-                .push_back(Effect::Edge(edge, ToEdge::Fanout(Box::new(fanout))));
+            self.engine.defer(Effect::Edge(edge, ToEdge::Fanout(Box::new(fanout))));
         }
         for (jid, id) in clients {
             let stanza = Arc::new(Stanza::clone(&stanza).with_to(jid.clone()));
-            let mut transaction = Transaction::of(&self.config.entity_of(&jid));
-            if let Some(place) = id.and_then(|id| self.sessions.find(id)) {
-                self.enqueue(&mut transaction, place, Origin::Stored { stamp }, stanza, None, io);
+            let mut transaction = Transaction::of(&self.engine.config().entity_of(&jid));
+            if let Some(place) = id.and_then(|id| self.engine.sessions().find(id)) {
+                self.engine
+                    .enqueue(&mut transaction, place, Origin::Stored { stamp }, stanza, None, io);
             } else if id.is_none() && self.note_routed(&mut transaction, stamp, &jid) {
                 self.route_from_room(&mut transaction, &jid, stanza, io);
             }
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     fn route_from_room(&mut self, transaction: &mut Transaction, to: &Jid, stanza: Arc<Stanza>, io: &mut Io<'_>) {
-        if self.config.is_foreign(to) {
-            return self.route_durable(transaction, stanza, io);
+        if self.engine.config().is_foreign(to) {
+            return self.engine.send_foreign(transaction, Outgoing::durable(stanza), io);
         }
         let account = to.to_bare();
-        let exists = !self.sessions.of_account(account.as_str()).is_empty() || self.account_exists(&account, io);
+        let exists =
+            !self.engine.sessions().of_account(account.as_str()).is_empty() || self.engine.account_exists(&account, io);
         // XEP-0191 §3.3: an account that blocks looks like none.
         let is_reachable = exists && !self.blocks_sender(to, &stanza, io);
         match &stanza.from {
             Some(from) if stanza.kind.is_request() => {
                 let response = match is_reachable {
-                    true => Some(self.evaluate(from, &account, Target::Other, &stanza, io).0),
+                    true => Some(self.engine.evaluate(from, &account, Target::Other, &stanza, io).0),
                     false => stanza.error(&StanzaError::service_unavailable()),
                 };
                 response.inspect(|response| self.respond_to_room(transaction, response, io));
@@ -168,11 +178,12 @@ impl Shard {
                 if is_reachable
                     && inviter
                         .as_ref()
-                        .is_none_or(|inviter| !self.blocks(&account, inviter, io))
+                        .is_none_or(|inviter| !self.engine.blocks(&account, inviter, io))
                 {
-                    self.route_durable(transaction, stanza, io);
+                    self.engine
+                        .deliver_from_service::<AccountArchives>(transaction, to, &stanza, io);
                 } else if let Some(error) = inviter.and_then(|inviter| unknown_invitee(&stanza, inviter)) {
-                    self.durably(transaction, Arc::new(error), io);
+                    self.engine.durably(transaction, Arc::new(error), io);
                 }
             }
         }
@@ -188,28 +199,32 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let message = Arc::new(message.clone().with_to(account));
-        self.route_durable(transaction, Arc::clone(&message), io);
+        self.engine
+            .deliver_from_service::<AccountArchives>(transaction, &account.into(), &message, io);
         let is_kept = transaction
             .writes
             .iter()
             .any(|write| matches!(Table::of_key(write.key()), Some(Table::Queue | Table::Stored)));
         if !is_kept {
-            let at = self.stamp(io);
-            self.store_again(transaction, account, &message, at, io);
+            let at = self.engine.stamp(io);
+            self.engine.store_again(transaction, account, &message, at, io);
         }
     }
 
     fn has_no_session(&self, client: &Jid) -> bool {
-        client
-            .resource()
-            .is_some_and(|resource| self.sessions.of_resource(client.bare_str(), resource).is_none())
+        client.resource().is_some_and(|resource| {
+            self.engine
+                .sessions()
+                .of_resource(client.bare_str(), resource)
+                .is_none()
+        })
     }
 
     fn blocks_sender(&self, recipient: &Jid, stanza: &Stanza, io: &Io<'_>) -> bool {
         stanza
             .from
             .as_ref()
-            .is_some_and(|from| self.blocks(&recipient.to_bare(), from, io))
+            .is_some_and(|from| self.engine.blocks(&recipient.to_bare(), from, io))
     }
 }
 

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use super::{RoomService, RoomTask};
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Event, Io, Output, RefusalReason, Shard, Transaction};
+use crate::engine::{Event, Io, Output, RefusalReason, Transaction};
+use crate::link::rooms::{Client, Inbound};
 use crate::link::{Forward, ShardId};
 use crate::muc::Result;
-use crate::muc::dispatch::{Client, Inbound};
 use crate::muc::room::Room;
 use crate::muc::routing::refusal;
-use crate::services::Service;
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -24,12 +23,14 @@ pub(super) enum Backlog {
     Ignored,
 }
 
-impl Shard {
+impl RoomService<'_> {
     /// A stanza for a room of this shard.
     pub(super) fn room_forwarded(&mut self, address: &BareJid, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(address);
         let (session, frame) = (forward.session, forward.frame);
-        let executed = forward.repeat.then(|| self.executed(address, session, frame, io));
+        let executed = forward
+            .repeat
+            .then(|| self.engine.executed(address, session, frame, io));
         let replies = executed.flatten().unwrap_or_else(|| {
             self.evaluate_frame(&mut transaction, address, forward, io)
                 .unwrap_or_else(|error| {
@@ -38,10 +39,11 @@ impl Shard {
                 })
         });
         if !transaction.writes.is_empty() {
-            self.note_executed(&mut transaction, address, session, frame, forward.settled, &replies, io);
+            self.engine
+                .note_executed(&mut transaction, address, session, frame, forward.settled, &replies, io);
         }
         transaction.answer(receipt, replies);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     fn evaluate_frame(
@@ -53,10 +55,10 @@ impl Shard {
     ) -> Result<Vec<Arc<Stanza>>> {
         let stanza = &forward.stanza;
         let from = stanza.from.as_ref().ok_or_else(StanzaError::bad_request)?;
-        if self.is_departing(&from.to_bare()) {
+        if self.engine.is_departing(from.bare_str()) {
             return Err(StanzaError::resource_constraint().with_text("a former account of this name is being removed"));
         }
-        let client = match self.config.is_account(from) {
+        let client = match self.engine.config().is_account(from) {
             true => Client::of_session(from, forward.session, forward.frame),
             false => Client::routed(from.as_str()),
         };
@@ -76,23 +78,12 @@ impl Shard {
         }
     }
 
-    /// Whether a stanza is an error that a room wants to hear of: another domain or an occupant's client could not be reached.
-    pub(crate) fn is_bounce_for_room(&self, stanza: &Stanza) -> bool {
-        let is_room = |to: &Jid| to.local().is_some() && RoomService.has(&self.config, to);
-        // The end of a session here reaches its rooms by itself.
-        let is_news = |from: &Jid| stanza.kind.is_iq() || !self.config.is_account(from);
-        stanza.kind.is_error()
-            && self.feature_level >= crate::levels::ROOMS
-            && stanza.to.as_ref().is_some_and(is_room)
-            && stanza.from.as_ref().is_some_and(is_news)
-    }
-
     fn evaluate_unanswered(&mut self, transaction: &mut Transaction, sender: Client, stanza: &Stanza, io: &mut Io<'_>) {
         let Some(address) = stanza.to.as_ref().map(Jid::to_bare) else {
             return;
         };
         // The transaction is the shard's, and writes its note of the effect.
-        self.pipeline.will_write(address.as_str());
+        self.engine.will_write(address.as_str());
         if let Err(error) = self.in_room(transaction, &address, Backlog::Ignored, io, |room| {
             room.receive(sender, stanza)
         }) {
@@ -105,12 +96,12 @@ impl Shard {
         let mut transaction = Transaction::of(address);
         match self.in_room(&mut transaction, address, Backlog::Ignored, io, |_| Ok(())) {
             Ok(()) if self.rooms.sweeping.contains(address) => {
-                transaction.effects.push(Effect::Room(RoomTask::Sweep(address.clone())));
+                transaction.effects.push(RoomTask::Sweep(address.clone()).into());
             }
             Ok(()) => {}
             Err(error) => tracing::error!(%error, "a room cannot apply a change to its occupants"),
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// Runs a use case on a room. Unless it fails, its writes and its dispatch become part of the transaction.
@@ -122,17 +113,17 @@ impl Shard {
         io: &mut Io<'_>,
         use_case: impl FnOnce(&mut Room<'_>) -> Result<T>,
     ) -> Result<T> {
-        let now = self.stamp(io);
-        let rows = self.overlay.over(io.rows);
-        let mut room = Room::load(address, &self.config, &rows, now, io.random)?;
+        let now = self.engine.stamp(io);
+        let rows = self.engine.rows(io);
+        let mut room = Room::load(address, self.engine.config(), &rows, now, io.random)?;
         let result = use_case(&mut room)?;
         let outcome = room.finish()?;
-        let max = self.config.limits.muc.backlog_max as u64;
+        let max = self.engine.config().limits.muc.backlog_max as u64;
         if backlog == Backlog::Refuses
             && outcome
                 .shards
                 .iter()
-                .any(|shard| self.peers.pressure(*shard, io.elapsed).owed >= max)
+                .any(|shard| self.engine.peers().pressure(*shard, io.elapsed).owed >= max)
         {
             io.count_refusal(RefusalReason::RoomBacklog);
             return Err(StanzaError::resource_constraint().with_text("delivery to the occupants is behind"));
@@ -141,10 +132,10 @@ impl Shard {
         transaction.writes.extend(outcome.writes);
         self.send_dispatch(transaction, &outcome.dispatch, &outcome.shards, io);
         if outcome.sweeps && self.rooms.sweeping.insert(address.clone()) {
-            transaction.put(sweep_key(self.id, address.as_str()), &());
-            transaction.effects.push(Effect::Room(RoomTask::Sweep(address.clone())));
+            transaction.put(sweep_key(self.engine.id(), address.as_str()), &());
+            transaction.effects.push(RoomTask::Sweep(address.clone()).into());
         } else if !outcome.sweeps && self.rooms.sweeping.remove(address) {
-            transaction.delete(sweep_key(self.id, address.as_str()));
+            transaction.delete(sweep_key(self.engine.id(), address.as_str()));
         }
         Ok(result)
     }

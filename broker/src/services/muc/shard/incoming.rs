@@ -11,8 +11,9 @@ use std::time::Duration;
 use prost::Message;
 
 use super::RoomTask;
-use crate::engine::{Effect, Event, Io, Output, Read, Reader, Shard, Transaction};
-use crate::muc::dispatch::Dispatch;
+use crate::engine::{Event, Io, Output, Read, Reader, Transaction};
+use crate::link::rooms::Dispatch;
+use crate::muc::RoomService;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -24,7 +25,7 @@ const KEEP: Duration = Duration::from_secs(10);
 const LOADED: usize = 32;
 
 /// Waiting dispatches beyond which other shards are to keep their durable effects.
-const WAITING_MAX: usize = 4096;
+pub(super) const WAITING_MAX: usize = 4096;
 
 /// Deliveries after which other work of the shard has its turn.
 const DELIVERIES_PER_TURN: usize = 2048;
@@ -48,25 +49,15 @@ pub(super) struct Incoming {
     pub(super) checkpoint: VecDeque<(Duration, Write)>,
 }
 
-impl Shard {
+impl RoomService<'_> {
     /// A dispatch arrives, as part of the transaction that notes the durable effect.
     pub(crate) fn dispatch_arrives(&mut self, transaction: &mut Transaction, dispatch: Arc<Dispatch>, io: &Io<'_>) {
-        let stamp = self.stamp(io).0;
-        self.clock += dispatch.steps.len() as u64;
+        let stamp = self.engine.stamp(io).0;
+        self.engine.advance_clock(stamp + dispatch.steps.len() as u64);
         transaction.put(self.incoming_key(stamp), &*dispatch);
-        transaction.effects.push(Effect::Room(RoomTask::Deliver(stamp)));
+        transaction.effects.push(RoomTask::Deliver(stamp).into());
         let waiting = &mut self.rooms.incoming.waiting;
         waiting.push_back((stamp, (waiting.len() < LOADED).then_some(dispatch)));
-    }
-
-    /// The stamp of the oldest dispatch that is not delivered.
-    pub(crate) fn oldest_dispatch(&self) -> Option<u64> {
-        self.rooms.incoming.waiting.front().map(|(stamp, _)| *stamp)
-    }
-
-    /// Whether so many dispatches wait that other shards are to keep theirs.
-    pub(crate) fn has_many_dispatches(&self) -> bool {
-        self.rooms.incoming.waiting.len() >= WAITING_MAX
     }
 
     /// Delivers what is committed, until it has to pause. It is only called as an effect, so it never runs within itself.
@@ -111,19 +102,19 @@ impl Shard {
 
     /// Has the next dispatches read beside the shard's thread, which lets everything else have its turn.
     fn pause_delivery(&mut self, next: u64, io: &mut Io<'_>) {
-        let ticket = self.stamp(io).0;
+        let ticket = self.engine.stamp(io).0;
         self.rooms.incoming.paused = Some(ticket);
         io.out.push(Output::Read(Read {
             reader: Reader::Rooms,
             ticket,
-            prefix: shard_key(Table::RoomIncoming, self.id.0, &[]),
+            prefix: shard_key(Table::RoomIncoming, self.engine.id().0, &[]),
             from: self.incoming_key(next),
             limit: LOADED,
         }));
     }
 
     /// Answers the read of [`Self::pause_delivery`].
-    pub(crate) fn dispatches_read(&mut self, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
+    pub(crate) fn dispatches_read(&mut self, ticket: u64, rows: Vec<(Key, Value)>) {
         let incoming = &mut self.rooms.incoming;
         if incoming.paused.take_if(|awaited| *awaited == ticket).is_none() || rows.is_empty() {
             return;
@@ -132,18 +123,14 @@ impl Shard {
         for ((_, dispatch), (_, row)) in incoming.waiting.iter_mut().zip(rows) {
             dispatch.get_or_insert_with(|| Arc::new(Dispatch::decode(row).unwrap_or_default()));
         }
-        self.continue_delivery(0, io);
-    }
-
-    pub(super) fn continue_delivery(&mut self, committed: u64, io: &mut Io<'_>) {
-        self.ready.push_back(Effect::Room(RoomTask::Deliver(committed)));
-        self.perform_ready(io);
+        self.engine.defer(RoomTask::Deliver(0));
     }
 
     /// Moves the checkpoint past what no client can have missed any more. Says whether there may be more.
     pub(super) fn retire_incoming(&mut self, transaction: &mut Transaction, io: &Io<'_>) -> bool {
         let (mut rows, mut bytes) = (0, 0);
-        let is_safe = |(since, _): &mut (Duration, Write)| self.alone || io.elapsed.saturating_sub(*since) > KEEP;
+        let is_safe =
+            |(since, _): &mut (Duration, Write)| self.engine.is_alone() || io.elapsed.saturating_sub(*since) > KEEP;
         while rows < super::RETIRED && bytes < RETIRED_BYTES {
             let Some((_, write)) = self.rooms.incoming.checkpoint.pop_front_if(is_safe) else {
                 return false;
@@ -154,15 +141,15 @@ impl Shard {
         true
     }
 
-    pub(super) fn tick_incoming(&mut self, io: &mut Io<'_>) {
+    pub(super) fn tick_incoming(&mut self) {
         self.rooms.incoming.deliveries = 0;
         if !self.rooms.incoming.waiting.is_empty() {
             // A read may have failed.
-            self.continue_delivery(0, io);
+            self.engine.defer(RoomTask::Deliver(0));
         }
     }
 
     fn incoming_key(&self, stamp: u64) -> Key {
-        shard_key(Table::RoomIncoming, self.id.0, &stamp.to_be_bytes())
+        shard_key(Table::RoomIncoming, self.engine.id().0, &stamp.to_be_bytes())
     }
 }

@@ -3,7 +3,8 @@
 use prost::Message;
 
 use super::evaluating::Backlog;
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
+use crate::muc::RoomService;
 use crate::muc::rows::{RoomRow, Tie, directory_key, jid_in, tie_key, ties_prefix};
 use crate::muc::sweep::tie_of;
 use crate::tables::{Table, account_key};
@@ -18,7 +19,7 @@ pub(crate) fn is_of_room(key: &[u8]) -> bool {
     )
 }
 
-impl Shard {
+impl RoomService<'_> {
     /// Restores a row with its entries in the shard's indexes. `None`: it is damaged.
     pub(crate) fn restore_room_row(
         &self,
@@ -33,12 +34,13 @@ impl Shard {
         if table == Table::Room {
             let row = RoomRow::decode(value.clone()).ok()?;
             if row.is_listed() {
-                transaction.put(directory_key(self.id, &room), &());
+                transaction.put(directory_key(self.engine.id(), &room), &());
             }
             if let Some(creator) = &row.creator {
-                transaction.put(tie_key(self.id, creator, Tie::Creator, room.as_str()), &());
+                transaction.put(tie_key(self.engine.id(), creator, Tie::Creator, room.as_str()), &());
             }
         } else if self
+            .engine
             .row_after(transaction, &account_key(Table::Room, room.as_str(), &[]), io)
             .is_none()
         {
@@ -46,7 +48,7 @@ impl Shard {
             return Some(());
         }
         if let Some((user, tie)) = tie_of(table, rest) {
-            transaction.put(tie_key(self.id, user, tie, room.as_str()), &());
+            transaction.put(tie_key(self.engine.id(), user, tie, room.as_str()), &());
         }
         transaction.writes.push(Write::Put(key.clone(), value.clone()));
         Some(())
@@ -59,8 +61,8 @@ impl Shard {
         max: usize,
         io: &mut Io<'_>,
     ) -> Result<usize, RowsError> {
-        let prefix = ties_prefix(self.id, account.as_str());
-        let ties = self.overlay.over(io.rows).scan(&prefix, &prefix, max)?;
+        let prefix = ties_prefix(self.engine.id(), account.as_str());
+        let ties = self.engine.rows(io).scan(&prefix, &prefix, max)?;
         for (key, _) in &ties {
             let room = key.get(prefix.len() + 1..).and_then(jid_in);
             let mut transaction = room.as_ref().map_or_else(Transaction::of_shard, Transaction::of);
@@ -72,7 +74,7 @@ impl Shard {
                 tracing::error!(%error, "a room cannot forget an account that has been removed");
             }
             transaction.delete(key.clone());
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
         Ok(ties.len())
     }

@@ -6,9 +6,10 @@ use std::ops::Bound;
 use prost::Message;
 
 use super::RoomTask;
-use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
+use crate::engine::{Departure, Io, Transaction};
 use crate::link::SessionId;
-use crate::muc::dispatch::{Client, Seat};
+use crate::link::rooms::{Client, Seat};
+use crate::muc::RoomService;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -77,7 +78,7 @@ impl Listeners {
     }
 }
 
-impl Shard {
+impl RoomService<'_> {
     pub(super) fn listen(&mut self, room: &BareJid, client: &Client, seat: &Seat, io: &mut Io<'_>) {
         let row = ListenerRow {
             room: room.as_str().to_owned(),
@@ -107,7 +108,8 @@ impl Shard {
             .insert(jid.clone(), Listener { session, seat });
         let Some(session) = session else { return };
         let visits = self
-            .sessions
+            .engine
+            .sessions()
             .find(session)
             .map(|_| listeners.by_session.entry(session).or_default());
         if let Some(visits) = visits.filter(|visits| visits.unavailable_at < client.frame) {
@@ -118,37 +120,34 @@ impl Shard {
     }
 
     /// RFC 6121 §4.6.3: a session exits its rooms when it becomes unavailable in a frame, or when it ends (`None`).
-    pub(crate) fn exit_rooms(
-        &mut self,
-        transaction: &mut Transaction,
-        place: SessionIndex,
-        frame: Option<u64>,
-        io: &mut Io<'_>,
-    ) {
-        let Some(session) = self.sessions.get(place) else {
-            return;
-        };
+    pub(crate) fn exit_rooms(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>) {
+        let Departure {
+            session,
+            frame,
+            ref full,
+            ..
+        } = *departure;
         let by_session = &mut self.rooms.listeners.by_session;
-        let Some(visits) = by_session.remove(&session.id) else {
+        let Some(visits) = by_session.remove(&session) else {
             return;
         };
         if let Some(unavailable_at) = frame {
             by_session.insert(
-                session.id,
+                session,
                 Visits {
                     rooms: visits.rooms.clone(),
                     unavailable_at,
                 },
             );
         }
-        let client = Client::of_session(&Jid::from(&session.full), session.id, frame.unwrap_or(u64::MAX));
+        let client = Client::of_session(&Jid::from(full), session, frame.unwrap_or(u64::MAX));
         for room in visits.rooms {
             match frame {
                 Some(_) => self.send_exit(transaction, &room, client.clone(), io),
                 // One batch may end many sessions, and has no space for all their rooms. A new leader finds listeners without a session.
                 None => transaction
                     .effects
-                    .push(Effect::Room(RoomTask::Exit(room, Box::new(client.clone())))),
+                    .push(RoomTask::Exit(room, Box::new(client.clone())).into()),
             }
         }
     }
@@ -156,7 +155,7 @@ impl Shard {
     pub(super) fn exit_room(&mut self, room: &BareJid, client: Client, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         self.send_exit(&mut transaction, room, client, io);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     fn send_exit(&mut self, transaction: &mut Transaction, room: &BareJid, client: Client, io: &mut Io<'_>) {
@@ -168,7 +167,7 @@ impl Shard {
     fn listener_key(&self, room: &BareJid, jid: &str) -> Key {
         shard_key(
             Table::RoomListener,
-            self.id.0,
+            self.engine.id().0,
             [room.as_str(), jid].join("\0").as_bytes(),
         )
     }

@@ -18,19 +18,21 @@ mod outgoing;
 mod replay;
 mod service;
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-pub(crate) use lifecycle::is_of_room;
-pub(crate) use outgoing::is_room_effect;
-
-use super::dispatch::Client;
 use super::routing::refusal;
+use crate::archive::AccountArchives;
 use crate::engine::session::Receipt;
-use crate::engine::{Config, Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::link::{Forward, SessionId};
-use crate::services::Service;
+use crate::engine::{
+    Config, Departure, Effect, Engine, Io, Log, Next, NotRestored, Reader, RefusalReason, SessionIndex, Transaction,
+};
+use crate::link::rooms::Client;
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use crate::services::{Service, ServiceTask};
+use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 /// What a shard has in memory for rooms: nothing for a room that is empty.
@@ -42,8 +44,6 @@ pub(crate) struct Rooms {
     replay: replay::Replay,
     /// Rooms of this shard with an unfinished sweep.
     sweeping: BTreeSet<BareJid>,
-    /// Queries of the directory, by the frame that asks.
-    searches: HashMap<(SessionId, u64), service::Search>,
 }
 
 /// What rooms do after a commit.
@@ -62,54 +62,10 @@ pub(crate) enum RoomTask {
 /// Incoming and outgoing dispatches that are retired in one slice, each.
 const RETIRED: usize = 512;
 
-/// The room service of each domain.
-pub(crate) struct RoomService;
-
-impl Service for RoomService {
-    fn domains(&self, config: &Config) -> Vec<Box<str>> {
-        config.muc.services.clone()
-    }
-
-    fn has(&self, config: &Config, to: &Jid) -> bool {
-        config.muc.services.iter().any(|service| **service == *to.domain())
-    }
-
-    fn sent(
-        &self,
-        shard: &mut Shard,
-        sender: SessionIndex,
-        frame: u64,
-        repeat: bool,
-        stanza: Arc<Stanza>,
-        io: &mut Io<'_>,
-    ) {
-        let Some(to) = &stanza.to else { return };
-        if let Err(error) = shard.admit_to_rooms(sender, to, &stanza, io) {
-            return shard.settle(sender, frame, refusal(&stanza, &error), io);
-        }
-        if to.local().is_none() {
-            return shard.room_service_request(sender, frame, &stanza, io);
-        }
-        if stanza.kind.is_message() && stanza.kind != Kind::Message(MessageType::Groupchat) {
-            // With carbons and the sender's archive.
-            return shard.send(sender, frame, repeat, &to.to_bare(), stanza, io);
-        }
-        shard.forward_to_address(sender, frame, repeat, stanza, io);
-    }
-
-    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
-        match forward.stanza.to.as_ref().map(Jid::to_bare) {
-            Some(room) if room.local().is_some() => shard.room_forwarded(&room, receipt, &forward, io),
-            Some(service) => shard.list_rooms(&service, receipt, forward, io),
-            None => {}
-        }
-    }
-}
-
-impl Shard {
+impl RoomService<'_> {
     /// What the sender's shard checks.
     fn admit_to_rooms(&mut self, sender: SessionIndex, to: &Jid, stanza: &Stanza, io: &mut Io<'_>) -> super::Result {
-        match self.feature_level {
+        match self.engine.feature_level() {
             // A node that has just started does not know yet.
             0 => return Err(StanzaError::resource_constraint()),
             1..crate::levels::ROOMS => {
@@ -117,9 +73,9 @@ impl Shard {
             }
             _ => {}
         }
-        let max = self.config.limits.muc.rooms_per_session_max;
+        let max = self.engine.config().limits.muc.rooms_per_session_max;
         if stanza.kind == Kind::Presence(PresenceType::Available)
-            && let Some(session) = self.sessions.get(sender)
+            && let Some(session) = self.engine.session(sender)
             && !self.rooms.listeners.expect(session.id, to.bare_str(), max)
         {
             io.count_refusal(RefusalReason::RoomsPerSession);
@@ -130,7 +86,45 @@ impl Shard {
         Ok(())
     }
 
-    pub(crate) fn perform_room_task(&mut self, task: RoomTask, io: &mut Io<'_>) {
+    /// Removes a slice of the dispatches that are done with; the next follows its commit.
+    fn retire_dispatches(&mut self, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        if self.retire_incoming(&mut transaction, io) | self.retire_outgoing(&mut transaction) {
+            transaction.effects.push(RoomTask::Retire.into());
+        }
+        if !transaction.writes.is_empty() {
+            self.engine.finish(transaction, io);
+        }
+    }
+}
+
+/// The rooms of a shard, during one of its steps.
+pub(crate) struct RoomService<'a> {
+    engine: &'a mut Engine,
+    rooms: &'a mut Rooms,
+}
+
+impl<'a> RoomService<'a> {
+    /// The service for one step.
+    pub(crate) fn new(engine: &'a mut Engine, rooms: &'a mut Rooms) -> Self {
+        Self { engine, rooms }
+    }
+}
+
+impl Service for RoomService<'_> {
+    type Task = RoomTask;
+    type Collector = Box<service::Search>;
+
+    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.resume_rooms(io);
+    }
+
+    fn tick(&mut self, io: &mut Io<'_>) {
+        self.retire_dispatches(io);
+        self.tick_incoming();
+    }
+
+    fn perform(&mut self, task: RoomTask, io: &mut Io<'_>) {
         match task {
             RoomTask::Deliver(committed) => self.deliver_dispatches(committed, io),
             RoomTask::Exit(room, client) => self.exit_room(&room, *client, io),
@@ -139,19 +133,132 @@ impl Shard {
         }
     }
 
-    pub(crate) fn tick_rooms(&mut self, io: &mut Io<'_>) {
-        self.retire_dispatches(io);
-        self.tick_incoming(io);
+    fn durable_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        _: (ShardId, u64),
+        effect: Durable,
+        io: &mut Io<'_>,
+    ) -> Option<Durable> {
+        match effect {
+            Durable::RoomDispatch(dispatch) => self.dispatch_arrives(transaction, dispatch, io),
+            Durable::RoomInbound(inbound) => self.room_inbound(transaction, &inbound, io),
+            other => return Some(other),
+        }
+        None
     }
 
-    /// Removes a slice of the dispatches that are done with; the next follows its commit.
-    fn retire_dispatches(&mut self, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of_shard();
-        if self.retire_incoming(&mut transaction, io) | self.retire_outgoing(&mut transaction) {
-            transaction.effects.push(Effect::Room(RoomTask::Retire));
+    fn session_ended(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>) {
+        self.exit_rooms(transaction, departure, io);
+    }
+
+    fn account_removed(&mut self, account: &BareJid, budget: &mut usize, io: &mut Io<'_>) -> bool {
+        let Ok(rooms) = self.forget_in_rooms(account, *budget, io) else {
+            return false;
+        };
+        *budget -= rooms;
+        *budget > 0
+    }
+
+    fn restore(
+        &mut self,
+        transaction: &mut Transaction,
+        rows: &mut Vec<&(Key, Value)>,
+        io: &mut Io<'_>,
+    ) -> Result<(), NotRestored> {
+        for (key, value) in rows.extract_if(.., |(key, _)| lifecycle::is_of_room(key)) {
+            self.restore_room_row(transaction, key, value, io)
+                .ok_or(NotRestored::Damaged)?;
         }
-        if !transaction.writes.is_empty() {
-            self.finish(transaction, io);
+        Ok(())
+    }
+
+    fn specs() -> impl Iterator<Item = &'static Spec> {
+        super::SPECS.into_iter()
+    }
+
+    /// A room removes an occupant whose address returns an error. An account's own bounce is no such news.
+    fn route_durable(config: &Config, feature_level: u32, stanza: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
+        let (from, to) = stanza
+            .from
+            .as_ref()
+            .zip(stanza.to.as_ref())
+            .filter(|_| stanza.kind.is_error())?;
+        let is_news = stanza.kind.is_iq() || !config.is_account(from);
+        let is_room = feature_level >= crate::levels::ROOMS && to.local().is_some() && Self::has(config, to);
+        outgoing::to_room(
+            config,
+            Client::routed(from.as_str()),
+            Some(stanza).filter(|_| is_news && is_room)?,
+        )
+    }
+
+    fn collect(&mut self, search: Self::Collector, replies: Vec<Arc<Stanza>>, is_last: bool, _: &mut Io<'_>) -> Next {
+        search.collect(replies, is_last)
+    }
+
+    fn effect_in_row(&mut self, row: &Value, io: &Io<'_>) -> Option<Durable> {
+        self.dispatch_in_row(row, io)
+    }
+
+    fn log(&self) -> Option<Log> {
+        let waiting = &self.rooms.incoming.waiting;
+        Some(Log {
+            oldest: waiting.front().map(|(stamp, _)| *stamp),
+            is_full: waiting.len() >= incoming::WAITING_MAX,
+        })
+    }
+
+    fn page(
+        &mut self,
+        reader: Reader,
+        ticket: u64,
+        rows: Vec<(Key, Value)>,
+        _: &mut Io<'_>,
+    ) -> Option<Vec<(Key, Value)>> {
+        if reader != Reader::Rooms {
+            return Some(rows);
         }
+        self.dispatches_read(ticket, rows);
+        None
+    }
+
+    fn domains(config: &Config) -> Vec<Box<str>> {
+        config.muc.services.clone()
+    }
+
+    fn has(config: &Config, to: &Jid) -> bool {
+        config.muc.services.iter().any(|service| **service == *to.domain())
+    }
+
+    fn sent(&mut self, sender: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        let Some(to) = &stanza.to else { return };
+        if let Err(error) = self.admit_to_rooms(sender, to, &stanza, io) {
+            return self.engine.settle(sender, frame, refusal(&stanza, &error), io);
+        }
+        if to.local().is_none() {
+            return self.room_service_request(sender, frame, &stanza, io);
+        }
+        if stanza.kind.is_message() && stanza.kind != Kind::Message(MessageType::Groupchat) {
+            // With carbons and the sender's archive.
+            return self
+                .engine
+                .send::<AccountArchives>(sender, frame, repeat, &to.to_bare(), stanza, io);
+        }
+        self.engine.forward_to_address(sender, frame, repeat, stanza, io);
+    }
+
+    fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        match forward.stanza.to.as_ref().map(Jid::to_bare) {
+            Some(room) if room.local().is_some() => self.room_forwarded(&room, receipt, &forward, io),
+            Some(service) => self.list_rooms(&service, receipt, forward, io),
+            None => {}
+        }
+    }
+}
+
+impl From<RoomTask> for Effect {
+    fn from(task: RoomTask) -> Self {
+        Self::Service(ServiceTask::Rooms(task))
     }
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::{Io, Shard, Transaction};
-use crate::link::{Durable, ROOM_DISPATCH_ROW, ROOM_INBOUND, ShardId};
-use crate::muc::dispatch::{Client, Dispatch, Inbound};
+use crate::engine::{Config, Io, Transaction};
+use crate::link::rooms::{Client, Dispatch, Inbound};
+use crate::link::{Durable, ROOM_DISPATCH_ROW, ShardId};
+use crate::muc::RoomService;
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::stanza::Stanza;
@@ -35,12 +36,7 @@ pub(super) struct Kept {
     numbers: Vec<u64>,
 }
 
-/// Whether a row of an outbox is from or for a room. Such rows are about sessions, so a restore leaves them out.
-pub(crate) fn is_room_effect(row: &[u8]) -> bool {
-    matches!(row.first(), Some(&(ROOM_DISPATCH_ROW | ROOM_INBOUND)))
-}
-
-impl Shard {
+impl RoomService<'_> {
     pub(super) fn send_dispatch(
         &mut self,
         transaction: &mut Transaction,
@@ -52,20 +48,21 @@ impl Shard {
             return;
         }
         let mut kept = Kept {
-            stamp: self.stamp(io).0,
+            stamp: self.engine.stamp(io).0,
             ..Kept::default()
         };
         for &shard in shards {
-            let part = Durable::RoomDispatch(Arc::new(dispatch.part_for(shard, &self.config)));
+            let part = Durable::RoomDispatch(Arc::new(dispatch.part_for(shard, self.engine.config())));
             let reference = [
                 &[ROOM_DISPATCH_ROW][..],
                 &kept.stamp.to_be_bytes(),
                 &shard.0.to_be_bytes(),
             ]
             .concat();
-            self.enqueue_durable(transaction, shard, part, reference.into(), io);
+            self.engine
+                .enqueue_durable(transaction, shard, part, reference.into(), io);
             kept.shards.push(shard.0.into());
-            kept.numbers.push(self.last_durable(shard, io));
+            kept.numbers.push(self.engine.last_durable(shard, io));
         }
         let row = OutgoingRow {
             kept,
@@ -81,10 +78,12 @@ impl Shard {
         let shard = ShardId(u16::from_be_bytes(shard.try_into().ok()?));
         let row = io.rows.row(&self.outgoing_key(u64::from_be_bytes(*stamp))).ok()??;
         let dispatch = Dispatch::decode(OutgoingRow::decode(row).ok()?.dispatch).ok()?;
-        Some(Durable::RoomDispatch(Arc::new(dispatch.part_for(shard, &self.config))))
+        Some(Durable::RoomDispatch(Arc::new(
+            dispatch.part_for(shard, self.engine.config()),
+        )))
     }
 
-    /// Has the room in a stanza's `to` evaluate it exactly once. Nothing is answered.
+    /// Has a room evaluate a stanza exactly once.
     pub(super) fn send_to_room(
         &mut self,
         transaction: &mut Transaction,
@@ -92,13 +91,9 @@ impl Shard {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(room) = &stanza.to else { return };
-        let effect = Durable::RoomInbound(Arc::new(Inbound {
-            sender,
-            stanza: stanza.encode(),
-        }));
-        let row = effect.encode();
-        self.enqueue_durable(transaction, self.config.shard_of(room.bare_str()), effect, row, io);
+        if let Some((shard, effect)) = to_room(self.engine.config(), sender, stanza) {
+            self.engine.enqueue_effect(transaction, shard, effect, io);
+        }
     }
 
     /// Gives a room an error or a result that no session has sent.
@@ -118,7 +113,7 @@ impl Shard {
             };
             let mut effects = kept.shards.iter().zip(&kept.numbers);
             // The shards were `ShardId`s.
-            if effects.any(|(shard, number)| self.is_in_outbox(ShardId(*shard as u16), *number)) {
+            if effects.any(|(shard, number)| self.engine.is_in_outbox(ShardId(*shard as u16), *number)) {
                 self.rooms.outgoing.push_back(kept);
             } else {
                 transaction.delete(self.outgoing_key(kept.stamp));
@@ -128,6 +123,13 @@ impl Shard {
     }
 
     fn outgoing_key(&self, stamp: u64) -> Key {
-        shard_key(Table::RoomOutgoing, self.id.0, &stamp.to_be_bytes())
+        shard_key(Table::RoomOutgoing, self.engine.id().0, &stamp.to_be_bytes())
     }
+}
+
+/// The shard of a stanza's room, and the effect that brings the stanza there.
+pub(super) fn to_room(config: &Config, sender: Client, stanza: &Stanza) -> Option<(ShardId, Durable)> {
+    let shard = config.shard_of(stanza.to.as_ref()?.bare_str());
+    let stanza = stanza.encode();
+    Some((shard, Durable::RoomInbound(Arc::new(Inbound { sender, stanza }))))
 }

@@ -7,15 +7,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use prost::Message;
 
+use super::RoomTask;
 use super::evaluating::sweep_key;
 use super::listeners::ListenerRow;
 use super::outgoing::OutgoingRow;
 use crate::engine::session::{WAITING, queue_key};
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
+use crate::link::rooms::{Client, Dispatch};
 use crate::link::{Origin, SessionId};
-use crate::muc::Result;
-use crate::muc::dispatch::{Client, Dispatch};
 use crate::muc::rows::jid_in;
+use crate::muc::{Result, RoomService};
 use crate::rows::EvaluationRows;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows};
@@ -78,7 +79,7 @@ impl Inherited {
     }
 }
 
-impl Shard {
+impl RoomService<'_> {
     /// A term begins.
     pub(crate) fn resume_rooms(&mut self, io: &mut Io<'_>) {
         // The reason is logged.
@@ -86,7 +87,7 @@ impl Shard {
             return;
         };
         if let Some((&last, &last_step)) = inherited.stamps.last_key_value() {
-            self.clock = self.clock.max(last_step);
+            self.engine.advance_clock(last_step);
             self.rooms.replay.last = last;
             self.rooms.incoming.waiting = inherited.stamps.keys().map(|stamp| (*stamp, None)).collect();
             for session in &inherited.sessions {
@@ -101,12 +102,12 @@ impl Shard {
         for room in self.rooms.sweeping.clone() {
             self.sweep_room(&room, io);
         }
-        self.continue_delivery(self.rooms.replay.last, io);
+        self.engine.defer(RoomTask::Deliver(self.rooms.replay.last));
     }
 
     fn read_rooms(&mut self, rows: &dyn Rows) -> Result<Inherited> {
         let (rows, mut inherited) = (EvaluationRows::new(rows), Inherited::default());
-        let table = |table| shard_key(table, self.id.0, &[]);
+        let table = |table| shard_key(table, self.engine.id().0, &[]);
         for_each(&rows, &table(Table::RoomListener), |_, row: ListenerRow| {
             inherited.sessions.extend(row.client.session());
             inherited.listeners.push(row);
@@ -120,7 +121,7 @@ impl Shard {
         for_each(&rows, &table(Table::RoomOutgoing), |_, row: OutgoingRow| {
             self.rooms.outgoing.push_back(row.kept);
         })?;
-        for_each(&rows, &sweep_key(self.id, ""), |room, ()| {
+        for_each(&rows, &sweep_key(self.engine.id(), ""), |room, ()| {
             self.rooms.sweeping.extend(jid_in(room));
         })?;
         let routed = rows
@@ -133,14 +134,19 @@ impl Shard {
     /// Finds where a session continues. Steps after that which wait in the queue of an attached session are taken out and replayed, too:
     /// earlier ones may have been lost on their way to the edge.
     fn rewind_session(&mut self, id: SessionId, inherited: &Inherited, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.find(id).and_then(|place| self.sessions.get(place)) else {
+        let Some(session) = self
+            .engine
+            .sessions()
+            .find(id)
+            .and_then(|place| self.engine.session(place))
+        else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
         let queue = session
             .drain
             .iter()
-            .flat_map(|_| self.queue_of(&transaction, session, io));
+            .flat_map(|_| self.engine.queue_of(&transaction, session, io));
         let first_waiting = queue_key(&session.full, id, WAITING);
         let (waiting, settled): (Vec<_>, Vec<_>) =
             queue.partition(|(key, _)| session.is_attached() && *key >= first_waiting);
@@ -155,7 +161,7 @@ impl Shard {
             }
         }
         self.rooms.replay.sessions.extend(last.map(|last| (id, last)));
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// Notes that this transaction routes a step to an address. Returns `false` if a former leader has done that.
@@ -179,7 +185,7 @@ impl Shard {
     }
 
     fn routed_key(&self) -> Key {
-        shard_key(Table::RoomProgress, self.id.0, b"routed")
+        shard_key(Table::RoomProgress, self.engine.id().0, b"routed")
     }
 }
 

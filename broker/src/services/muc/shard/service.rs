@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::account::ping;
+use crate::engine::account::ping;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::link::{Forward, SessionId, ShardId};
+use crate::engine::{Collector, Engine, Gathering, Io, Next, RefusalReason, SessionIndex, Transaction};
+use crate::link::{Forward, ShardId};
 use crate::muc::directory::{self, Listing, Query, Results};
 use crate::muc::disco::{node_of, service_info};
-use crate::muc::{Result, avatar};
+use crate::muc::{Result, RoomService, avatar};
+use crate::services::ServiceCollector;
+use heronry_rows::Rows;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::disco::{NS_INFO, NS_ITEMS};
@@ -17,21 +19,13 @@ use heronry_xmpp::xml::Element;
 
 /// A query of the directory that waits for shards.
 #[derive(Debug)]
-pub(super) struct Search {
+pub(crate) struct Search {
     request: Arc<Stanza>,
     /// The merged parts, or the error of a shard.
     results: Result<Results>,
-    shards_left: u16,
 }
 
-impl super::Rooms {
-    /// Whether the query in this frame waits for shards.
-    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
-        self.searches.contains_key(&(session, frame))
-    }
-}
-
-impl Shard {
+impl RoomService<'_> {
     pub(super) fn room_service_request(
         &mut self,
         sender: SessionIndex,
@@ -41,8 +35,12 @@ impl Shard {
     ) {
         let query = match (stanza.kind, stanza.payload_element()) {
             (Kind::Iq(IqType::Get), Ok(query)) => query,
-            (Kind::Presence(_), _) => return self.settle(sender, frame, None, io),
-            _ => return self.bounce(sender, frame, stanza, StanzaError::service_unavailable(), io),
+            (Kind::Presence(_), _) => return self.engine.settle(sender, frame, None, io),
+            _ => {
+                return self
+                    .engine
+                    .bounce(sender, frame, stanza, StanzaError::service_unavailable(), io);
+            }
         };
         let content = match (query.name(), query.ns()) {
             ("query", NS_INFO | NS_ITEMS) if node_of(&query).is_some() => Err(StanzaError::item_not_found()),
@@ -58,7 +56,7 @@ impl Shard {
             }
             _ => Err(StanzaError::service_unavailable()),
         };
-        self.settle(sender, frame, reply(stanza, content), io);
+        self.engine.settle(sender, frame, reply(stanza, content), io);
     }
 
     fn search_rooms(
@@ -69,26 +67,19 @@ impl Shard {
         query: &Element,
         io: &mut Io<'_>,
     ) -> Result {
-        let (limits, shards) = (&self.config.limits, self.config.map.shards());
+        let (limits, shards) = (&self.engine.config().limits, self.engine.config().map.shards());
         let results = Ok(Results::new(Query::parse(query, &limits.muc)?));
-        let Some(session) = self.sessions.get(sender) else {
+        let Some(session) = self.engine.session(sender) else {
             return Ok(());
         };
-        if self.rooms.searches.len() >= limits.muc.searches_max
-            || self.peers.forwards() + usize::from(shards) > limits.forwards_max
+        if self.engine.gatherings_of("room search") >= limits.muc.searches_max
+            || self.engine.peers().forwards() + usize::from(shards) > limits.forwards_max
         {
             io.count_refusal(RefusalReason::RoomSearchesFull);
             let condition = Element::new("rate-limit", directory::NS_ERROR).with_attr("retry-after", "1");
             return Err(StanzaError::resource_constraint().with_application(condition));
         }
-        self.rooms.searches.insert(
-            (session.id, frame),
-            Search {
-                request: Arc::clone(request),
-                results,
-                shards_left: shards,
-            },
-        );
+
         let forward = Forward {
             session: session.id,
             frame,
@@ -97,21 +88,24 @@ impl Shard {
             stanza: Arc::clone(request),
             query: None,
         };
-        let mut transaction = Transaction::of(&session.full.bare());
-        transaction
-            .effects
-            .extend((0..shards).map(|shard| Effect::Forward(ShardId(shard), forward.clone())));
-        self.finish(transaction, io);
+        let request = Arc::clone(request);
+        let gathering = Gathering {
+            kind: "room search",
+            account: session.full.bare(),
+            collector: Box::new(Search { request, results }).into(),
+        };
+        let requests = (0..shards).map(|shard| (ShardId(shard), forward.clone()));
+        self.engine.gather(gathering, requests.collect(), io);
         Ok(())
     }
 
     /// This shard's part of a query.
     pub(super) fn list_rooms(&mut self, service: &BareJid, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
         let query = forward.stanza.payload_element().map_err(|_| StanzaError::bad_request());
-        match query.and_then(|query| Query::parse(&query, &self.config.limits.muc)) {
+        match query.and_then(|query| Query::parse(&query, &self.engine.config().limits.muc)) {
             Ok(query) => {
-                let listing = Listing::new(query, self.id, service.domain());
-                self.scan(receipt, forward, Subject::Rooms(Box::new(listing)), io);
+                let listing = Listing::new(query, self.engine.id(), service.domain());
+                self.engine.scan(receipt, forward, Box::new(listing), io);
             }
             Err(error) => {
                 let mut transaction = Transaction::of_shard();
@@ -119,35 +113,9 @@ impl Shard {
                     receipt,
                     forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
                 );
-                self.finish(transaction, io);
+                self.engine.finish(transaction, io);
             }
         }
-    }
-
-    /// The replies to a frame. Of one that queries the directory there are none until the last shard has answered.
-    pub(crate) fn rooms_gathered(
-        &mut self,
-        session: SessionId,
-        frame: u64,
-        replies: Vec<Arc<Stanza>>,
-    ) -> Option<Vec<Arc<Stanza>>> {
-        let Some(search) = self.rooms.searches.get_mut(&(session, frame)) else {
-            return Some(replies);
-        };
-        for part in replies {
-            match (&mut search.results, part.stanza_error(), part.payload_element()) {
-                (Err(_), ..) => {}
-                (Ok(results), None, Ok(part)) => part.into_children().for_each(|item| results.add(item)),
-                (_, error, _) => search.results = Err(error.unwrap_or_else(StanzaError::internal_server_error)),
-            }
-        }
-        search.shards_left -= 1;
-        if search.shards_left > 0 {
-            return None;
-        }
-        let search = self.rooms.searches.remove(&(session, frame))?;
-        let reply = reply(&search.request, search.results.map(|results| Some(results.answer())));
-        Some(reply.map(Arc::new).into_iter().collect())
     }
 }
 
@@ -155,5 +123,38 @@ fn reply(request: &Stanza, content: Result<Option<Element>>) -> Option<Stanza> {
     match content {
         Ok(content) => Some(request.result(content.as_ref())),
         Err(error) => request.error(&error),
+    }
+}
+
+impl From<Box<Search>> for Collector {
+    fn from(collector: Box<Search>) -> Self {
+        Self::Service(ServiceCollector::Rooms(collector))
+    }
+}
+
+impl Search {
+    /// Takes the part of one shard.
+    pub(super) fn collect(mut self: Box<Self>, replies: Vec<Arc<Stanza>>, is_last: bool) -> Next {
+        for part in replies {
+            match (&mut self.results, part.stanza_error(), part.payload_element()) {
+                (Err(_), ..) => {}
+                (Ok(results), None, Ok(part)) => part.into_children().for_each(|item| results.add(item)),
+                (_, error, _) => self.results = Err(error.unwrap_or_else(StanzaError::internal_server_error)),
+            }
+        }
+        if !is_last {
+            return Next::Wait(self.into());
+        }
+        Next::reply(reply(&self.request, self.results.map(|results| Some(results.answer()))))
+    }
+}
+
+impl Subject for Listing {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool> {
+        self.read(rows)
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
+        engine.reply(receipt, Some(request.stanza.result(Some(&self.part()))), io);
     }
 }

@@ -8,7 +8,7 @@ use super::PARENTS_MAX;
 use super::notice::{CollectionNotice, News, Source};
 use super::relation::{Relative, Role};
 use super::rows::{ChildRow, ParentRow, child_key, child_of, children_prefix};
-use crate::account::disco;
+use crate::engine::account::disco;
 use crate::link::ShardId;
 use crate::pubsub::config::{Config, NodeType};
 use crate::pubsub::effect::PubsubEffect;

@@ -5,16 +5,17 @@ mod row;
 use std::sync::Arc;
 
 use super::address::NodeAddress;
-pub(crate) use super::config::SlowSubscribers;
 use super::config::{Config, SendLast};
-use super::evaluation::RosterRelation;
 use super::options::Options;
 use super::rows::SubscriptionRow;
+use crate::engine::account::roster::relation::RosterRelation;
 use crate::link::Serial;
 use crate::pubsub::attachments::Attached;
 use crate::pubsub::collection_nodes::notice::{CollectionNotice, News, Way};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
+
+pub(crate) use super::config::SlowSubscribers;
 
 /// A notification for everybody in a shard who is subscribed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::{Finding, Notify, PubsubEffect, SubscriberRow, Terms};
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::pubsub::NodeAddress;
 use crate::pubsub::attachments::Attached;
 use crate::pubsub::collection_nodes::notice::{CollectionNotice, CollectionNoticeRow, Way, WayRow};
-use crate::pubsub::{NodeAddress, RosterRelation};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 

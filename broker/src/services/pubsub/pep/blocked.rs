@@ -1,6 +1,6 @@
 //! Subscribers whom an account blocks are not notified of its nodes (XEP-0191 §3.3): their subscriptions stay, and count again when the block is over.
 
-use crate::account::blocking;
+use crate::engine::account::blocking;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::{Evaluation, Found, Node, NodeEffect};
 use crate::rows::unreadable;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::account::roster::row::{ContactRow, contact_key, contacts};
-use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node, Refusal, RosterRelation, SendLast};
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::account::roster::row::{ContactRow, contact_key, contacts};
+use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node, Refusal, SendLast};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::engine::account::roster::relation::RosterRelation;
 use crate::pubsub::collection_nodes::notice::Way;
-use crate::pubsub::{AccessModel, Config, Evaluation, Node, RosterRelation, SendLast};
+use crate::pubsub::{AccessModel, Config, Evaluation, Node, SendLast};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 

@@ -4,14 +4,17 @@
 //! Here is what is different: what a node is like that nobody configures, who is notified without having subscribed ([`contacts`]) or is from now
 //! on ([`gaining`]), and which stanzas to an account are for its nodes.
 
+pub mod avatars;
 mod blocked;
 mod contacts;
 mod gaining;
 mod reading;
+pub mod vcard4;
+pub mod vcard_temp;
 
 pub(crate) use reading::{address, payload};
 
-use crate::account::{commands, disco};
+use crate::engine::account::{commands, disco};
 use crate::pubsub::{AccessModel, Config, Limits, SendLast, Verdict, is_get_pending, node_of_notification};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza};

@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use crate::account::{disco, ping};
-use crate::engine::Shard;
+use crate::engine::account::{disco, ping};
 use crate::levels;
 use crate::link::{Forward, SessionId};
 use crate::pubsub::{
-    self, Evaluation, NodeAddress, NodeId, Question, Verdict, is_get_pending, keeps_payload, node_of,
-    node_of_notification, pending_node,
+    self, Evaluation, NodeAddress, NodeId, PubsubService, Question, Verdict, archive, chaining, is_get_pending,
+    keeps_payload, node_of, node_of_notification, node_search, pending_node,
 };
-use crate::pubsub::{archive, chaining, node_search};
 use heronry_xmpp::hex;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -31,12 +29,12 @@ pub(super) enum Asked {
     All(Question),
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// As [`Self::asked`], for the sender's shard. It leaves a publish unread if it can: the node's shard may refuse it, or be in another
     /// process.
     pub(super) fn destination_of(&self, forward: &mut Forward) -> Result<Asked, StanzaError> {
         match published_to(&forward.stanza) {
-            Some(address) if self.feature_level >= levels::PUBSUB => Ok(Asked::Node(address)),
+            Some(address) if self.engine.feature_level() >= levels::PUBSUB => Ok(Asked::Node(address)),
             _ => self.asked(forward),
         }
     }
@@ -46,17 +44,17 @@ impl Shard {
         let stanza = &forward.stanza;
         let to = stanza.to.as_ref().ok_or_else(StanzaError::bad_request)?;
         let service = to.to_bare();
-        if self.feature_level < levels::PUBSUB {
+        if self.engine.feature_level() < levels::PUBSUB {
             return match stanza.kind {
                 Kind::Presence(_) => Ok(Asked::Nothing),
                 // A node that has just started does not know yet.
-                _ if self.feature_level == 0 => Err(StanzaError::resource_constraint()),
+                _ if self.engine.feature_level() == 0 => Err(StanzaError::resource_constraint()),
                 _ => Err(StanzaError::service_unavailable()),
             };
         }
         match stanza.kind {
             Kind::Presence(_) | Kind::Iq(IqType::Result | IqType::Error) => Ok(Asked::Nothing),
-            Kind::Message(_) => match chaining::subscriber(&self.config, stanza) {
+            Kind::Message(_) => match chaining::subscriber(self.engine.config(), stanza) {
                 Some(node) => Ok(Asked::Node(node)),
                 None => message(&service, stanza),
             },
@@ -125,7 +123,7 @@ impl Shard {
             }
             (IqType::Get, NS, Some("default")) => Ok(Asked::Service(Some(Evaluation::service_options()))),
             (IqType::Get, NS_OWNER, Some("default")) => {
-                let config = pubsub::default_config(service, &self.config.limits.pubsub);
+                let config = pubsub::default_config(service, &self.engine.config().limits.pubsub);
                 let type_ = query.children().next().and_then(|default| default.attr("type"));
                 Evaluation::default_configuration(&config, type_).map(|content| Asked::Service(Some(content)))
             }

@@ -6,27 +6,21 @@
 
 use super::fanout::Subscriber;
 use super::notifying::count_notified;
-use crate::account::delivery::Disposition;
-use crate::account::stored::is_storable;
-use crate::engine::{Io, SessionIndex, Shard};
+use crate::engine::account::delivery::Disposition;
+use crate::engine::account::stored::is_storable;
+use crate::engine::hooks::Notified;
+use crate::engine::{Io, SessionIndex};
 use crate::levels;
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::subscribers_prefix;
+use crate::pubsub::{PubsubService, subscribers_prefix};
 use heronry_xmpp::stanza::Kind;
 
-/// A notification has been delivered without a row.
-pub(crate) struct Notified {
-    pub(crate) stamp: u64,
-    /// Who may have been given it.
-    pub(crate) sessions: Vec<SessionIndex>,
-}
-
-impl Shard {
+impl PubsubService<'_> {
     /// Gives a notification of a node in this shard its serial. One that may be stored gets none: a stored message has a stamp of its
     /// account's shard as its key, which only a row there keeps the same under the next leader.
     pub(super) fn assign_serial(&mut self, notify: &mut Notify, io: &Io<'_>) {
-        if !self.alone && self.feature_level >= levels::SERIALS && !is_storable(&notify.stanza) {
-            notify.terms.serial = self.stamp(io).0;
+        if !self.engine.is_alone() && self.engine.feature_level() >= levels::SERIALS && !is_storable(&notify.stanza) {
+            notify.terms.serial = self.engine.stamp(io).0;
         }
     }
 
@@ -35,12 +29,12 @@ impl Shard {
         let PubsubEffect::Notify(notify) = effect else {
             return None;
         };
-        let is_repeatable = self.alone || notify.terms.serial > 0;
+        let is_repeatable = self.engine.is_alone() || notify.terms.serial > 0;
         let is_plain = !notify.ends && !notify.silent && !notify.only_available && notify.way.told.is_empty();
-        if !is_repeatable || self.feature_level < levels::UNNOTED_ENDS || !is_plain || !self.is_next(notify) {
+        if !is_repeatable || self.engine.feature_level() < levels::UNNOTED_ENDS || !is_plain || !self.is_next(notify) {
             return None;
         }
-        let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);
+        let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation);
         let few = self.few_followers(&prefix, io)?;
         let followers = Subscriber::read_all(few, prefix.len());
         let one_each = followers
@@ -62,20 +56,19 @@ impl Shard {
 
     /// Whether a notification may leave now: nothing of its node is before it, neither others nor subscriptions that are being committed.
     fn is_next(&self, notify: &Notify) -> bool {
-        let in_flight = self.pipeline.waits_for(Some(notify.address.evaluator()));
         let notifying = &self.pubsub.notifying;
-        self.pipeline.is_committed(in_flight)
+        self.engine.is_settled(notify.address.evaluator())
             && !notifying.committing.contains_key(&notify.address)
             && !notifying.turns.has(&notify.address)
     }
 
     /// Whether another notification at once does not make a session look slow before its edge has had a turn.
     fn keeps_up(&self, place: SessionIndex) -> bool {
-        let bytes_max = self.config.limits.session_credit_bytes / 4 * 3;
+        let bytes_max = self.engine.config().limits.session_credit_bytes / 4 * 3;
         self.may_burst()
             || self
-                .sessions
-                .get(place)
+                .engine
+                .session(place)
                 .is_some_and(|session| session.outbound.bytes() < bytes_max)
     }
 
@@ -89,11 +82,11 @@ impl Shard {
         let (Kind::Message(kind), Some(service)) = (notify.stanza.kind, &notify.stanza.from) else {
             return None;
         };
-        if !options.is_plain() || self.config.is_foreign(jid) || self.blocks(&account, service, io) {
+        if !options.is_plain() || self.engine.config().is_foreign(jid) || self.engine.blocks(&account, service, io) {
             return None;
         }
-        let can_take = |place: &SessionIndex| self.can_share(*place, jid).is_some() && self.keeps_up(*place);
-        match self.dispose(kind, jid, &account, io) {
+        let can_take = |place: &SessionIndex| self.engine.can_share(*place, jid).is_some() && self.keeps_up(*place);
+        match self.engine.dispose(kind, jid, &account, io) {
             Disposition::Deliver(places) if places.iter().all(can_take) => Some(places),
             _ => None,
         }

@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
-use crate::engine::{Io, Shard, Transaction};
-use crate::pubsub::{NodeAddress, NodeId, entity_prefix, node_count_key, node_of_entity, nodes_prefix};
+use crate::engine::{Io, Transaction};
+use crate::pubsub::{NodeAddress, NodeId, PubsubService, entity_prefix, node_count_key, node_of_entity, nodes_prefix};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 
 /// Nodes of one account that hear of it; it has no more.
 const NODES: usize = 4096;
 
-impl Shard {
+impl PubsubService<'_> {
     /// The account's nodes notify this address no more, or again.
     pub(crate) fn tell_nodes_of_block(
         &mut self,
@@ -20,17 +20,17 @@ impl Shard {
         blocked: bool,
         io: &mut Io<'_>,
     ) {
-        let rows = self.overlay.over(io.rows);
+        let rows = self.engine.rows(io);
         // Most accounts have published nothing.
-        let has_nodes = matches!(rows.row(&node_count_key(self.id, account)), Ok(Some(_)));
-        if self.feature_level < crate::levels::PEP || !has_nodes {
+        let has_nodes = matches!(rows.row(&node_count_key(self.engine.id(), account)), Ok(Some(_)));
+        if self.engine.feature_level() < crate::levels::PEP || !has_nodes {
             return;
         }
         let is_somebody = address.local().is_some();
         let prefix = if is_somebody {
-            entity_prefix(self.id, account, &address.to_bare())
+            entity_prefix(self.engine.id(), account, &address.to_bare())
         } else {
-            nodes_prefix(self.id, account)
+            nodes_prefix(self.engine.id(), account)
         };
         let Ok(found) = rows.scan(&prefix, &prefix, NODES) else {
             return tracing::error!("the nodes of an account cannot be read");

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use prost::Message;
 
+use super::PubsubTask;
 use super::relations::Known;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
+use crate::engine::{Io, RefusalReason, Transaction};
 use crate::link::Forward;
-use crate::pubsub::{LeftoverRow, NodeAddress, leftovers_prefix};
+use crate::pubsub::{LeftoverRow, NodeAddress, PubsubService, leftovers_prefix};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -34,12 +35,14 @@ impl super::Pubsub {
     }
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// The turn closes a node, and this row says what remains to be looked at.
     pub(super) fn begin_closing(&mut self, transaction: &mut Transaction, address: &NodeAddress, left: Key) {
         let closing = self.pubsub.closing.entry(address.clone()).or_default();
         closing.left.insert(left);
-        transaction.effects.push(Effect::GoOnClosing(address.clone()));
+        transaction
+            .effects
+            .push(PubsubTask::GoOnClosing(address.clone()).into());
     }
 
     /// Answers a request to a node in this turn, or as soon as the node is closed.
@@ -66,13 +69,13 @@ impl Shard {
         if !self.pubsub.closing.contains_key(address) {
             return Some(request);
         }
-        if self.pubsub.waiting_for_closing() >= self.config.limits.forwards_max {
+        if self.pubsub.waiting_for_closing() >= self.engine.config().limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
             let (receipt, forward, _) = request;
             let error = forward.stanza.error(&StanzaError::resource_constraint());
             let mut transaction = Transaction::of_node(address);
             transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         } else if let Some(closing) = self.pubsub.closing.get_mut(address) {
             closing.requests.push_back(request);
         }
@@ -87,7 +90,7 @@ impl Shard {
         let Some(key) = closing.left.first().cloned() else {
             return self.is_closed(address, io);
         };
-        let row = self.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
+        let row = self.engine.rows(io).row(&key).unwrap_or_else(|error| {
             tracing::error!(%error, "what remains to be done about a pubsub node cannot be read");
             None
         });
@@ -101,8 +104,10 @@ impl Shard {
             }
         }
         let mut transaction = Transaction::of_node(address);
-        transaction.effects.push(Effect::GoOnClosing(address.clone()));
-        self.finish(transaction, io);
+        transaction
+            .effects
+            .push(PubsubTask::GoOnClosing(address.clone()).into());
+        self.engine.finish(transaction, io);
     }
 
     fn is_closed(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
@@ -113,7 +118,7 @@ impl Shard {
         for (receipt, replies) in answers {
             transaction.answer(receipt, replies);
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         for (receipt, forward, known) in requests {
             self.node_asked(receipt, forward, address.clone(), known, io);
         }
@@ -121,7 +126,7 @@ impl Shard {
 
     /// A term begins: nodes that were being closed are closed on.
     pub(super) fn know_closing(&mut self, io: &mut Io<'_>) {
-        let prefix = leftovers_prefix(self.id);
+        let prefix = leftovers_prefix(self.engine.id());
         let mut from = prefix.clone();
         loop {
             let page = match io.rows.scan(&prefix, &from, ROWS) {
@@ -136,7 +141,7 @@ impl Shard {
                 if let Some(address) = closes.and_then(|leftover| NodeAddress::of_entity(&leftover.entity)) {
                     let mut transaction = Transaction::of_node(&address);
                     self.begin_closing(&mut transaction, &address, key.clone());
-                    self.finish(transaction, io);
+                    self.engine.finish(transaction, io);
                 }
             }
             match page.last() {

@@ -10,9 +10,10 @@ use prost::Message;
 
 use super::fanout::Subscriber;
 use super::followers::follower_of;
-use crate::engine::{Io, Shard, Transaction};
-use crate::pubsub::body_of;
+use crate::archive::AccountArchives;
+use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::{Notify, SubscriberRow};
+use crate::pubsub::{PubsubService, body_of};
 use crate::rows::{Deadlines, Due};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value, Write};
@@ -67,12 +68,12 @@ pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
     follower_of(name).map(|(_, _, jid, _)| jid)
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// A backup has a row about digests: it names the follower as here.
     pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
         let key = shard_key(
             Table::PubsubDigest,
-            self.id.0,
+            self.engine.id().0,
             key.get(KEY_BEGINS..).unwrap_or_default(),
         );
         transaction.writes.push(Write::Put(key, value.clone()));
@@ -81,17 +82,14 @@ impl Shard {
     fn digest_key(&self, part: Part, rest: &[&[u8]]) -> Key {
         shard_key(
             Table::PubsubDigest,
-            self.id.0,
+            self.engine.id().0,
             &[&[part as u8], rest.concat().as_slice()].concat(),
         )
     }
 
     /// What waits for a follower; the turn that is under way has not changed it.
     fn digest(&self, follower: &[u8], io: &Io<'_>) -> Option<DigestRow> {
-        let row = self
-            .overlay
-            .over(io.rows)
-            .row(&self.digest_key(Part::Head, &[follower]));
+        let row = self.engine.rows(io).row(&self.digest_key(Part::Head, &[follower]));
         DigestRow::decode(row.ok()??).ok()
     }
 
@@ -113,7 +111,7 @@ impl Shard {
             return;
         }
         let stanza = stanza.encode();
-        let limits = &self.config.limits.pubsub;
+        let limits = &self.engine.config().limits.pubsub;
         digest.last = stamp;
         digest.notifications += 1;
         digest.bytes += stanza.len() as u64;
@@ -140,7 +138,7 @@ impl Shard {
 
     /// Sends the digests that are due.
     pub(super) fn send_digests(&mut self, io: &mut Io<'_>) {
-        let (prefix, rows) = (self.digest_key(Part::Due, &[]), self.overlay.over(io.rows));
+        let (prefix, rows) = (self.digest_key(Part::Due, &[]), self.engine.rows(io));
         for Due { at, name, key, .. } in Deadlines::default().due(&prefix, &rows, io.now.0, DIGESTS) {
             if self.digest(&name, io).is_some_and(|digest| digest.due == at) {
                 self.send_digest(&name, io);
@@ -148,7 +146,7 @@ impl Shard {
                 // Nothing waits for it.
                 let mut transaction = Transaction::of_shard();
                 transaction.delete(key);
-                self.finish(transaction, io);
+                self.engine.finish(transaction, io);
             }
         }
     }
@@ -162,7 +160,7 @@ impl Shard {
         let mut transaction = Transaction::of(&jid.to_bare());
         self.deliver_digest(&mut transaction, &jid, name, io);
         if !transaction.writes.is_empty() {
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
@@ -171,25 +169,33 @@ impl Shard {
         let Some(stanza) = self.take_digest(transaction, name, false, io) else {
             return;
         };
-        if self.config.is_foreign(jid) {
-            return self.durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
+        if self.engine.config().is_foreign(jid) {
+            return self
+                .engine
+                .durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
         }
-        let follower = shard_key(Table::PubsubSubscriber, self.id.0, name);
-        let follower = self.overlay.over(io.rows).row(&follower).ok().flatten();
+        let follower = shard_key(Table::PubsubSubscriber, self.engine.id().0, name);
+        let follower = self.engine.rows(io).row(&follower).ok().flatten();
         let follower = follower.and_then(|row| SubscriberRow::decode(row).ok());
         let Some(options) = follower.and_then(|row| row.options) else {
             return;
         };
         let stanza = Arc::new(stanza.with_to(jid.clone()));
         if !only_available && !options.asks_for_presence() {
-            return self.node_says(transaction, jid, &stanza, io);
+            if !self
+                .engine
+                .deliver_from_service::<AccountArchives>(transaction, jid, &stanza, io)
+            {
+                self.undeliverable(transaction, jid, &stanza, io);
+            }
+            return;
         }
         let blocked = stanza
             .from
             .as_ref()
-            .is_some_and(|from| self.blocks(&jid.to_bare(), from, io));
+            .is_some_and(|from| self.engine.blocks(&jid.to_bare(), from, io));
         for place in self.shown_as(jid, &options).into_iter().filter(|_| !blocked) {
-            self.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
+            self.engine.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
         }
     }
 
@@ -197,7 +203,7 @@ impl Shard {
     /// Its id is that of the last notification in it.
     fn take_digest(&self, transaction: &mut Transaction, name: &[u8], all: bool, io: &Io<'_>) -> Option<Stanza> {
         let digest = self.digest(name, io).filter(|digest| digest.due > 0)?;
-        let limits = &self.config.limits.pubsub;
+        let limits = &self.engine.config().limits.pubsub;
         let waiting = usize::try_from(digest.notifications).unwrap_or(usize::MAX);
         let most = if all {
             waiting
@@ -205,7 +211,7 @@ impl Shard {
             waiting.min(limits.page_entries_max.max(1))
         };
         let prefix = self.digest_key(Part::Notification, &[name, &[0]]);
-        let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, most).ok()?;
+        let rows = self.engine.rows(io).scan(&prefix, &prefix, most).ok()?;
         let (mut stanzas, mut bytes) = (Vec::with_capacity(rows.len()), 0);
         for (key, row) in rows {
             if !all && !stanzas.is_empty() && bytes + row.len() > limits.page_bytes_max {

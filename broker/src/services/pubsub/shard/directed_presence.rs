@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::Finding;
-use crate::pubsub::{NodeAddress, node_count_key};
+use crate::pubsub::{NodeAddress, PubsubService, node_count_key};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -23,7 +23,7 @@ const DIRECTED_PRESENCE_MAX: usize = 256;
 /// Devices that a new leader reads.
 const ROWS_MAX: usize = 1 << 20;
 
-impl Shard {
+impl PubsubService<'_> {
     /// A device has sent presence to an account of its own accord.
     pub(crate) fn shares_presence_with(
         &mut self,
@@ -49,26 +49,19 @@ impl Shard {
     /// Whether an account has nodes, and notifies a device of them for no other reason.
     fn is_worth_knowing(&self, account: &BareJid, device: &Jid, io: &Io<'_>) -> bool {
         let has_nodes = || {
-            let nodes = self.overlay.over(io.rows).row(&node_count_key(self.id, account));
+            let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
             matches!(nodes, Ok(Some(_)))
         };
         let sees = || {
-            self.state_between(account, device, io)
+            self.engine
+                .state_between(account, device, io)
                 .is_ok_and(|state| state.discloses())
         };
-        self.feature_level >= crate::levels::DIRECTED_PRESENCE
+        self.engine.feature_level() >= crate::levels::DIRECTED_PRESENCE
             && !device.is_bare()
             && device.bare_str() != account.as_str()
             && has_nodes()
             && !sees()
-    }
-
-    /// Whether the account notifies a device for that reason.
-    pub(crate) fn is_sharer(&self, account: &BareJid, device: &Jid) -> bool {
-        self.pubsub
-            .directed_presence
-            .get(account)
-            .is_some_and(|known| known.contains(device))
     }
 
     /// It does so no more.
@@ -86,15 +79,6 @@ impl Shard {
             .is_some_and(|known| known.is_empty())
         {
             self.pubsub.directed_presence.remove(account);
-        }
-    }
-
-    /// A device that leaves has told this account.
-    pub(crate) fn stops_sharing(&mut self, account: &BareJid, device: &Jid, io: &mut Io<'_>) {
-        if self.pubsub.directed_presence.contains_key(account) {
-            let mut transaction = Transaction::of(account);
-            self.forget_directed_presence(&mut transaction, account, device);
-            self.finish(transaction, io);
         }
     }
 
@@ -124,28 +108,14 @@ impl Shard {
         );
     }
 
-    /// A device has shown itself to somebody for the first time: it gets the last items that it is interested in.
-    pub(crate) fn want_last_items_of_new(
-        &mut self,
-        transaction: &mut Transaction,
-        place: SessionIndex,
-        account: BareJid,
-        io: &mut Io<'_>,
-    ) {
-        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
-        if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-            self.want_last_items_of(transaction, place, vec![account], &interests.nodes, io);
-        }
-    }
-
     fn directed_presence_key(&self, account: &BareJid, device: &str) -> Key {
         let rest = [account.as_str().as_bytes(), &[0], device.as_bytes()].concat();
-        shard_key(Table::PubsubDirectedPresence, self.id.0, &rest)
+        shard_key(Table::PubsubDirectedPresence, self.engine.id().0, &rest)
     }
 
     /// A term begins.
     pub(super) fn load_directed_presence(&mut self, io: &Io<'_>) {
-        let prefix = shard_key(Table::PubsubDirectedPresence, self.id.0, &[]);
+        let prefix = shard_key(Table::PubsubDirectedPresence, self.engine.id().0, &[]);
         let rows = io.rows.scan(&prefix, &prefix, ROWS_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, "who shows itself to accounts cannot be read");
             Vec::new()

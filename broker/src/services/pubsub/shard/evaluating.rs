@@ -3,21 +3,22 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::PubsubTask;
 use super::asked::Asked;
 use super::directed_presence::DIRECTED_PRESENCE;
 use super::evicting::Evicting;
 use super::relations::{Known, Whom};
-use crate::account::disco;
+use crate::engine::account::disco;
+use crate::engine::account::roster::relation::RosterRelation;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Event, Io, Output, Shard, Transaction};
+use crate::engine::{Engine, Event, Io, Output, Transaction};
 use crate::link::{Durable, Forward};
-use crate::pubsub::chaining;
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::order_by::InOrder;
+use crate::pubsub::order_by::OrderReading;
 use crate::pubsub::types::Types;
 use crate::pubsub::{
-    Action, Evaluation, Listing, Merging, NodeAddress, NodeEffect, Question, Refusal, RosterRelation, Verdict,
+    Action, Evaluation, Listing, Merging, NodeAddress, NodeEffect, PubsubService, Question, Refusal, Verdict, chaining,
     event_key, is_get_pending, leftover_key, pending_asked, subscriber_key,
 };
 use heronry_rows::{Rows, Value, Write};
@@ -25,25 +26,25 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
-impl Shard {
+impl PubsubService<'_> {
     /// A stanza for a pubsub service, for nodes of this shard.
     pub(crate) fn service_forwarded(&mut self, receipt: Receipt, mut forward: Forward, io: &mut Io<'_>) {
         let from = forward.stanza.from.as_ref().map(Jid::to_bare);
         let reply = match self.asked(&mut forward) {
             // Nodes still take it for who had its address before.
-            Ok(_) if from.is_some_and(|from| self.is_departing(&from)) => {
+            Ok(_) if from.is_some_and(|from| self.engine.is_departing(from.as_str())) => {
                 forward.stanza.error(&StanzaError::recipient_unavailable())
             }
             Ok(Asked::Node(address)) => return self.node_asked(receipt, forward, address, Known::default(), io),
             Ok(Asked::All(question)) => return self.list_nodes(receipt, forward, question, io),
             Ok(Asked::Nothing) => None,
             Ok(Asked::Service(content)) => Some(forward.stanza.result(content.as_ref())),
-            Err(error) => self.refused(&forward.stanza, &error, io),
+            Err(error) => self.engine.refused(&forward.stanza, &error, io),
         };
         // What is told of may be in a batch of any node.
         let mut transaction = Transaction::of_shard();
         transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// What is asked of all nodes of a service: the part of this shard; of an account's, all of it.
@@ -51,9 +52,9 @@ impl Shard {
         let Some((origin, service)) = addresses(&request.stanza) else {
             return;
         };
-        let (now, config) = (self.stamp(io), Arc::clone(&self.config));
-        let listing = Listing::new(question, origin, service, self.id, now, config);
-        self.scan(receipt, request, Subject::Nodes(Box::new(listing)), io);
+        let (now, config) = (self.engine.stamp(io), Arc::clone(self.engine.config()));
+        let listing = Listing::new(question, origin, service, self.engine.id(), now, config);
+        self.engine.scan(receipt, request, Box::new(listing), io);
     }
 
     /// All rows have been looked at: the reply.
@@ -63,16 +64,16 @@ impl Shard {
         if service.local().is_none() {
             return Some(request.result(Some(&part)));
         }
-        let mut merging = Merging::new(question.clone(), 1, &self.config);
+        let mut merging = Merging::new(question.clone(), 1, self.engine.config());
         merging.add(part);
         let list = merging.answer();
-        if self.is_stranger(request, io) && names_no_node(&list) {
+        if self.engine.is_stranger(request, io) && names_no_node(&list) {
             // One in which there is nothing says that there is an account.
-            return self.refused(request, &StanzaError::service_unavailable(), io);
+            return self.engine.refused(request, &StanzaError::service_unavailable(), io);
         }
         let list = match question {
             // A page goes on after a node: resources have no place in it.
-            Question::Nodes(Types::All, None) if !self.is_stranger(request, io) => {
+            Question::Nodes(Types::All, None) if !self.engine.is_stranger(request, io) => {
                 list.with_children(self.available_resources(&service))
             }
             _ => list,
@@ -81,25 +82,18 @@ impl Shard {
     }
 
     /// The order of a node's items is known: the request is evaluated again.
-    pub(crate) fn order_read(
-        &mut self,
-        receipt: Receipt,
-        request: Forward,
-        address: NodeAddress,
-        order: Arc<[InOrder]>,
-        io: &mut Io<'_>,
-    ) {
+    pub(crate) fn order_read(&mut self, receipt: Receipt, request: Forward, ordering: ItemOrder, io: &mut Io<'_>) {
         let known = Known {
-            order: Some(order),
+            order: Some(ordering.reading.order()),
             ..Known::default()
         };
-        self.node_asked(receipt, request, address, known, io);
+        self.node_asked(receipt, request, ordering.address, known, io);
     }
 
     /// XEP-0030 §4.1, example 15: the available resources of an account, as items of it.
     fn available_resources(&self, account: &BareJid) -> impl Iterator<Item = Element> {
-        let places = self.sessions.of_account(account.as_str()).iter();
-        let sessions = places.filter_map(|place| self.sessions.get(*place));
+        let places = self.engine.sessions().of_account(account.as_str()).iter();
+        let sessions = places.filter_map(|place| self.engine.session(*place));
         let available = sessions.filter(|session| session.priority.is_some());
         available.map(|session| Element::new("item", disco::NS_ITEMS).with_attr("jid", session.full.as_str()))
     }
@@ -122,10 +116,12 @@ impl Shard {
         self.store_last_message(&address, io);
         let mut transaction = Transaction::of_node(&address);
         if forward.repeat
-            && let Some(replies) = self.executed(address.evaluator(), forward.session, forward.frame, io)
+            && let Some(replies) = self
+                .engine
+                .executed(address.evaluator(), forward.session, forward.frame, io)
         {
             transaction.answer(receipt, replies);
-            return self.finish(transaction, io);
+            return self.engine.finish(transaction, io);
         }
         let stanza = Arc::clone(&forward.stanza);
         let (mut replies, mut has_surplus) = (Vec::new(), false);
@@ -152,11 +148,19 @@ impl Shard {
                 return self.ask_about(receipt, forward, address, known, Whom::Node(node, role), io);
             }
             Err(Refusal::ReadOrder(order)) => {
-                return self.scan(receipt, forward, Subject::Order(address, order), io);
+                return self.engine.scan(
+                    receipt,
+                    forward,
+                    Box::new(ItemOrder {
+                        address,
+                        reading: order,
+                    }),
+                    io,
+                );
             }
             Ok(content) if stanza.kind.is_request() => Some(stanza.result(content.as_ref())),
             Ok(_) => None,
-            Err(Refusal::Error(error)) => self.refused(&stanza, &error, io),
+            Err(Refusal::Error(error)) => self.engine.refused(&stanza, &error, io),
             Err(Refusal::Partly(error, content)) => stanza.error_about(&content, &error),
         };
         let replies: Vec<Arc<Stanza>> = replies.into_iter().chain(reply).map(Arc::new).collect();
@@ -165,7 +169,7 @@ impl Shard {
         }
         if !transaction.writes.is_empty() {
             let (session, frame, settled) = (forward.session, forward.frame, forward.settled);
-            self.note_executed(
+            self.engine.note_executed(
                 &mut transaction,
                 address.evaluator(),
                 session,
@@ -176,7 +180,7 @@ impl Shard {
             );
         }
         self.answer_of_node(&mut transaction, &address, receipt, replies);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// Has a node evaluate something as part of a turn: what it writes and causes is added.
@@ -189,16 +193,16 @@ impl Shard {
         io: &mut Io<'_>,
         evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<Option<Element>, Refusal>,
     ) -> Result<Option<Element>, Refusal> {
-        let now = self.stamp(io);
-        let config = Arc::clone(&self.config);
-        let rows = self.overlay.over(io.rows);
-        let pressure = |shard| self.peers.pressure(shard, io.elapsed);
+        let now = self.engine.stamp(io);
+        let config = Arc::clone(self.engine.config());
+        let rows = self.engine.rows(io);
+        let pressure = |shard| self.engine.peers().pressure(shard, io.elapsed);
         let mut evaluation = Evaluation::new(origin, address, now, &config, relations, &rows);
         evaluation.pressure = &pressure;
-        evaluation.feature_level = self.feature_level;
+        evaluation.feature_level = self.engine.feature_level();
         evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
         evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
-        evaluation.topic.topics = Some(&self.mqtt.topics);
+        evaluation.topic.topics = Some(&self.pubsub.topics);
         let answer = evaluate(&mut evaluation);
         if let Some(reason) = evaluation.strained {
             io.out.push(Output::Count(Event::Refused(reason.name())));
@@ -208,7 +212,8 @@ impl Shard {
         }
         let for_mqtt = evaluation.topic_outcome()?;
         if evaluation.changes_avatar() {
-            self.note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
+            self.engine
+                .note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
         }
         let Evaluation {
             rows,
@@ -220,7 +225,7 @@ impl Shard {
         transaction.writes.extend(rows.into_writes());
         self.pubsub.deadlines.note(deadline);
         if is_closing {
-            self.begin_closing(transaction, address, leftover_key(self.id, now.0));
+            self.begin_closing(transaction, address, leftover_key(self.engine.id(), now.0));
         }
         for effect in effects {
             self.carry_out_for_node(transaction, effect, io);
@@ -231,9 +236,9 @@ impl Shard {
 
     fn carry_out_for_node(&mut self, transaction: &mut Transaction, effect: NodeEffect, io: &mut Io<'_>) {
         match effect {
-            NodeEffect::Send(message) => self.durably(transaction, Arc::new(message), io),
+            NodeEffect::Send(message) => self.engine.durably(transaction, Arc::new(message), io),
             // Older programs do not know it.
-            NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.feature_level < crate::levels::PEP => {}
+            NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.engine.feature_level() < crate::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
             NodeEffect::Notify(mut notify, shards) => {
                 self.assign_serial(&mut notify, io);
@@ -246,7 +251,7 @@ impl Shard {
                 let row = Durable::pubsub_bytes(&effect.encode_with_event(stamp));
                 let effect = Arc::new(effect);
                 for shard in shards {
-                    self.enqueue_durable(
+                    self.engine.enqueue_durable(
                         transaction,
                         shard,
                         Durable::Pubsub(Arc::clone(&effect)),
@@ -263,8 +268,8 @@ impl Shard {
 
     /// One row holds the message of a notification for all outboxes; says under which stamp.
     pub(super) fn keep_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
-        let stamp = self.stamp(io).0;
-        let row = Write::Put(event_key(self.id, stamp), notify.stanza.encode());
+        let stamp = self.engine.stamp(io).0;
+        let row = Write::Put(event_key(self.engine.id(), stamp), notify.stanza.encode());
         transaction.writes.push(row);
         stamp
     }
@@ -278,20 +283,17 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let effect = Durable::Pubsub(Arc::new(effect));
-        let row = effect.encode();
-        self.enqueue_durable(transaction, shard, effect, row, io);
+        self.engine.enqueue_effect(transaction, shard, effect, io);
     }
 
     /// The effect that a row of an outbox holds, or names.
-    pub(crate) fn effect_in_row(&self, row: &Value, io: &Io<'_>) -> Option<Durable> {
+    pub(crate) fn pubsub_effect_in_row(&self, row: &Value, io: &Io<'_>) -> Option<Durable> {
         if let Some(effect) = Durable::mqtt_in(row) {
             return self.with_publication(effect, io);
         }
-        let Some(effect) = Durable::pubsub_in(row) else {
-            return Durable::decode(row.clone());
-        };
+        let effect = Durable::pubsub_in(row)?;
         let event = |stamp| {
-            let row = self.overlay.over(io.rows).row(&event_key(self.id, stamp));
+            let row = self.engine.rows(io).row(&event_key(self.engine.id(), stamp));
             row.ok().flatten()
         };
         let effect = PubsubEffect::decode_with_event(effect, event)?;
@@ -308,7 +310,9 @@ impl Shard {
         match &**effect {
             PubsubEffect::Notify(_) | PubsubEffect::NotifyContacts { .. } => {
                 let stamp = self.keep_notification(transaction, effect, io);
-                transaction.effects.push(Effect::Notify(stamp, Arc::clone(effect)));
+                transaction
+                    .effects
+                    .push(PubsubTask::Notify(stamp, Arc::clone(effect)).into());
             }
             PubsubEffect::Follow {
                 address,
@@ -318,7 +322,7 @@ impl Shard {
                 row,
             } => {
                 if !row.options.unwrap_or_default().digest {
-                    let follower = subscriber_key(self.id, address, *incarnation, jid, subid);
+                    let follower = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
                     self.end_digest(&follower, io);
                 }
                 self.keep_follower(transaction, address, *incarnation, jid, subid, row);
@@ -329,7 +333,7 @@ impl Shard {
                 jid,
                 subid,
             } => {
-                let follower = subscriber_key(self.id, address, *incarnation, jid, subid);
+                let follower = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
                 self.forget_digest(transaction, &follower, io);
                 self.drop_follower(transaction, address, *incarnation, jid, subid);
             }
@@ -442,5 +446,32 @@ pub(super) fn evaluate(
             None => Ok(None),
         },
         Kind::Presence(_) | Kind::Iq(IqType::Result | IqType::Error) => Ok(None),
+    }
+}
+
+/// The order of a node's many items, while a scan reads it.
+#[derive(Debug)]
+pub(crate) struct ItemOrder {
+    address: NodeAddress,
+    reading: OrderReading,
+}
+
+impl Subject for ItemOrder {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
+        self.reading.read(rows)
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, _: &mut Io<'_>) {
+        engine.defer(PubsubTask::Ordered(Box::new((receipt, request, *self))));
+    }
+}
+
+impl Subject for Listing {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
+        self.read(rows)
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, _: &mut Io<'_>) {
+        engine.defer(PubsubTask::Listed(Box::new((receipt, request, *self))));
     }
 }

@@ -4,10 +4,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::PubsubTask;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::link::Forward;
-use crate::pubsub::NodeAddress;
+use crate::pubsub::{NodeAddress, PubsubService};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -36,11 +37,11 @@ impl Evicting {
     }
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// A turn leaves a node with too many items. It is not noted as carried out: who leads next goes on when it is asked again.
     pub(super) fn begin_evicting(&mut self, mut transaction: Transaction, evicting: Box<Evicting>, io: &mut Io<'_>) {
-        transaction.effects.push(Effect::Evict(evicting));
-        self.finish(transaction, io);
+        transaction.effects.push(PubsubTask::Evict(evicting).into());
+        self.engine.finish(transaction, io);
     }
 
     /// The last slice is committed: removes the next one.
@@ -65,7 +66,7 @@ impl Shard {
             replies,
         } = *evicting;
         let (session, frame, settled) = (request.session, request.frame, request.settled);
-        self.note_executed(
+        self.engine.note_executed(
             &mut transaction,
             address.evaluator(),
             session,
@@ -75,6 +76,6 @@ impl Shard {
             io,
         );
         self.answer_of_node(&mut transaction, &address, receipt, replies);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 }

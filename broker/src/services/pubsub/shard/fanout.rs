@@ -9,17 +9,17 @@ use prost::Message;
 
 use super::digests;
 use super::replay::Replay;
-use crate::account::delivery::Disposition;
-use crate::account::stored::is_storable;
+use crate::engine::account::delivery::Disposition;
+use crate::engine::account::stored::is_storable;
 use crate::engine::foreign::Outgoing;
 use crate::engine::session::Item;
-use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
-use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
+use crate::engine::{Effect, Io, SessionIndex, Transaction};
+use crate::link::{EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
 use crate::pubsub::effect::{Finding, Notify, SubscriberRow};
-use crate::pubsub::{NodeAddress, Options, node_of_notification, subscriber_of, subscribers_prefix};
+use crate::pubsub::{NodeAddress, Options, PubsubService, node_of_notification, subscriber_of, subscribers_prefix};
 use heronry_rows::{Key, Timestamp, Value};
-use heronry_xmpp::jid::{FullJid, Jid};
-use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{Kind, Stanza};
 use heronry_xmpp::xml::{CLIENT, Element};
 
 /// The namespace of XEP-0131.
@@ -83,7 +83,7 @@ impl<'a> Page<'a> {
     }
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// Notifies a page of followers. Returns where the next page begins, if there may be one.
     pub(super) fn notify_followers(
         &mut self,
@@ -92,8 +92,8 @@ impl Shard {
         rows: Vec<(Key, Value)>,
         io: &mut Io<'_>,
     ) -> Option<Key> {
-        let full = rows.len() == self.config.limits.pubsub.follower_rows;
-        let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation).len();
+        let full = rows.len() == self.engine.config().limits.pubsub.follower_rows;
+        let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation).len();
         let mut followers = Subscriber::read_all(rows, prefix);
         let next = if full { leave_for_next(&mut followers) } else { None };
         self.notify_these(notify, stamp, &followers, io);
@@ -108,10 +108,10 @@ impl Shard {
                 self.notify_subscriber(&mut page, subscriptions, io);
             }
         }
-        self.send_page(&mut page, io);
+        self.send_page(&mut page);
         self.notify_foreign(notify, stamp, page.foreign, io);
         if !page.digests.writes.is_empty() {
-            self.finish(page.digests, io);
+            self.engine.finish(page.digests, io);
         }
         if notify.ends {
             let mut transaction = Transaction::of_shard();
@@ -123,7 +123,7 @@ impl Shard {
                 }
                 self.drop_follower(&mut transaction, &notify.address, notify.incarnation, jid, subid);
             }
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
@@ -138,7 +138,7 @@ impl Shard {
         let mut places = Vec::new();
         let mut anyway = false;
         // Its presence is not known here: its own server decides who is there.
-        let is_foreign = self.config.is_foreign(jid);
+        let is_foreign = self.engine.config().is_foreign(jid);
         for follower in subscriptions {
             let options = follower.options();
             if notify.ends {
@@ -176,7 +176,7 @@ impl Shard {
         }
         if is_foreign {
             match own {
-                Some(own) => self.send_foreign(
+                Some(own) => self.engine.send_foreign(
                     &mut transaction,
                     Outgoing::replayed(own.with_to(jid.clone()), page.stamp),
                     io,
@@ -199,16 +199,16 @@ impl Shard {
     /// deliveries in order.
     pub(super) fn finish_within(&mut self, page: &mut Page<'_>, transaction: Transaction, io: &mut Io<'_>) {
         if !transaction.effects.is_empty() {
-            self.send_page(page, io);
+            self.send_page(page);
         }
         if !transaction.effects.is_empty() || !transaction.writes.is_empty() {
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     /// Sends what has been numbered: one message to each edge, behind whatever was numbered before and is about to leave. An edge that hears of a
     /// later delivery takes the earlier ones for repeats.
-    pub(super) fn send_page(&mut self, page: &mut Page<'_>, io: &mut Io<'_>) {
+    pub(super) fn send_page(&mut self, page: &mut Page<'_>) {
         for (to, recipients) in page.recipients.drain(..) {
             let message = ToEdge::Fanout(Box::new(Fanout {
                 stamp: page.stamp,
@@ -216,18 +216,20 @@ impl Shard {
                 stanza: Arc::clone(&page.notify.stanza),
                 recipients,
             }));
-            self.ready.push_back(Effect::Edge(to, message));
+            self.engine.defer(Effect::Edge(to, message));
         }
-        self.perform_ready(io);
     }
 
     /// The available resources of a subscriber that show what a subscription wants.
     pub(super) fn shown_as(&self, jid: &Jid, options: &Options) -> Vec<SessionIndex> {
         let wanted = |place: &SessionIndex| {
-            let presence = self.sessions.get(*place).and_then(|session| session.presence.as_ref());
+            let presence = self
+                .engine
+                .session(*place)
+                .and_then(|session| session.presence.as_ref());
             presence.is_some_and(|presence| options.takes(show_of(presence).as_deref()))
         };
-        self.shown_to(jid).into_iter().filter(wanted).collect()
+        self.engine.shown_to(jid).into_iter().filter(wanted).collect()
     }
 
     /// RFC 6121 §8.5 for a notification: to whoever takes it, stored, dropped, or reported to its node.
@@ -244,10 +246,10 @@ impl Shard {
             return;
         };
         let account = jid.to_bare();
-        if self.blocks(&account, service, io) {
+        if self.engine.blocks(&account, service, io) {
             return self.undeliverable(transaction, jid, stanza, io);
         }
-        match self.dispose(kind, jid, &account, io) {
+        match self.engine.dispose(kind, jid, &account, io) {
             Disposition::Deliver(places) => {
                 for place in places {
                     self.give_notification(transaction, page, place, jid, own, io);
@@ -255,10 +257,13 @@ impl Shard {
             }
             Disposition::Store if is_storable(stanza) => {
                 let stanza = stanza.clone().with_to(jid.clone());
-                if !self.store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io) {
-                    self.count_lost_stanza(&account, &stanza, io);
+                if !self
+                    .engine
+                    .store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io)
+                {
+                    self.engine.count_lost_stanza(&account, &stanza, io);
                 }
-                self.wake_for_stored(transaction, &account, &stanza, io);
+                self.engine.pushes().wake_for_stored(transaction, &account, &stanza, io);
             }
             Disposition::Store | Disposition::Ignore => {}
             Disposition::Bounce(_) => self.undeliverable(transaction, jid, stanza, io),
@@ -283,30 +288,19 @@ impl Shard {
         let stanza = Arc::new(own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone()));
         if replay == Replay::BeforeQueue {
             let at = Timestamp(page.stamp_for(jid));
-            return self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
+            return self
+                .engine
+                .wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
         }
         self.give_patiently(transaction, place, page.notify, origin, stanza, io);
     }
 
-    /// As whom a session can share in a message to its edge, if nothing is in the way: nothing of its account waits to be committed,
-    /// nothing waits in rows, and its device reads fast enough.
-    pub(crate) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
-        let session = self.sessions.get(place)?;
-        let to = addressee(jid, &session.full)?;
-        let understands = session.edge.node == self.config.node || self.feature_level >= crate::levels::FANOUT;
-        let held = !self
-            .pipeline
-            .is_committed(self.pipeline.waits_for(Some(jid.bare_str())));
-        let is_slow = session.drain.is_some() || session.outbound.bytes() >= self.config.limits.session_credit_bytes;
-        (understands && !held && !is_slow && !session.needs_waking()).then_some(to)
-    }
-
     /// Has a session share in the page's message to its edge, if it can.
     fn shares(&mut self, page: &mut Page<'_>, place: SessionIndex, jid: &Jid) -> bool {
-        let Some(to) = self.can_share(place, jid) else {
+        let Some(to) = self.engine.can_share(place, jid) else {
             return false;
         };
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.engine.session_mut(place) else {
             return false;
         };
         let seq = session
@@ -318,42 +312,12 @@ impl Shard {
     }
 
     /// §12.4: the node hears that there is nobody.
-    fn undeliverable(&mut self, transaction: &mut Transaction, jid: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
+    pub(super) fn undeliverable(&mut self, transaction: &mut Transaction, jid: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
         let service = stanza.from.as_ref().map(Jid::to_bare);
         let node = stanza.id.as_deref().and_then(node_of_notification);
         if let Some((service, node)) = service.zip(node) {
             let address = NodeAddress::new(service, node);
             self.report(transaction, address, 0, jid.clone(), "", Finding::Undeliverable, io);
-        }
-    }
-
-    /// A node says something to one address.
-    pub(crate) fn node_says(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Arc<Stanza>, io: &mut Io<'_>) {
-        let Kind::Message(kind) = stanza.kind else { return };
-        let account = to.to_bare();
-        let blocked = stanza.from.as_ref().is_some_and(|from| self.blocks(&account, from, io));
-        if blocked {
-            return self.undeliverable(transaction, to, stanza, io);
-        }
-        let disposition = self.dispose(kind, to, &account, io);
-        let archived = self.archive_and_wake(transaction, &account, &disposition, stanza, None, io);
-        let stanza = archived.as_ref().unwrap_or(stanza);
-        match disposition {
-            Disposition::Deliver(places) => {
-                for place in places {
-                    self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
-                }
-            }
-            Disposition::Store if is_storable(stanza) => {
-                let at = self.stamp(io);
-                if !self.store(transaction, &account, stanza, at, io) {
-                    self.count_lost_stanza(&account, stanza, io);
-                }
-                self.wake_for_stored(transaction, &account, stanza, io);
-            }
-            Disposition::Store | Disposition::Ignore => {}
-            Disposition::Bounce(_) if kind == MessageType::Error => {}
-            Disposition::Bounce(_) => self.undeliverable(transaction, to, stanza, io),
         }
     }
 }
@@ -369,15 +333,6 @@ fn leave_for_next(followers: &mut Vec<Subscriber>) -> Option<Key> {
     let next = followers.get(whole).map(|first| first.key.clone());
     followers.truncate(whole);
     next
-}
-
-/// How a device of that address is addressed by this one; `None` when it gets what is for another resource.
-fn addressee(jid: &Jid, device: &FullJid) -> Option<Addressee> {
-    if jid.is_bare() {
-        Some(Addressee::Account)
-    } else {
-        (jid.as_str() == device.as_str()).then_some(Addressee::Resource)
-    }
 }
 
 /// A subscription of somebody in this shard.

@@ -2,11 +2,11 @@
 
 use prost::Message;
 
-use crate::engine::{Io, SessionIndex, Shard, Transaction};
+use crate::engine::{Io, SessionIndex, Transaction};
 use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::effect::{Finding, Notify, PubsubEffect, SubscriberRow};
 use crate::pubsub::since::away_since;
-use crate::pubsub::{NodeAddress, subscriber_key, subscriber_of};
+use crate::pubsub::{NodeAddress, PubsubService, subscriber_key, subscriber_of};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -17,7 +17,7 @@ const FOLLOWED_MAX: usize = 1024;
 /// Subscriptions of one address to one node that are looked at.
 const SUBSCRIPTIONS_MAX: usize = 8;
 
-impl Shard {
+impl PubsubService<'_> {
     /// Notifies a subscription from now on.
     pub(super) fn keep_follower(
         &self,
@@ -28,7 +28,7 @@ impl Shard {
         subid: &str,
         row: &SubscriberRow,
     ) {
-        transaction.put(subscriber_key(self.id, address, incarnation, jid, subid), row);
+        transaction.put(subscriber_key(self.engine.id(), address, incarnation, jid, subid), row);
         let followed = self.followed_key(address, incarnation, jid, subid);
         if row.last_on_presence || row.options.unwrap_or_default().temporary {
             transaction.put(followed, row);
@@ -46,7 +46,7 @@ impl Shard {
         jid: &Jid,
         subid: &str,
     ) {
-        transaction.delete(subscriber_key(self.id, address, incarnation, jid, subid));
+        transaction.delete(subscriber_key(self.engine.id(), address, incarnation, jid, subid));
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
@@ -54,8 +54,8 @@ impl Shard {
     pub(super) fn is_told_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
         notify.way.told.iter().any(|told| {
             let address = NodeAddress::new(notify.address.service.clone(), told.node.node.clone());
-            let key = subscriber_key(self.id, &address, told.node.incarnation, jid, "");
-            let rows = self.overlay.over(io.rows).scan(&key, &key, SUBSCRIPTIONS_MAX);
+            let key = subscriber_key(self.engine.id(), &address, told.node.incarnation, jid, "");
+            let rows = self.engine.rows(io).scan(&key, &key, SUBSCRIPTIONS_MAX);
             let way = Way {
                 depth: told.depth,
                 of_nodes: notify.way.of_nodes,
@@ -72,7 +72,11 @@ impl Shard {
     }
 
     fn followed_prefix(&self, account: &str) -> Key {
-        shard_key(Table::PubsubFollowed, self.id.0, &[account.as_bytes(), &[0]].concat())
+        shard_key(
+            Table::PubsubFollowed,
+            self.engine.id().0,
+            &[account.as_bytes(), &[0]].concat(),
+        )
     }
 
     fn followed_key(&self, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
@@ -85,7 +89,7 @@ impl Shard {
     /// The subscriptions of an account that its presence matters for.
     fn followed(&self, account: &BareJid, io: &Io<'_>) -> Vec<(NodeAddress, u64, Jid, String, SubscriberRow)> {
         let prefix = self.followed_prefix(account.as_str());
-        let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, FOLLOWED_MAX);
+        let rows = self.engine.rows(io).scan(&prefix, &prefix, FOLLOWED_MAX);
         let rows = rows.unwrap_or_else(|error| {
             tracing::error!(%error, "what an account is subscribed to cannot be read");
             Vec::new()
@@ -100,11 +104,11 @@ impl Shard {
 
     /// A resource has become available: nodes that send it their last item hear of it (XEP-0060 §12.2).
     pub(crate) fn subscriber_available(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+        let Some(full) = self.engine.session(place).map(|session| session.full.clone()) else {
             return;
         };
         let resource = Jid::from(&full);
-        let presence = self.sessions.get(place).and_then(|session| session.presence.clone());
+        let presence = self.engine.session(place).and_then(|session| session.presence.clone());
         let since = presence.and_then(|presence| away_since(&presence, io.now));
         let available = Finding::Available {
             since: since.map_or(0, |since| since.0),
@@ -117,28 +121,6 @@ impl Shard {
                 self.report(transaction, address, incarnation, resource.clone(), "", available, io);
             }
         }
-    }
-
-    /// A resource has become unavailable, or is about to end: temporary subscriptions of it are over, and of its account if that
-    /// was the last one (§12.5).
-    pub(crate) fn subscriber_unavailable(
-        &mut self,
-        transaction: &mut Transaction,
-        place: SessionIndex,
-        io: &mut Io<'_>,
-    ) {
-        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
-            return;
-        };
-        let resource = Jid::from(&full);
-        let account = full.bare();
-        let others = self.sessions.of_account(account.as_str()).iter();
-        let is_last = !others.filter(|other| **other != place).any(|other| {
-            self.sessions
-                .get(*other)
-                .is_some_and(|session| session.priority.is_some())
-        });
-        self.end_temporary(transaction, &resource, is_last, io);
     }
 
     /// Ends the temporary subscriptions of a resource, and those of its bare JID if it `is_last`.
@@ -169,7 +151,7 @@ impl Shard {
         finding: Finding,
         io: &mut Io<'_>,
     ) {
-        let shard = self.config.map.shard_of(address.slot());
+        let shard = self.engine.config().map.shard_of(address.slot());
         let effect = PubsubEffect::Report {
             address,
             incarnation,

@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{PubsubService, partner_search};
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Config, Io, Transaction};
 use crate::link::ShardId;
 use crate::pubsub::chaining;
 use crate::services::Service;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza};
 
-impl Shard {
+impl PubsubService<'_> {
     /// A session of `domain` sends a pubsub service a stanza. Its frame is accepted after what this writes.
     pub(super) fn foreign_sent_to_service(&mut self, domain: &BareJid, stanza: &Arc<Stanza>, io: &mut Io<'_>) {
         let Some(from) = stanza.from.as_ref().filter(|_| !stanza.kind.is_request()) else {
@@ -23,24 +23,10 @@ impl Shard {
         let mut transaction = Transaction::of(domain);
         if stanza.kind == Kind::Presence(PresenceType::Unavailable) {
             self.end_temporary(&mut transaction, from, true, io);
-        } else if self.shard_awaiting(stanza).is_some() {
-            self.durably(&mut transaction, Arc::clone(stanza), io);
+        } else if shard_awaiting(self.engine.config(), stanza).is_some() {
+            self.engine.durably(&mut transaction, Arc::clone(stanza), io);
         }
-        self.finish(transaction, io);
-    }
-
-    /// The shard that has a use for a response to a pubsub service: that of a search at partners, or of a node whose chain is refused.
-    pub(crate) fn shard_awaiting(&self, response: &Stanza) -> Option<ShardId> {
-        if !response.kind.is_iq()
-            || response.kind.is_request()
-            || !PubsubService.has(&self.config, response.to.as_ref()?)
-        {
-            return None;
-        }
-        match chaining::subscriber(&self.config, response) {
-            Some(node) => response.kind.is_error().then(|| self.config.map.shard_of(node.slot())),
-            None => partner_search::waiting_shard(&self.config, response),
-        }
+        self.engine.finish(transaction, io);
     }
 
     /// Such a response has come as a durable effect.
@@ -50,12 +36,24 @@ impl Shard {
         response: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some((node, from)) = chaining::subscriber(&self.config, response).zip(response.from.as_ref()) else {
+        let Some((node, from)) = chaining::subscriber(self.engine.config(), response).zip(response.from.as_ref())
+        else {
             return self.partner_answered(response);
         };
         // A node that has no such chain ignores it.
         let _ = self.at_node(transaction, &node, from, &HashMap::new(), io, |node| {
             node.chain_refused(response)
         });
+    }
+}
+
+/// The shard that waits for a response to a request of the service: of a chained node, or of a search at partners.
+pub(super) fn shard_awaiting(config: &Config, response: &Stanza) -> Option<ShardId> {
+    if !response.kind.is_iq() || response.kind.is_request() || !PubsubService::has(config, response.to.as_ref()?) {
+        return None;
+    }
+    match chaining::subscriber(config, response) {
+        Some(node) => response.kind.is_error().then(|| config.map.shard_of(node.slot())),
+        None => partner_search::waiting_shard(config, response),
     }
 }

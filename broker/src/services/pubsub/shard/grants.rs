@@ -8,12 +8,13 @@ use std::collections::HashMap;
 
 use prost::Message;
 
-use crate::account::roster::row::{ContactRow, contact_key};
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::account::roster::row::{ContactRow, contact_key};
+use crate::engine::{Io, Transaction};
 use crate::feature::Consequence;
 use crate::link::ShardId;
 use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::{NodeAddress, NodeId, RosterRelation, nodes_prefix};
+use crate::pubsub::{NodeAddress, NodeId, PubsubService, node_count_key, nodes_prefix};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -21,7 +22,7 @@ use heronry_xmpp::jid::{BareJid, Jid};
 /// Nodes that hear of one change, at most. Whoever subscribes to more of one owner's nodes goes on with those.
 const NODES: usize = 4096;
 
-impl Shard {
+impl PubsubService<'_> {
     /// An account of this shard has let somebody in at a node. Part of the turn that notes it.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(super) fn keep_grant(
@@ -56,7 +57,10 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         if self.relation_in_rows(account, contact, io).loses(roster_relation) {
-            for shard in self.lately_asked(account, contact, io) {
+            for shard in self
+                .engine
+                .lately_asked(account, contact, self.has_nodes(account, io), io)
+            {
                 // There is no such node: but its shard has nobody else to let in when it has done this.
                 let address = NodeAddress::new(account.clone(), NodeId::nobodys());
                 self.tell_node_in(shard, transaction, address, 0, contact, roster_relation, io);
@@ -79,8 +83,12 @@ impl Shard {
                 if self.relation_in_rows(account, contact, io).loses(roster_relation) =>
             {
                 let prefix = grants_prefix(account, contact);
-                let granted = self.overlay.over(io.rows).scan(&prefix, &prefix, 1);
-                granted.is_ok_and(|granted| !granted.is_empty()) || !self.lately_asked(account, contact, io).is_empty()
+                let granted = self.engine.rows(io).scan(&prefix, &prefix, 1);
+                granted.is_ok_and(|granted| !granted.is_empty())
+                    || !self
+                        .engine
+                        .lately_asked(account, contact, self.has_nodes(account, io), io)
+                        .is_empty()
             }
             _ => false,
         })
@@ -99,11 +107,11 @@ impl Shard {
         let before = self.relation_in_rows(account, contact, io);
         let is_new = |group: &String| !before.groups.contains(group);
         let gains = before.subscribed && roster_relation.subscribed && roster_relation.groups.iter().any(is_new);
-        if !gains || self.feature_level < crate::levels::PEP {
+        if !gains || self.engine.feature_level() < crate::levels::PEP {
             return;
         }
-        let prefix = nodes_prefix(self.id, account);
-        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, NODES) else {
+        let prefix = nodes_prefix(self.engine.id(), account);
+        let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, NODES) else {
             return tracing::error!("the nodes of an account cannot be read");
         };
         let node = |key: &Key| NodeId::new(std::str::from_utf8(key.get(prefix.len()..)?).ok()?);
@@ -121,9 +129,17 @@ impl Shard {
     }
 
     fn relation_in_rows(&self, account: &BareJid, contact: &BareJid, io: &Io<'_>) -> RosterRelation {
-        let row = self.overlay.over(io.rows).row(&contact_key(account, contact.as_str()));
+        let row = self.engine.rows(io).row(&contact_key(account, contact.as_str()));
         let row = row.ok().flatten().and_then(|row| ContactRow::decode(row).ok());
         row.map_or_else(RosterRelation::default, RosterRelation::of)
+    }
+
+    /// Whether an account may have nodes of its own.
+    fn has_nodes(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        !matches!(
+            self.engine.rows(io).row(&node_count_key(self.engine.id(), account)),
+            Ok(None)
+        )
     }
 
     /// An account is removed: whom it has let in nobody lets in any more.
@@ -140,7 +156,7 @@ impl Shard {
         roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
-        let Ok(rows) = self.overlay.over(io.rows).scan(prefix, prefix, NODES) else {
+        let Ok(rows) = self.engine.rows(io).scan(prefix, prefix, NODES) else {
             return tracing::error!("who was let in by a roster cannot be read");
         };
         for (key, _) in rows {
@@ -163,7 +179,7 @@ impl Shard {
         roster_relation: &RosterRelation,
         io: &mut Io<'_>,
     ) {
-        let shard = self.config.map.shard_of(address.slot());
+        let shard = self.engine.config().map.shard_of(address.slot());
         self.tell_node_in(shard, transaction, address, incarnation, contact, roster_relation, io);
     }
 
@@ -185,22 +201,6 @@ impl Shard {
             roster_relation: roster_relation.clone(),
         };
         self.enqueue_pubsub_effect(transaction, shard, effect, io);
-    }
-
-    /// An account sees somebody's presence from now on: its resources get the last items that they are interested in (XEP-0060 §12.2).
-    pub(crate) fn sees_from_now_on(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        contact: &BareJid,
-        io: &mut Io<'_>,
-    ) {
-        for (place, _) in self.shown_by(account) {
-            let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
-            if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-                self.want_last_items_of(transaction, place, vec![contact.clone()], &interests.nodes, io);
-            }
-        }
     }
 }
 

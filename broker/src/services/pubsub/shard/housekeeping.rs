@@ -1,16 +1,19 @@
 //! Housekeeping. What time does to pubsub nodes: things end, and what is left of nodes is removed, in slices.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use prost::Message;
 
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Service, Transaction};
 use crate::link::Durable;
-use crate::mqtt::peer::MqttEffect;
 use crate::pubsub::collection_nodes::notice::{CollectionNotice, News, Source};
 use crate::pubsub::collection_nodes::rows::{ChildRow, child_of};
 use crate::pubsub::effect::PubsubEffect;
-use crate::pubsub::{LeftoverRow, NodeAddress, entity_key, event_key, events_prefix, leftovers_prefix, subscriber_of};
+use crate::pubsub::topic::peer::MqttEffect;
+use crate::pubsub::{
+    LeftoverRow, NodeAddress, PubsubService, entity_key, event_key, events_prefix, leftovers_prefix, subscriber_of,
+};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::Jid;
@@ -24,31 +27,31 @@ const SLICES: usize = 4;
 /// Messages that are removed in one tick when no outbox refers to them any more.
 const EVENTS: usize = 1024;
 
-impl Shard {
+impl PubsubService<'_> {
     /// Time has passed.
     pub(crate) fn tick_pubsub(&mut self, io: &mut Io<'_>) {
-        if self.restoring {
+        if self.engine.is_restoring() {
             // Half of what a node has would be taken for all of it.
             return;
         }
         self.pubsub.slowest.forget(io.elapsed);
-        self.pubsub.behind = self.behind(io.now);
+        self.pubsub.behind = self.log().map_or(Duration::ZERO, |log| log.delay(io.now));
         self.meet_deadlines(io);
         self.send_digests(io);
         self.end_partner_searches(io);
         self.remove_leftovers(io);
-        self.forget_departed(io);
+
         let mut transaction = Transaction::of_shard();
         self.forget_delivered(&mut transaction, io);
         self.forget_events(&mut transaction, io);
         if !transaction.writes.is_empty() {
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     fn meet_deadlines(&mut self, io: &mut Io<'_>) {
-        let prefix = shard_key(Table::PubsubDeadline, self.id.0, &[]);
-        let rows = self.overlay.over(io.rows);
+        let prefix = shard_key(Table::PubsubDeadline, self.engine.id().0, &[]);
+        let rows = self.engine.rows(io);
         for due in self.pubsub.deadlines.due(&prefix, &rows, io.now.0, DEADLINES) {
             let Some(address) = std::str::from_utf8(&due.name).ok().and_then(NodeAddress::of_entity) else {
                 continue;
@@ -62,13 +65,13 @@ impl Shard {
             if let Err(refusal) = met {
                 tracing::error!(?refusal, "a pubsub node cannot end what is over");
             }
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     fn remove_leftovers(&mut self, io: &mut Io<'_>) {
-        let prefix = leftovers_prefix(self.id);
-        let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, SLICES) else {
+        let prefix = leftovers_prefix(self.engine.id());
+        let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, SLICES) else {
             return;
         };
         for (key, row) in rows {
@@ -94,9 +97,9 @@ impl Shard {
         if let Err(refusal) = looked {
             return tracing::error!(?refusal, "the subscriptions of a pubsub node cannot be looked at");
         }
-        let slice = self.config.limits.pubsub.leftover_rows;
+        let slice = self.engine.config().limits.pubsub.leftover_rows;
         while let Some(prefix) = leftover.prefixes.first().cloned() {
-            let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, slice) else {
+            let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, slice) else {
                 return;
             };
             let all = rows.len() < slice;
@@ -112,7 +115,7 @@ impl Shard {
                     );
                 }
                 if let Some(entity) = entity_of(&row, prefix.len()) {
-                    transaction.delete(entity_key(self.id, &address, leftover.incarnation, &entity));
+                    transaction.delete(entity_key(self.engine.id(), &address, leftover.incarnation, &entity));
                 }
                 transaction.delete(row);
             }
@@ -129,7 +132,7 @@ impl Shard {
         } else {
             transaction.put(key.clone(), &leftover);
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// A collection is gone: its child hears that it is in it no more (XEP-0248 §8.2).
@@ -147,7 +150,7 @@ impl Shard {
             return;
         };
         let address = NodeAddress::new(collection.service.clone(), child);
-        let shard = self.config.map.shard_of(address.slot());
+        let shard = self.engine.config().map.shard_of(address.slot());
         let kin = CollectionNotice {
             address,
             incarnation: row.incarnation,
@@ -162,10 +165,10 @@ impl Shard {
 
     /// Removes messages that no outbox refers to any more.
     fn forget_events(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
-        let prefix = events_prefix(self.id);
+        let prefix = events_prefix(self.engine.id());
         let Ok(events) = self
-            .overlay
-            .over(io.rows)
+            .engine
+            .rows(io)
             .scan(&prefix, &self.pubsub.last_removed_event, EVENTS)
         else {
             return;
@@ -174,7 +177,9 @@ impl Shard {
             return;
         }
         // References grow in each outbox, so the first one in each says which messages are still needed.
-        let Some(pages) = self.outbox_pages(io) else { return };
+        let Some(pages) = self.engine.outbox_pages(io) else {
+            return;
+        };
         let mut needed = u64::MAX;
         for (page, full) in pages {
             let event_of =
@@ -185,7 +190,7 @@ impl Shard {
                 None => {}
             }
         }
-        let needed = event_key(self.id, needed);
+        let needed = event_key(self.engine.id(), needed);
         for (key, _) in events.into_iter().take_while(|(key, _)| *key < needed) {
             self.pubsub.last_removed_event = key.clone();
             transaction.delete(key);

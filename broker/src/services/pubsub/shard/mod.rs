@@ -23,6 +23,7 @@ mod followers;
 mod foreign;
 mod gathering;
 mod grants;
+mod hooks;
 mod housekeeping;
 mod multicast;
 mod notifying;
@@ -32,6 +33,7 @@ mod relations;
 mod replay;
 mod restoring;
 mod rooted;
+mod service;
 mod slow;
 mod turns;
 
@@ -39,29 +41,30 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::session::Receipt;
-use crate::engine::{Config, Effect, Io, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::link::{Forward, SessionId, ShardId};
+use super::topic::Topics;
+use crate::engine::{Effect, Gathering, Io, RefusalReason, SessionIndex, Transaction};
+use crate::link::{Forward, ShardId};
 use crate::pubsub::{Merging, NodeAddress};
 use crate::rows::Deadlines;
-use crate::services::Service;
 use asked::Asked;
-pub(crate) use at_once::Notified;
 use closing::Closing;
-pub(crate) use digests::subscriber_of_digest;
-pub(crate) use evicting::Evicting;
-use gathering::Gathering;
+use gathering::Answers;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use notifying::Notifying;
 use relations::Parked;
-pub(crate) use restoring::{RestoredNodes, is_pubsub, node_of_leftover};
-pub use slow::SlowSubscriber;
 use slow::Slowest;
+
+pub(crate) use digests::subscriber_of_digest;
+pub(crate) use restoring::node_of_leftover;
+pub(crate) use service::{PubsubService, PubsubTask};
+pub use slow::SlowSubscriber;
 
 /// What pubsub has under way in a shard. All of it is said again to whoever leads next.
 #[derive(Debug, Default)]
 pub(crate) struct Pubsub {
+    /// Routes and rights of the nodes that are MQTT topics.
+    pub(crate) topics: Topics,
     /// Scans for events begin here, after the tombstones of those that this term has removed.
     last_removed_event: heronry_rows::Key,
     /// When items, leases and windows of nodes end.
@@ -70,8 +73,6 @@ pub(crate) struct Pubsub {
     /// For how long the oldest notification had waited at the last tick.
     pub(crate) behind: Duration,
     slowest: Slowest,
-    /// Requests to all shards, by the frame that asks.
-    gatherings: HashMap<(SessionId, u64), Gathering>,
     /// Searches that wait for partners, by the id of what those are asked. They count as gatherings.
     partner_searches: BTreeMap<String, partner_search::PartnerSearch>,
     /// Requests that wait for what an account thinks of who asks, by the number of the question.
@@ -82,8 +83,6 @@ pub(crate) struct Pubsub {
     directed_presence: BTreeMap<BareJid, BTreeSet<Jid>>,
     /// Nodes that are being closed.
     closing: BTreeMap<NodeAddress, Closing>,
-    /// Accounts that are gone and may still be something to nodes here.
-    departing: BTreeSet<BareJid>,
 }
 
 impl Pubsub {
@@ -91,46 +90,19 @@ impl Pubsub {
     pub(crate) fn is_closing(&self, address: &NodeAddress) -> bool {
         self.closing.contains_key(address)
     }
-
-    /// Whether nodes here may still take this bare JID for a removed account.
-    pub(crate) fn forgets(&self, account: &str) -> bool {
-        !self.departing.is_empty() && BareJid::parse(account).is_ok_and(|account| self.departing.contains(&account))
-    }
 }
 
-/// The pubsub service of each domain. Its nodes are spread over all shards.
-pub(crate) struct PubsubService;
-
-impl Service for PubsubService {
-    fn domains(&self, config: &Config) -> Vec<Box<str>> {
-        config.pubsub_services.clone()
-    }
-
-    fn has(&self, config: &Config, to: &Jid) -> bool {
-        to.local().is_none() && config.pubsub_services.iter().any(|service| **service == *to.domain())
-    }
-
-    fn sent(
-        &self,
-        shard: &mut Shard,
-        sender: SessionIndex,
+impl PubsubService<'_> {
+    /// A device has sent something to a pubsub service.
+    pub(super) fn service_sent(
+        &mut self,
+        place: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        shard.service_sent(sender, frame, repeat, stanza, io);
-    }
-
-    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
-        shard.service_forwarded(receipt, forward, io);
-    }
-}
-
-impl Shard {
-    /// A device has sent something to a pubsub service.
-    fn service_sent(&mut self, place: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.engine.session(place) else {
             return;
         };
         let domain = session.is_domain().then(|| session.full.bare());
@@ -147,39 +119,55 @@ impl Shard {
             query: None,
         };
         match self.destination_of(&mut forward) {
-            Err(error) => self.bounce(place, frame, &stanza, error, io),
-            Ok(Asked::Nothing) => self.settle(place, frame, None, io),
-            Ok(Asked::Service(content)) => self.settle(place, frame, Some(stanza.result(content.as_ref())), io),
+            Err(error) => self.engine.bounce(place, frame, &stanza, error, io),
+            Ok(Asked::Nothing) => self.engine.settle(place, frame, None, io),
+            Ok(Asked::Service(content)) => self
+                .engine
+                .settle(place, frame, Some(stanza.result(content.as_ref())), io),
             Ok(Asked::Node(address)) => {
-                let shard = self.config.map.shard_of(address.slot());
+                let shard = self.engine.config().map.shard_of(address.slot());
                 if self.has_room_for(place, &forward, std::slice::from_ref(&shard), io) {
                     self.send_to_nodes(forward, &[shard], io);
                 }
             }
             Ok(Asked::All(question)) => {
-                if self.pubsub.gatherings.len() + self.pubsub.partner_searches.len()
-                    >= self.config.limits.pubsub.gatherings_max
-                {
+                if self.engine.gatherings_of(gathering::KIND) >= self.engine.config().limits.pubsub.gatherings_max {
                     io.count_refusal(RefusalReason::GatheringsFull);
-                    return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
+                    return self
+                        .engine
+                        .bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
                 }
-                let shards: Vec<ShardId> = (0..self.config.map.shards()).map(ShardId).collect();
+                let shards: Vec<ShardId> = (0..self.engine.config().map.shards()).map(ShardId).collect();
                 if !self.has_room_for(place, &forward, &shards, io) {
                     return;
                 }
                 forward.query = None;
-                let merging = Merging::new(question, shards.len(), &self.config);
+                let merging = Merging::new(question, shards.len(), self.engine.config());
                 match merging.share_of(&stanza) {
                     Ok(share) => {
                         let share = Forward {
                             stanza: Arc::new(share),
                             ..forward.clone()
                         };
-                        let gathering = Gathering::new(merging, forward, shards.len());
-                        self.pubsub.gatherings.insert((session, frame), gathering);
-                        self.send_to_nodes(share, &shards, io);
+                        let Some(account) = stanza.from.as_ref().map(Jid::to_bare) else {
+                            return;
+                        };
+                        let answers = Answers::Shards {
+                            request: forward,
+                            merging: Ok(merging),
+                        };
+                        let gathering = Gathering {
+                            kind: gathering::KIND,
+                            account,
+                            collector: Box::new(answers).into(),
+                        };
+                        self.engine.gather(
+                            gathering,
+                            shards.into_iter().map(|shard| (shard, share.clone())).collect(),
+                            io,
+                        );
                     }
-                    Err(error) => self.bounce(place, frame, &stanza, error, io),
+                    Err(error) => self.engine.bounce(place, frame, &stanza, error, io),
                 }
             }
         }
@@ -187,12 +175,12 @@ impl Shard {
 
     /// Whether so many requests may wait for other shards; otherwise the device is told that they may not.
     fn has_room_for(&mut self, place: SessionIndex, forward: &Forward, shards: &[ShardId], io: &mut Io<'_>) -> bool {
-        let others = shards.iter().filter(|shard| **shard != self.id).count();
-        let room = others == 0 || self.peers.forwards() + others <= self.config.limits.forwards_max;
+        let others = shards.iter().filter(|shard| **shard != self.engine.id()).count();
+        let room = others == 0 || self.engine.peers().forwards() + others <= self.engine.config().limits.forwards_max;
         if !room {
             io.count_refusal(RefusalReason::ForwardsFull);
             let error = StanzaError::resource_constraint();
-            self.bounce(place, forward.frame, &forward.stanza, error, io);
+            self.engine.bounce(place, forward.frame, &forward.stanza, error, io);
         }
         room
     }
@@ -206,6 +194,6 @@ impl Shard {
         for shard in shards {
             transaction.effects.push(Effect::Forward(*shard, forward.clone()));
         }
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 }

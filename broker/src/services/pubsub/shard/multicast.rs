@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::account::disco::NS_INFO;
+use crate::engine::account::disco::NS_INFO;
 use crate::engine::foreign::{Outgoing, domain_of, hash};
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
+use crate::pubsub::PubsubService;
 use crate::pubsub::effect::Notify;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
@@ -46,7 +47,7 @@ fn key(domain: &BareJid) -> Key {
     account_key(Table::ForeignMulticast, domain.as_str(), &[])
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// Sends a notification to foreign subscribers, whose domains are in this shard.
     pub(super) fn notify_foreign(&mut self, notify: &Notify, stamp: u64, subscribers: Vec<Jid>, io: &mut Io<'_>) {
         let mut by_domain: BTreeMap<BareJid, Vec<Jid>> = BTreeMap::new();
@@ -64,13 +65,13 @@ impl Shard {
                 let number = recipients.iter().fold(stamp, |number, jid| {
                     hash(&number.to_be_bytes(), jid.as_str().as_bytes())
                 });
-                self.send_foreign_now(
+                self.engine.send_foreign_now(
                     Outgoing::replayed(addressed(&notify.stanza, recipients).with_to(&domain), number),
                     io,
                 );
             }
             for subscriber in alone {
-                self.send_foreign_now(
+                self.engine.send_foreign_now(
                     Outgoing::replayed(Stanza::clone(&notify.stanza).with_to(subscriber), stamp),
                     io,
                 );
@@ -89,8 +90,9 @@ impl Shard {
             transaction.put(key(domain), &MulticastRow { asked: stamp, ..row });
             let question = Stanza::iq(IqType::Get, QUESTION, Some(&Element::new("query", NS_INFO)));
             let question = Arc::new(question.with_from(&notify.address.service).with_to(domain));
-            self.send_foreign(&mut transaction, Outgoing::durable(question), io);
-            self.finish(transaction, io);
+            self.engine
+                .send_foreign(&mut transaction, Outgoing::durable(question), io);
+            self.engine.finish(transaction, io);
         }
         row.since.is_some_and(|since| since < stamp)
     }
@@ -99,7 +101,7 @@ impl Shard {
     pub(super) fn note_multicast_support(&mut self, domain: &BareJid, stanza: &Stanza, io: &mut Io<'_>) {
         let is_answer = stanza.kind.is_iq() && stanza.id.as_deref() == Some(QUESTION);
         if !(is_answer || stanza.kind.is_message() && stanza.kind.is_error())
-            || self.config.shard_of(domain.as_str()) != self.id
+            || self.engine.config().shard_of(domain.as_str()) != self.engine.id()
         {
             return;
         }
@@ -109,15 +111,15 @@ impl Shard {
             .multicast_row(domain, io)
             .filter(|row| row.since.is_some() != offers)
         {
-            let since = offers.then(|| self.stamp(io).0);
+            let since = offers.then(|| self.engine.stamp(io).0);
             let mut transaction = Transaction::of(domain);
             transaction.put(key(domain), &MulticastRow { since, ..row });
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     fn multicast_row(&self, domain: &BareJid, io: &Io<'_>) -> Option<MulticastRow> {
-        MulticastRow::decode(self.overlay.over(io.rows).row(&key(domain)).ok()??).ok()
+        MulticastRow::decode(self.engine.rows(io).row(&key(domain)).ok()??).ok()
     }
 }
 

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::turns::{Slice, Turns};
-use crate::engine::{Event, Io, Output, Read, Reader, Shard, Transaction};
-use crate::link::{Serial, SessionId};
+use crate::engine::{Event, Io, Output, Read, Reader, Transaction};
+use crate::link::Serial;
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::{NodeAddress, notifying_key, notifyings_prefix, subscribers_prefix};
-use heronry_rows::{Key, Rows as _, Timestamp, Value, Write};
+use crate::pubsub::{NodeAddress, Pubsub, PubsubService, notifying_key, notifyings_prefix, subscribers_prefix};
+use heronry_rows::{Key, Rows as _, Value, Write};
 
 /// How long a notification is kept after its last page. A link that loses a delivery is known to have done so by then, and that
 /// begins another round of the term.
@@ -38,8 +38,6 @@ pub(super) struct Notifying {
     pub(super) turns: Turns,
     /// Nodes with a notification that has a row and no turn yet, and the stamp of the newest.
     pub(super) committing: HashMap<NodeAddress, u64>,
-    /// Sessions whose queues are not read until inherited notifications are [replayed](super::replay).
-    pub(super) paused: BTreeSet<SessionId>,
     /// Those up to this stamp were there when the term began: a former leader may have delivered them.
     inherited: u64,
     /// The one whose followers are being read, and the ticket of that.
@@ -64,6 +62,13 @@ struct Delivered {
     since: Duration,
 }
 
+impl Pubsub {
+    /// The notifications that wait to be delivered.
+    pub(crate) fn notifications(&self) -> usize {
+        self.notifying.turns.len()
+    }
+}
+
 impl Notifying {
     fn note_delivered(&mut self, stamp: u64, serial: Option<Serial>, since: Duration) {
         let series = serial.map(|serial| serial.series);
@@ -72,11 +77,11 @@ impl Notifying {
     }
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// A stamp for a notification. The one after it is its own, too.
     pub(super) fn stamp_of_notification(&mut self, io: &Io<'_>) -> u64 {
-        let stamp = self.stamp(io).0;
-        self.clock += 1;
+        let stamp = self.engine.stamp(io).0;
+        self.engine.advance_clock(stamp + 1);
         stamp
     }
 
@@ -90,9 +95,10 @@ impl Shard {
         let stamp = self.stamp_of_notification(io);
         let committing = &mut self.pubsub.notifying.committing;
         committing.insert(notification.address().clone(), stamp);
-        transaction
-            .writes
-            .push(Write::Put(notifying_key(self.id, stamp), notification.encode()));
+        transaction.writes.push(Write::Put(
+            notifying_key(self.engine.id(), stamp),
+            notification.encode(),
+        ));
         stamp
     }
 
@@ -104,7 +110,7 @@ impl Shard {
         notification: &PubsubEffect,
         io: &Io<'_>,
     ) {
-        let row = Write::Put(notifying_key(self.id, stamp), notification.encode());
+        let row = Write::Put(notifying_key(self.engine.id(), stamp), notification.encode());
         transaction.writes.push(row);
         self.pubsub
             .notifying
@@ -124,9 +130,9 @@ impl Shard {
         for part in earlier.chunks(REMOVED) {
             let mut transaction = Transaction::of_shard();
             for (_, stamp) in part {
-                transaction.delete(notifying_key(self.id, *stamp));
+                transaction.delete(notifying_key(self.engine.id(), *stamp));
             }
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
@@ -144,35 +150,12 @@ impl Shard {
         self.go_on_with_followers(io);
     }
 
-    /// Notifications that not everybody has.
-    pub(crate) fn notifications(&self) -> usize {
-        self.pubsub.notifying.turns.len()
-    }
-
-    /// The stamp of the oldest of them.
-    pub(crate) fn oldest_notification(&self) -> Option<u64> {
-        self.pubsub.notifying.turns.oldest()
-    }
-
-    /// Whether so many notifications wait that other shards are to keep theirs.
-    pub(crate) fn has_many_notifications(&self) -> bool {
-        self.notifications() >= self.config.limits.pubsub.notifications_max.max(1)
-    }
-
-    /// For how long the oldest notification has waited that not everybody has.
-    pub(crate) fn behind(&self, now: Timestamp) -> Duration {
-        let oldest = self.pubsub.notifying.turns.oldest();
-        oldest.map_or(Duration::ZERO, |stamp| {
-            Duration::from_micros(now.0.saturating_sub(stamp))
-        })
-    }
-
     /// A term begins: what a former leader was delivering is delivered again.
     pub(crate) fn go_on_notifying(&mut self, io: &mut Io<'_>) {
         self.know_closing(io);
         self.know_rooted(io);
         self.load_directed_presence(io);
-        let prefix = notifyings_prefix(self.id);
+        let prefix = notifyings_prefix(self.engine.id());
         let mut from = prefix.clone();
         loop {
             let page = match io.rows.scan(&prefix, &from, ROWS) {
@@ -196,7 +179,7 @@ impl Shard {
             }
         }
         if self.is_replaying() {
-            self.pause_queues();
+            self.engine.pause_queues();
         }
         self.go_on_with_followers(io);
     }
@@ -235,7 +218,7 @@ impl Shard {
                     continue;
                 }
             };
-            let prefix = subscribers_prefix(self.id, &notify.address, notify.incarnation);
+            let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation);
             if slice.from.is_none()
                 && at_once < AT_ONCE_MAX
                 && self.may_burst()
@@ -255,31 +238,25 @@ impl Shard {
                 ticket,
                 from: slice.from.clone().unwrap_or_else(|| prefix.clone()),
                 prefix,
-                limit: self.config.limits.pubsub.follower_rows,
+                limit: self.engine.config().limits.pubsub.follower_rows,
             }));
             self.pubsub.notifying.reading = Some((ticket, slice));
         }
     }
 
-    /// Edges keep up. Until they are heard of again, only so much leaves at once as a device can have under way: whoever follows many nodes
-    /// shall not look slow for how they are read.
-    pub(crate) fn edge_keeps_up(&mut self) {
-        self.pubsub.notifying.burst = 0;
-    }
-
     /// Whether another notification may leave for few followers before an edge has been heard of.
     pub(super) fn may_burst(&self) -> bool {
-        self.pubsub.notifying.burst < self.config.limits.session_credit_bytes / 2
+        self.pubsub.notifying.burst < self.engine.config().limits.session_credit_bytes / 2
     }
 
     /// The followers of a node, if they are so few that to read them here costs less than to have them read.
     pub(super) fn few_followers(&mut self, prefix: &Key, io: &Io<'_>) -> Option<Vec<(Key, Value)>> {
-        let limits = &self.config.limits.pubsub;
+        let limits = &self.engine.config().limits.pubsub;
         let max = limits.followers_at_once.min(limits.follower_rows.saturating_sub(1));
         if max == 0 {
             return None;
         }
-        self.overlay.few_applied(prefix, max, io.rows).ok()?
+        self.engine.few_rows(prefix, max, io)
     }
 
     /// The notification of that stamp. Of all that wait one is in memory.
@@ -289,7 +266,7 @@ impl Shard {
         {
             return Some(Arc::clone(notification));
         }
-        let row = self.overlay.over(io.rows).row(&notifying_key(self.id, stamp));
+        let row = self.engine.rows(io).row(&notifying_key(self.engine.id(), stamp));
         let row = row.ok().flatten()?;
         let notification = Arc::new(PubsubEffect::decode(row)?);
         self.pubsub.notifying.current = Some((stamp, Arc::clone(&notification)));
@@ -323,7 +300,7 @@ impl Shard {
         let was_replaying = self.is_replaying();
         self.pubsub.notifying.turns.over(slice, next, io.now.0);
         if was_replaying && !self.is_replaying() {
-            self.end_replay(io);
+            self.engine.end_replay(io);
         }
     }
 
@@ -335,12 +312,12 @@ impl Shard {
 
     /// Removes the rows of notifications that nobody can have missed any more.
     pub(super) fn forget_delivered(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
-        let alone = self.alone;
+        let alone = self.engine.is_alone();
         let over = |delivered: &mut Delivered| alone || io.elapsed.saturating_sub(delivered.since) > KEEP;
         let Notifying { done, by_series, .. } = &mut self.pubsub.notifying;
         for Delivered { stamp, series, .. } in std::iter::from_fn(|| done.pop_front_if(over)).take(REMOVED) {
             if series.is_none_or(|series| by_series.remove(&(series, stamp))) {
-                transaction.delete(notifying_key(self.id, stamp));
+                transaction.delete(notifying_key(self.engine.id(), stamp));
             }
         }
     }

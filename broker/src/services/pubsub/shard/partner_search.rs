@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Config, Io, Shard, Transaction};
+use crate::engine::session::Receipt;
+use crate::engine::{Config, Effect, Io, Transaction};
 use crate::link::{Forward, ShardId};
+use crate::pubsub::PubsubService;
 use crate::pubsub::node_search::{self, PARTNERS};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::random::token;
@@ -63,22 +65,23 @@ fn query_for_partners(config: &Config, request: &Stanza) -> Option<Element> {
     is_wanted.then(|| Element::new("query", node_search::NS).with_child(form.to_element()))
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// The service has its own result for a request. Returns the reply, unless partners are asked first.
     pub(super) fn reply_or_ask_partners(&mut self, request: Forward, own: Element, io: &mut Io<'_>) -> Option<Stanza> {
         let partners = self
-            .config
+            .engine
+            .config()
             .pubsub_partners
             .iter()
-            .filter(|partner| self.reaches(partner));
+            .filter(|partner| self.engine.reaches(partner));
         let waiting: BTreeSet<Jid> = partners.cloned().collect();
-        let query = query_for_partners(&self.config, &request.stanza).filter(|_| !waiting.is_empty());
+        let query = query_for_partners(self.engine.config(), &request.stanza).filter(|_| !waiting.is_empty());
         let Some((query, service)) = query.zip(request.stanza.to.as_ref().map(Jid::to_bare)) else {
             return Some(request.stanza.result(Some(&own)));
         };
-        let id = format!("{PREFIX}{}-{}", self.id.0, token(io.random));
+        let id = format!("{PREFIX}{}-{}", self.engine.id().0, token(io.random));
         let question = Stanza::iq(IqType::Set, id.as_str(), Some(&query)).with_from(service);
-        let deadline = io.elapsed + self.config.limits.pubsub.partner_timeout;
+        let deadline = io.elapsed + self.engine.config().limits.pubsub.partner_timeout;
         let search = PartnerSearch {
             request,
             own,
@@ -89,8 +92,9 @@ impl Shard {
         self.pubsub.partner_searches.insert(id, search);
         for partner in waiting {
             let mut transaction = Transaction::of_shard();
-            self.durably(&mut transaction, Arc::new(question.clone().with_to(partner)), io);
-            self.finish(transaction, io);
+            self.engine
+                .durably(&mut transaction, Arc::new(question.clone().with_to(partner)), io);
+            self.engine.finish(transaction, io);
         }
         None
     }
@@ -114,8 +118,13 @@ impl Shard {
         let over: Vec<_> = self.pubsub.partner_searches.extract_if(.., is_over).collect();
         for (_, search) in over {
             let (session, frame) = (search.request.session, search.request.frame);
-            let reply = search.reply(self.config.limits.pubsub.page_bytes_max);
-            self.answered(session, frame, vec![Arc::new(reply)], io);
+            let reply = search.reply(self.engine.config().limits.pubsub.page_bytes_max);
+            let receipt = Receipt {
+                shard: self.engine.id(),
+                session,
+                frame,
+            };
+            self.engine.defer(Effect::Answer(receipt, vec![Arc::new(reply)]));
         }
     }
 }

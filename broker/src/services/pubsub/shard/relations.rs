@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::account::roster::row::{ContactRow, contact_key};
+use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::account::roster::row::{ContactRow, contact_key};
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Io, RefusalReason, Shard, Transaction};
-use crate::link::{Forward, RelationQuery, ShardId};
+use crate::engine::{Effect, Io, RefusalReason, Transaction};
+use crate::link::{Forward, RelationQuery, ShardId, ToPeer};
 use crate::pubsub::collection_nodes::relation::{Question, Relative, Relatives, Role};
 use crate::pubsub::order_by::InOrder;
-use crate::pubsub::{NodeAddress, NodeId, RosterRelation};
+use crate::pubsub::{NodeAddress, NodeId, PubsubService};
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -45,14 +46,7 @@ pub(super) enum Whom {
     Node(NodeId, Role),
 }
 
-impl super::Pubsub {
-    /// The account does not answer in time.
-    pub(crate) fn forget_parked(&mut self, number: u64) {
-        self.parked.remove(&number);
-    }
-}
-
-impl Shard {
+impl PubsubService<'_> {
     /// Asks somebody, and has the request evaluated again when it has answered.
     pub(super) fn ask_about(
         &mut self,
@@ -65,20 +59,28 @@ impl Shard {
     ) {
         let mut transaction = Transaction::of_node(&address);
         let about = forward.stanza.from.as_ref().map(Jid::to_bare);
-        let full = self.pubsub.parked.len() >= self.config.limits.forwards_max;
+        let full = self.pubsub.parked.len() >= self.engine.config().limits.forwards_max;
         let Some(about) = about.filter(|_| !full) else {
             io.count_refusal(RefusalReason::ForwardsFull);
             let error = forward.stanza.error(&StanzaError::resource_constraint());
             transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
-            return self.finish(transaction, io);
+            return self.engine.finish(transaction, io);
         };
-        let number = self.stamp(io).0;
+        let number = self.engine.stamp(io).0;
         let (shard, account, relation) = match &asked {
-            Whom::Account(account) => (self.config.shard_of(account.as_str()), account.clone(), Value::new()),
+            Whom::Account(account) => (
+                self.engine.config().shard_of(account.as_str()),
+                account.clone(),
+                Value::new(),
+            ),
             Whom::Node(node, role) => {
                 let node = NodeAddress::new(address.service.clone(), node.clone());
                 let question = Question::new(&node, *role).encode_to_vec();
-                (self.config.map.shard_of(node.slot()), node.service, question.into())
+                (
+                    self.engine.config().map.shard_of(node.slot()),
+                    node.service,
+                    question.into(),
+                )
             }
         };
         let ask = RelationQuery {
@@ -96,11 +98,21 @@ impl Shard {
             asked,
         };
         self.pubsub.parked.insert(number, parked);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// An account or a node of this shard is asked.
     pub(crate) fn ask_arrives(&mut self, from: ShardId, ask: &RelationQuery, io: &mut Io<'_>) {
+        let reply = |roster_relation, relative: Vec<u8>| {
+            Effect::Peer(
+                from,
+                ToPeer::RelationReply {
+                    number: ask.number,
+                    roster_relation,
+                    relative: relative.into(),
+                },
+            )
+        };
         if let Some((address, role)) = Question::read(ask.relation.clone()).filter(|_| !ask.relation.is_empty()) {
             let mut transaction = Transaction::of_node(&address);
             let origin = Jid::from(&ask.about);
@@ -112,15 +124,11 @@ impl Shard {
             if let Err(refusal) = answered {
                 return tracing::error!(?refusal, "a pubsub node cannot answer a relative");
             }
-            let answer = relative.encode_to_vec().into();
-            let effect = Effect::RelationReply(from, ask.number, RosterRelation::default(), answer);
+            let effect = reply(RosterRelation::default(), relative.encode_to_vec());
             transaction.effects.push(effect);
-            return self.finish(transaction, io);
+            return self.engine.finish(transaction, io);
         }
-        let row = self
-            .overlay
-            .over(io.rows)
-            .row(&contact_key(&ask.account, ask.about.as_str()));
+        let row = self.engine.rows(io).row(&contact_key(&ask.account, ask.about.as_str()));
         let row = row.unwrap_or_else(|error| {
             tracing::error!(%error, "a roster cannot be read");
             None
@@ -128,13 +136,11 @@ impl Shard {
         let contact = row.and_then(|row| ContactRow::decode(row).ok());
         let roster_relation = contact.map_or_else(RosterRelation::default, RosterRelation::of);
         if roster_relation.subscribed {
-            self.note_asked(&ask.account, &ask.about, from, io);
+            self.engine.note_asked(&ask.account, &ask.about, from, io);
         }
         let mut transaction = Transaction::of(&ask.account);
-        transaction
-            .effects
-            .push(Effect::RelationReply(from, ask.number, roster_relation, Value::new()));
-        self.finish(transaction, io);
+        transaction.effects.push(reply(roster_relation, Vec::new()));
+        self.engine.finish(transaction, io);
     }
 
     /// Somebody has answered.
@@ -145,7 +151,7 @@ impl Shard {
         relative: Value,
         io: &mut Io<'_>,
     ) {
-        self.peers.answered(number);
+        self.engine.query_answered(number);
         let Some(parked) = self.pubsub.parked.remove(&number) else {
             return;
         };

@@ -4,8 +4,9 @@
 //! session's queue. So queues are not read until the replay is committed, and what was lost goes before them.
 
 use crate::engine::session::{WAITING, queue_key};
-use crate::engine::{Effect, Io, SessionIndex, Shard, Transaction};
-use crate::link::{Origin, SessionId};
+use crate::engine::{Io, SessionIndex, Transaction};
+use crate::link::Origin;
+use crate::pubsub::PubsubService;
 use crate::pubsub::effect::{Notify, SlowSubscribers};
 
 /// What becomes of a notification for one session.
@@ -19,32 +20,7 @@ pub(super) enum Replay {
     Skip,
 }
 
-impl Shard {
-    /// The replay begins.
-    pub(super) fn pause_queues(&mut self) {
-        let sessions = self.sessions.iter().map(|(_, session)| session);
-        let draining = sessions.filter(|session| session.is_attached() && session.drain.is_some());
-        self.pubsub.notifying.paused = draining.map(|session| session.id).collect();
-    }
-
-    /// Whether a session's queue may still get rows at its front.
-    pub(crate) fn is_queue_paused(&self, session: SessionId) -> bool {
-        self.pubsub.notifying.paused.contains(&session)
-    }
-
-    /// Every inherited notification has had its turns.
-    pub(super) fn end_replay(&mut self, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of_shard();
-        transaction.effects.push(Effect::ResumeQueues);
-        self.finish(transaction, io);
-    }
-
-    /// The replay is committed.
-    pub(crate) fn resume_queues(&mut self) {
-        let paused = std::mem::take(&mut self.pubsub.notifying.paused);
-        self.ready.extend(paused.into_iter().map(Effect::Read));
-    }
-
+impl PubsubService<'_> {
     /// Where the notification of that origin goes. `later` are the stamps of its node's next inherited ones.
     pub(super) fn replay_to(
         &self,
@@ -55,7 +31,7 @@ impl Shard {
         later: &[u64],
         io: &Io<'_>,
     ) -> Replay {
-        let Some(session) = self.sessions.get(place).filter(|_| !later.is_empty()) else {
+        let Some(session) = self.engine.session(place).filter(|_| !later.is_empty()) else {
             return Replay::Append;
         };
         let by_stamp = || {
@@ -75,14 +51,15 @@ impl Shard {
             }
             _ => by_stamp().any(|later| later == other),
         };
-        let queue = self.queue_of(transaction, session, io);
+        let queue = self.engine.queue_of(transaction, session, io);
         let Some((key, first)) = queue
             .iter()
             .find(|(_, row)| row.origin() == origin || is_later(row.origin()))
         else {
             return Replay::Append;
         };
-        let is_unread = self.is_queue_paused(session.id) && *key >= queue_key(&session.full, session.id, WAITING);
+        let is_unread =
+            self.engine.is_queue_paused(session.id) && *key >= queue_key(&session.full, session.id, WAITING);
         if is_unread && first.origin() != origin && notify.terms.slow != SlowSubscribers::Newest as i32 {
             Replay::BeforeQueue
         } else {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::{PubsubEffect, SubscriberRow};
 use crate::pubsub::{
-    LeftoverRow, NodeAddress, NodeCountRow, NodeOfShardRow, NodeRow, StateRow, SubscriptionRow, deadline_key,
-    entity_key, leftover_key, node_count_key, node_key, node_of_shard_key, state_key, subscriber_of, term_key,
+    LeftoverRow, NodeAddress, NodeCountRow, NodeOfShardRow, NodeRow, PubsubService, StateRow, SubscriptionRow,
+    deadline_key, entity_key, leftover_key, node_count_key, node_key, node_of_shard_key, state_key, subscriber_of,
+    term_key,
 };
 use crate::tables::Table;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
@@ -59,7 +60,7 @@ pub(crate) fn node_of_leftover(value: &Value) -> Option<NodeAddress> {
     NodeAddress::of_entity(&LeftoverRow::decode(value.clone()).ok()?.entity)
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// `None`: it is not a row of ours. Nodes come before what is theirs.
     pub(crate) fn restore_pubsub(
         &mut self,
@@ -85,13 +86,13 @@ impl Shard {
                 return Ok(None);
             };
             let known = self.restored_state(restored, &address, io)?;
-            self.clock = self.clock.max(node.incarnation);
-            let now = self.stamp(io).0;
+            self.engine.advance_clock(node.incarnation);
+            let now = self.engine.stamp(io).0;
             // It is looked at soon, and then when something of it ends.
             self.pubsub.deadlines.note(now);
             transaction
                 .writes
-                .push(Write::Put(deadline_key(self.id, now, &address), Bytes::new()));
+                .push(Write::Put(deadline_key(self.engine.id(), now, &address), Bytes::new()));
             let state = StateRow {
                 subscriptions: known.subscriptions,
                 followers: known.followers,
@@ -127,8 +128,8 @@ impl Shard {
                 return Ok(None);
             };
             self.find_by_entity(transaction, &address, node.incarnation, &jid.to_bare());
-            if !row.pending && self.overlay.over(io.rows).row(key)?.is_none() {
-                let shard = self.config.shard_of_jid(&jid);
+            if !row.pending && self.engine.rows(io).row(key)?.is_none() {
+                let shard = self.engine.config().shard_of_jid(&jid);
                 let mut state = self.restored_state(restored, &address, io)?;
                 state.follow(shard.0);
                 restored.states.insert(address.clone(), state);
@@ -158,15 +159,15 @@ impl Shard {
             PubsubEffect::Rooted { address, incarnation } => {
                 return self.keep_rooted(transaction, &address.service, *incarnation);
             }
-            PubsubEffect::Grant { owner, .. } => self.config.shard_of(owner.as_str()),
-            effect => self.config.map.shard_of(effect.address().slot()),
+            PubsubEffect::Grant { owner, .. } => self.engine.config().shard_of(owner.as_str()),
+            effect => self.engine.config().map.shard_of(effect.address().slot()),
         };
         self.enqueue_pubsub_effect(transaction, shard, PubsubEffect::clone(effect), io);
     }
 
     /// Something remains to be done about a node of this shard.
     pub(crate) fn restore_leftover(&mut self, transaction: &mut Transaction, value: &Value, io: &Io<'_>) {
-        let key = leftover_key(self.id, self.stamp(io).0);
+        let key = leftover_key(self.engine.id(), self.engine.stamp(io).0);
         transaction.writes.push(Write::Put(key, value.clone()));
     }
 
@@ -181,7 +182,7 @@ impl Shard {
         let Ok(row) = NodeRow::decode(value.clone()) else {
             return Ok(None);
         };
-        let known = self.overlay.over(io.rows).row(&node_key(address))?.is_some();
+        let known = self.engine.rows(io).row(&node_key(address))?.is_some();
         transaction.writes.push(Write::Put(node_key(address), value.clone()));
         // Nobody lists the root.
         if row.moved.is_none() && !address.node.is_root() {
@@ -190,15 +191,15 @@ impl Shard {
             for term in &listed.terms {
                 transaction
                     .writes
-                    .push(Write::Put(term_key(self.id, address, term), Bytes::new()));
+                    .push(Write::Put(term_key(self.engine.id(), address, term), Bytes::new()));
             }
-            transaction.put(node_of_shard_key(self.id, address), &listed);
+            transaction.put(node_of_shard_key(self.engine.id(), address), &listed);
             if !known {
-                let key = node_count_key(self.id, &address.service);
+                let key = node_count_key(self.engine.id(), &address.service);
                 let count = match restored.counts.get(&address.service) {
                     Some((_, count)) => *count,
                     None => {
-                        let row = self.overlay.over(io.rows).row(&key)?;
+                        let row = self.engine.rows(io).row(&key)?;
                         row.and_then(|row| NodeCountRow::decode(row).ok())
                             .map_or(0, |row| row.nodes)
                     }
@@ -211,7 +212,7 @@ impl Shard {
     }
 
     fn find_by_entity(&self, transaction: &mut Transaction, address: &NodeAddress, incarnation: u64, entity: &BareJid) {
-        let key = entity_key(self.id, address, incarnation, entity);
+        let key = entity_key(self.engine.id(), address, incarnation, entity);
         transaction.writes.push(Write::Put(key, Bytes::new()));
     }
 
@@ -224,7 +225,7 @@ impl Shard {
         let row = match restored.nodes.get(address) {
             Some(row) => Some(row.clone()),
             None => {
-                let row = self.overlay.over(io.rows).row(&node_key(address))?;
+                let row = self.engine.rows(io).row(&node_key(address))?;
                 row.and_then(|row| NodeRow::decode(row).ok())
             }
         };
@@ -240,7 +241,7 @@ impl Shard {
         if let Some(state) = restored.states.get(address) {
             return Ok(state.clone());
         }
-        let row = self.overlay.over(io.rows).row(&state_key(address))?;
+        let row = self.engine.rows(io).row(&state_key(address))?;
         Ok(row.and_then(|row| StateRow::decode(row).ok()).unwrap_or_default())
     }
 }

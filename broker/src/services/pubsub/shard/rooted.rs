@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
+use crate::pubsub::PubsubService;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Value, Write};
 use heronry_xmpp::jid::BareJid;
@@ -10,10 +11,10 @@ use heronry_xmpp::jid::BareJid;
 /// Services that there are, at most.
 const SERVICES_MAX: usize = 4096;
 
-impl Shard {
+impl PubsubService<'_> {
     /// Somebody is subscribed to a service's root; `incarnation` 0: nobody is any more.
     pub(super) fn keep_rooted(&mut self, transaction: &mut Transaction, service: &BareJid, incarnation: u64) {
-        let key = shard_key(Table::PubsubRooted, self.id.0, service.as_str().as_bytes());
+        let key = shard_key(Table::PubsubRooted, self.engine.id().0, service.as_str().as_bytes());
         if incarnation == 0 {
             self.pubsub.rooted.remove(service);
             transaction.delete(key);
@@ -33,7 +34,7 @@ impl Shard {
 
     /// A term begins.
     pub(super) fn know_rooted(&mut self, io: &Io<'_>) {
-        let prefix = shard_key(Table::PubsubRooted, self.id.0, &[]);
+        let prefix = shard_key(Table::PubsubRooted, self.engine.id().0, &[]);
         let rows = io.rows.scan(&prefix, &prefix, SERVICES_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, "who is subscribed to root collections cannot be read");
             Vec::new()

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Event, Io, Output, SessionIndex, Shard, Transaction};
+use crate::engine::{Event, Io, Output, SessionIndex, Transaction};
 use crate::link::Origin;
 use crate::pubsub::effect::{Notify, SlowSubscribers};
+use crate::pubsub::{Pubsub, PubsubService};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -56,14 +57,7 @@ impl Slowest {
     }
 }
 
-impl Shard {
-    /// The subscribers that are slowest to take notifications, the slowest first; a few.
-    pub fn slow_subscribers(&self) -> Vec<SlowSubscriber> {
-        let mut slowest: Vec<SlowSubscriber> = self.pubsub.slowest.0.iter().map(|(slow, _)| slow.clone()).collect();
-        slowest.sort_unstable_by_key(|slow| std::cmp::Reverse(slow.notifications));
-        slowest
-    }
-
+impl PubsubService<'_> {
     /// Gives a session a notification that it may not be able to take now: then the node's configuration says what becomes of it.
     pub(super) fn give_patiently(
         &mut self,
@@ -74,8 +68,8 @@ impl Shard {
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let credit = self.config.limits.session_credit_bytes;
-        let Some(session) = self.sessions.get(place) else {
+        let credit = self.engine.config().limits.session_credit_bytes;
+        let Some(session) = self.engine.session(place) else {
             return;
         };
         let is_slow = session.is_attached() && session.outbound.bytes() >= credit;
@@ -85,10 +79,13 @@ impl Shard {
             io.out.push(Output::Count(Event::SlowSubscriber(name(policy))));
         }
         match policy {
-            SlowSubscribers::Disconnect if is_slow => self.overwhelmed(transaction, place, &stanza, None, io),
-            SlowSubscribers::Newest => self.enqueue_newest(transaction, place, &notify.address, origin, stanza, io),
+            SlowSubscribers::Disconnect if is_slow => self.engine.overwhelmed(transaction, place, &stanza, None, io),
+            SlowSubscribers::Newest => {
+                self.engine
+                    .enqueue_newest(transaction, place, &notify.address, origin, stanza, io)
+            }
             SlowSubscribers::Keep | SlowSubscribers::Disconnect => {
-                self.enqueue(transaction, place, origin, stanza, None, io);
+                self.engine.enqueue(transaction, place, origin, stanza, None, io);
             }
         }
     }
@@ -100,6 +97,15 @@ const fn name(policy: SlowSubscribers) -> &'static str {
         SlowSubscribers::Keep => "keep",
         SlowSubscribers::Newest => "newest",
         SlowSubscribers::Disconnect => "disconnect",
+    }
+}
+
+impl Pubsub {
+    /// The devices that were slow lately, the slowest first.
+    pub(crate) fn slow_subscribers(&self) -> Vec<SlowSubscriber> {
+        let mut slowest: Vec<SlowSubscriber> = self.slowest.0.iter().map(|(slow, _)| slow.clone()).collect();
+        slowest.sort_unstable_by_key(|slow| std::cmp::Reverse(slow.notifications));
+        slowest
     }
 }
 

@@ -1,12 +1,13 @@
 //! Control through the bridge: at once, or when the thing wakes. Also control forms and the operations of concentrators.
 
 use super::{Protocol, asleep, if_allowed, result_of, sox};
+use crate::engine::Activity;
 use crate::engine::session::Session;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
-use crate::things::{Activity, Result, provisioning};
+use crate::things::{Result, provisioning};
 use heronry_xmpp::stanza::{IqType, Kind, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::{self, SetRequest};

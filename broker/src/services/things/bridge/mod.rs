@@ -11,7 +11,8 @@ pub(super) mod twin;
 use super::calls::{self, CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply};
 use super::route::Request;
-use super::{Activity, Result, notices, provisioning, registry};
+use super::{Result, notices, provisioning, registry};
+use crate::engine::Activity;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::Query;
 use heronry_xmpp::xep::iot::{self, Generation};
@@ -30,7 +31,7 @@ enum Protocol {
 impl Protocol {
     fn named(cx: &Evaluation<'_>, name: &str) -> Option<Self> {
         let generation =
-            Generation::named(name).filter(|generation| cx.shard.config.things.generations.contains(generation));
+            Generation::named(name).filter(|generation| cx.engine.config().things.generations.contains(generation));
         generation
             .map(Self::Iq)
             .or_else(|| (name == "sox").then_some(Self::Sox))

@@ -1,11 +1,12 @@
 //! Reads and event subscriptions through the bridge.
 
 use super::{MESSAGE_ID, Protocol, calls_of, if_allowed, result_of, sox, twin};
+use crate::engine::Activity;
 use crate::engine::session::Session;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::route::Request;
-use crate::things::{Activity, Result, provisioning};
+use crate::things::{Result, provisioning};
 use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::{date_time, parse_date_time};
 use heronry_xmpp::xep::iot::events::{self, Subscription};

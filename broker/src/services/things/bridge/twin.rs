@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Protocol, asleep, read, sox};
+use crate::engine::Activity;
 use crate::tables::Table;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
@@ -12,7 +13,7 @@ use crate::things::listing::PAGE_BYTES;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
 use crate::things::row::{Quota, Row, node_key, stored_element};
-use crate::things::{Activity, Limits, Result, provisioning};
+use crate::things::{Limits, Result, provisioning};
 use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::xep::delay::delayed;
 use heronry_xmpp::xep::iot::sensor_data::{Readout, Response, id_of};

@@ -6,10 +6,11 @@ pub(super) mod tokens;
 
 use std::collections::BTreeSet;
 
+use super::Result;
 use super::evaluation::{Evaluation, Reply, at_most};
 use super::registry::{RecordRow, check_registered, owner_term};
 use super::route::{LABEL, Request};
-use super::{Activity, Result};
+use crate::engine::Activity;
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection};
@@ -188,7 +189,7 @@ fn verdict(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Verdict
         // The bridge has checked the rights of the real caller.
         return Ok(everything_if(!cx.device()?.bridge.is_empty()));
     }
-    if cx.shard.is_departing(&query.caller) {
+    if cx.engine.is_departing(query.caller.as_str()) {
         return Ok(Verdict::Denied);
     }
     if query.action == Action::Befriend && owns_a_node(cx, caller)? {

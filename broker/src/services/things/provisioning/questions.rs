@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use crate::engine::Config;
+use crate::engine::{Activity, Config};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use crate::things::evaluation::Evaluation;
@@ -16,7 +16,7 @@ use crate::things::listing::Query as List;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
 use crate::things::row::{Quota, Row, node_key, stored_element, stored_generation};
-use crate::things::{Activity, Limits, Result};
+use crate::things::{Limits, Result};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Condition;

@@ -186,7 +186,7 @@ pub(in crate::services::things) fn binary(element: &Element) -> Result<Vec<u8>> 
 }
 
 fn evaluate_again(cx: &mut Evaluation<'_>, request: &Request) -> Result<()> {
-    let reply = request.route(&cx.shard.config).and_then(|route| match route {
+    let reply = request.route(cx.engine.config()).and_then(|route| match route {
         Route::Home(_, handler) => handler(cx, request),
         _ => Err(StanzaError::internal_server_error()),
     });

@@ -85,7 +85,7 @@ pub(in crate::services::things) fn in_event(event: &Element) -> Option<&Element>
 
 /// A peer's `<result/>`.
 pub(in crate::services::things) fn relay(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
-    check_peer(request, &cx.shard.config)?;
+    check_peer(request, cx.engine.config())?;
     let key = cx.key::<SearchRow>(format!("search/{}", iot::required(&request.payload, "qid")?));
     let mut search = cx
         .get::<SearchRow>(&key)?
@@ -99,7 +99,7 @@ pub(in crate::services::things) fn relay(cx: &mut Evaluation<'_>, request: &Requ
 
 /// A peer subscribes to [`NODE`], or unsubscribes.
 pub(in crate::services::things) fn subscribe(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
-    check_peer(request, &cx.shard.config)?;
+    check_peer(request, cx.engine.config())?;
     let action = request
         .payload
         .children()
@@ -186,7 +186,7 @@ fn ask_peers(cx: &mut Evaluation<'_>, origin: &BareJid, id: &str, query: &Elemen
         event(NODE, id, query.clone()),
         Element::new("addresses", NS_ADDRESSES).with_child(reply_to),
     ];
-    for peer in cx.shard.config.things.peers.iter().filter(|peer| *peer != origin) {
+    for peer in cx.engine.config().things.peers.iter().filter(|peer| *peer != origin) {
         match cx.get::<SearchRow>(&cx.key::<SearchRow>(format!("peer/{peer}")))? {
             Some(_) => cx.send(peer, Stanza::message(MessageType::Headline, &notification)),
             None => cx.send(peer, Stanza::iq(IqType::Get, format!("query-{id}"), Some(query))),

@@ -1,27 +1,30 @@
 //! Housekeeping of things: deadlines, things that wake, accounts that are removed, rows that are restored.
 
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::tables::{Table, account_key, shard_key};
 use crate::things::evaluation::Evaluation;
 use crate::things::index::{By, Term};
 use crate::things::row::{KINDS, Kind, home_of};
-use crate::things::{Result, calls, notices};
+use crate::things::{Result, ThingsService, calls, notices};
 use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::BareJid;
 
 /// Rows that expire, or forget an account, in one turn.
 const ROWS: usize = 64;
 
-impl Shard {
+impl ThingsService<'_> {
     /// Meets deadlines that have come. Reads nothing before the next one.
     pub(crate) fn tick_things(&mut self, io: &mut Io<'_>) {
-        if self.restoring || !self.config.things.enabled {
+        if self.engine.is_restoring() || !self.engine.config().things.enabled {
             return;
         }
-        let (prefix, now) = (Term::new(By::Deadline).prefix(self.id), io.now.0.max(self.clock));
+        let (prefix, now) = (
+            Term::new(By::Deadline).prefix(self.engine.id()),
+            io.now.0.max(self.engine.clock()),
+        );
         // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
         for _ in 0..ROWS {
-            let rows = self.overlay.over(io.rows);
+            let rows = self.engine.rows(io);
             let Some(due) = self.things.deadlines.due(&prefix, &rows, now, 1).pop() else {
                 return;
             };
@@ -31,7 +34,7 @@ impl Shard {
 
     /// A resource of the account has become available, or has resumed its session: it gets what waits for it.
     pub(crate) fn thing_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
-        if !self.config.things.enabled || !self.has_things(io) || self.is_departing(account) {
+        if !self.engine.config().things.enabled || !self.has_things(io) || self.engine.is_departing(account.as_str()) {
             return;
         }
         let waiting = self.transact_at_home(account, io, |cx| {
@@ -50,14 +53,14 @@ impl Shard {
 
     /// Forgets a slice of what is known of a removed account; says whether nothing is left.
     pub(crate) fn things_forget(&mut self, account: &BareJid, io: &mut Io<'_>) -> bool {
-        let is_home = self.config.shard_of(account.as_str()) == self.id;
+        let is_home = self.engine.config().shard_of(account.as_str()) == self.engine.id();
         let own = KINDS
             .iter()
             .filter(|_| is_home)
             .map(|kind| account_key(kind.table, account.as_str(), &[]));
         let mut left = ROWS;
-        for prefix in own.chain([Term::mention(account.as_str()).prefix(self.id)]) {
-            let Ok(rows) = self.overlay.over(io.rows).scan(&prefix, &prefix, left) else {
+        for prefix in own.chain([Term::mention(account.as_str()).prefix(self.engine.id())]) {
+            let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, left) else {
                 return false;
             };
             left -= rows.len();
@@ -81,7 +84,7 @@ impl Shard {
         let terms = (Kind::of(key)?.terms)(value.clone(), &home_of(key).ok()?).ok()?;
         let entries = terms
             .into_iter()
-            .map(|term| Write::Put(term.entry(self.id, key), key.clone()));
+            .map(|term| Write::Put(term.entry(self.engine.id(), key), key.clone()));
         // A batch of its own: with their entries, the rows of a step would not fit into one.
         let mut transaction = Transaction::of_shard();
         transaction
@@ -89,7 +92,7 @@ impl Shard {
             .extend(entries.chain([Write::Put(key.clone(), value.clone())]));
         self.things.deadlines.note(0);
         self.things.in_use = Some(true);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         Some(())
     }
 
@@ -106,13 +109,13 @@ impl Shard {
             tracing::error!(key = %key.escape_ascii(), "a row of the things service cannot be cleaned up");
             let mut transaction = Transaction::of_shard();
             transaction.delete(found.clone());
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
     fn has_things(&mut self, io: &Io<'_>) -> bool {
         *self.things.in_use.get_or_insert_with(|| {
-            let prefix = shard_key(Table::ThingIndex, self.id.0, &[]);
+            let prefix = shard_key(Table::ThingIndex, self.engine.id().0, &[]);
             !io.rows
                 .scan(&prefix, &prefix, 1)
                 .is_ok_and(|entries| entries.is_empty())

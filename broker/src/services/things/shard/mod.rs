@@ -4,7 +4,8 @@ mod bookmarks;
 mod housekeeping;
 mod tour;
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -13,17 +14,21 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use super::evaluation::{Evaluation, Reply};
 use super::index::{Term, deadline_of};
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
-use super::row::home_of;
-use super::{Activity, Listing, Result};
+use super::row::{home_of, is_row};
+use super::{Listing, Result};
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Config, Effect, Event, Io, Output, RefusalReason, SessionIndex, Shard, Transaction};
-use crate::link::{Durable, Forward, SessionId};
+use crate::engine::{
+    Activity, Config, Departure, Effect, Engine, Event, Io, Next, NotRestored, Output, RefusalReason, SessionIndex,
+    Transaction,
+};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
 use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
 use bookmarks::Bookmarks;
-use heronry_rows::{Rows, Write};
+use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::search::CURSOR;
 use heronry_xmpp::xml::Element;
@@ -38,14 +43,9 @@ const SWEPT: usize = 32;
 /// Bytes of the rows and stanzas of one evaluation, which must fit into an entry of the log.
 const BATCH_BYTES_MAX: usize = 768 << 10;
 
-/// The things service of each domain, and its twins.
-pub(crate) struct ThingsService;
-
 /// What the service keeps in a shard's memory: nothing for each thing.
 #[derive(Debug, Default)]
 pub(crate) struct Things {
-    /// By the frame that waits for it. Full (`searches_max`): `resource-constraint`.
-    tours: HashMap<(SessionId, u64), Tour>,
     bookmarks: Bookmarks,
     /// When rows expire.
     deadlines: Deadlines,
@@ -53,70 +53,9 @@ pub(crate) struct Things {
     in_use: Option<bool>,
 }
 
-impl Things {
-    /// Whether the request in this frame is on a tour.
-    pub(crate) fn awaits(&self, session: SessionId, frame: u64) -> bool {
-        self.tours.contains_key(&(session, frame))
-    }
-}
-
-impl Service for ThingsService {
-    fn domains(&self, config: &Config) -> Vec<Box<str>> {
-        let domains = config.domains.iter().filter(|_| config.things.enabled);
-        domains
-            .map(|domain| format!("{LABEL}{domain}").into_boxed_str())
-            .filter(|service| is_free(config, service))
-            .collect()
-    }
-
-    fn has(&self, config: &Config, to: &Jid) -> bool {
-        let of = to.domain().strip_prefix(LABEL);
-        config.things.enabled && of.is_some_and(|domain| config.serves(domain)) && is_free(config, to.domain())
-    }
-
-    fn sent(
-        &self,
-        shard: &mut Shard,
-        sender: SessionIndex,
-        frame: u64,
-        repeat: bool,
-        stanza: Arc<Stanza>,
-        io: &mut Io<'_>,
-    ) {
-        let Some(session) = shard.sessions.get(sender).filter(|_| !stanza.kind.is_presence()) else {
-            return shard.settle(sender, frame, None, io);
-        };
-        let account = session.full.bare();
-        let forward = Forward {
-            session: session.id,
-            frame,
-            settled: session.inbound.settled,
-            repeat,
-            stanza: Arc::clone(&stanza),
-            query: None,
-        };
-        if let Err(error) = shard.send_to_things(account, forward, io) {
-            count_refusal(&stanza, &error, io);
-            shard.bounce(sender, frame, &stanza, error, io);
-        }
-    }
-
-    fn forwarded(&self, shard: &mut Shard, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
-        if let Err(error) = shard.things_forwarded(receipt, &forward, io) {
-            count_refusal(&forward.stanza, &error, io);
-            let mut transaction = Transaction::of_shard();
-            transaction.answer(
-                receipt,
-                forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
-            );
-            shard.finish(transaction, io);
-        }
-    }
-}
-
-impl Shard {
+impl ThingsService<'_> {
     fn send_to_things(&mut self, account: BareJid, mut forward: Forward, io: &mut Io<'_>) -> Result<()> {
-        match self.feature_level {
+        match self.engine.feature_level() {
             // A node that has just started does not know yet.
             0 => return Err(StanzaError::resource_constraint()),
             1..crate::levels::THINGS => {
@@ -124,57 +63,57 @@ impl Shard {
             }
             _ => {}
         }
-        if self.peers.forwards() >= self.config.limits.forwards_max {
+        if self.engine.peers().forwards() >= self.engine.config().limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
             return Err(StanzaError::resource_constraint());
         }
         let request = Request::read(Arc::clone(&forward.stanza), None)?;
-        request.check_size(&self.config)?;
-        match request.route(&self.config)? {
+        request.check_size(self.engine.config())?;
+        match request.route(self.engine.config())? {
             Route::Home(home, _) => {
                 forward.query = Some(request.payload);
                 let mut transaction = Transaction::of(&account);
                 transaction
                     .effects
-                    .push(Effect::Forward(self.config.shard_of(home.as_str()), forward));
-                self.finish(transaction, io);
+                    .push(Effect::Forward(self.engine.config().shard_of(home.as_str()), forward));
+                self.engine.finish(transaction, io);
                 Ok(())
             }
-            route => self.begin_tour(Tour::new(account, forward, request, route, &self.config)?, io),
+            route => self.begin_tour(Tour::new(account, forward, request, route, self.engine.config())?, io),
         }
     }
 
     fn things_forwarded(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) -> Result<()> {
         let request = Request::read(Arc::clone(&forward.stanza), forward.query.clone())?;
-        if self.is_departing(&request.sender) {
+        if self.engine.is_departing(request.sender.as_str()) {
             // Rows still take it for the removed account that had its address.
             return Err(StanzaError::recipient_unavailable());
         }
         // What it sees may be in a batch of any home.
         let mut transaction = Transaction::of_shard();
-        let part = match request.route(&self.config)? {
+        let part = match request.route(self.engine.config())? {
             Route::Home(home, handler) | Route::After(_, home, handler) => {
                 self.answer_at_home(receipt, forward, &home, &request, handler, io);
                 return Ok(());
             }
             Route::List(lister) => {
-                let listing = Listing::new(request, lister, self.id, Arc::clone(&self.config));
-                self.scan(receipt, forward.clone(), Subject::Things(Box::new(listing)), io);
+                let listing = Listing::new(request, lister, self.engine.id(), Arc::clone(self.engine.config()));
+                self.engine.scan(receipt, forward.clone(), Box::new(listing), io);
                 return Ok(());
             }
             Route::LookUp(terms, finder) => self.look_up_thing(&request, &terms, finder, io)?,
-            Route::Sweep(..) if self.executed_part(forward, io).is_some() => None,
+            Route::Sweep(..) if self.engine.executed_part(forward, io).is_some() => None,
             Route::Sweep(term, change) => {
-                let before = self.pipeline.waits_for(None);
+                let before = self.engine.pipeline().waits_for(None);
                 let next = self.sweep_things(&request, &term, change, io)?;
-                if next.is_none() && self.pipeline.waits_for(None) != before {
-                    self.note_executed_part(&mut transaction, forward, &[], io);
+                if next.is_none() && self.engine.pipeline().waits_for(None) != before {
+                    self.engine.note_executed_part(&mut transaction, forward, &[], io);
                 }
                 next
             }
         };
         transaction.answer(receipt, vec![Arc::new(request.stanza.result(part.as_ref()))]);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         Ok(())
     }
 
@@ -190,10 +129,10 @@ impl Shard {
         let mut transaction = Transaction::of(home);
         let (session, frame) = (forward.session, forward.frame);
         if forward.repeat
-            && let Some(replies) = self.executed(home, session, frame, io)
+            && let Some(replies) = self.engine.executed(home, session, frame, io)
         {
             transaction.answer(receipt, replies);
-            return self.finish(transaction, io);
+            return self.engine.finish(transaction, io);
         }
         let reply = self
             .at_home(&mut transaction, home, io, |cx| handler(cx, request))
@@ -204,10 +143,11 @@ impl Shard {
         let is_noted = !transaction.writes.is_empty() && !matches!(reply, Reply::Decision(_) | Reply::Followed(..));
         let replies: Vec<_> = reply.into_stanzas(&request.stanza).into_iter().map(Arc::new).collect();
         if is_noted {
-            self.note_executed(&mut transaction, home, session, frame, forward.settled, &replies, io);
+            self.engine
+                .note_executed(&mut transaction, home, session, frame, forward.settled, &replies, io);
         }
         transaction.answer(receipt, replies);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         if is_noted && home.local().is_none() {
             // Subscribers need not wait for the next tick.
             self.tick_things(io);
@@ -223,10 +163,10 @@ impl Shard {
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
         for term in terms {
-            let prefix = term.prefix(self.id);
+            let prefix = term.prefix(self.engine.id());
             for (_, key) in self
-                .overlay
-                .over(io.rows)
+                .engine
+                .rows(io)
                 .scan(&prefix, &prefix, NAMESAKES)
                 .map_err(unreadable)?
             {
@@ -247,15 +187,15 @@ impl Shard {
         change: Sweeper,
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
-        let prefix = term.prefix(self.id);
+        let prefix = term.prefix(self.engine.id());
         let cursor = request
             .payload
             .attr(CURSOR)
             .and_then(|cursor| BASE64.decode(cursor).ok());
         let from = [&prefix[..], &cursor.unwrap_or_default()].concat();
         let entries = self
-            .overlay
-            .over(io.rows)
+            .engine
+            .rows(io)
             .scan(&prefix, &from, SWEPT + 1)
             .map_err(unreadable)?;
         for (_, key) in entries.iter().take(SWEPT) {
@@ -264,13 +204,6 @@ impl Shard {
         Ok(entries
             .get(SWEPT)
             .map(|(_, next)| request.element("next").with_text(BASE64.encode(next))))
-    }
-
-    /// The reply to a request whose listing has ended.
-    pub(crate) fn things_listed(listing: Listing, request: &Stanza, io: &mut Io<'_>) -> Stanza {
-        io.out
-            .push(Output::Count(Event::Things(Activity::Searched(listing.examined))));
-        request.result(listing.into_part().as_ref())
     }
 
     /// Evaluates something in a transaction of its own.
@@ -282,7 +215,7 @@ impl Shard {
     ) -> Result<T> {
         let mut transaction = Transaction::of(home);
         let result = self.at_home(&mut transaction, home, io, evaluate);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         result
     }
 
@@ -294,9 +227,9 @@ impl Shard {
         io: &mut Io<'_>,
         evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<T>,
     ) -> Result<T> {
-        let now = self.stamp(io).0;
-        let rows = self.overlay.over(io.rows);
-        let mut cx = Evaluation::new(self, &rows, home.clone(), now, &mut *io.random);
+        let now = self.engine.stamp(io).0;
+        let rows = self.engine.rows(io);
+        let mut cx = Evaluation::new(self.engine, &rows, home.clone(), now, &mut *io.random);
         let result = evaluate(&mut cx)?;
         let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
         let sizes = writes
@@ -314,7 +247,7 @@ impl Shard {
             transaction.writes.push(write);
         }
         for stanza in caused.stanzas {
-            self.durably(transaction, Arc::new(stanza), io);
+            self.engine.durably(transaction, Arc::new(stanza), io);
         }
         io.out.extend(
             caused
@@ -335,9 +268,9 @@ impl Shard {
         let Some((from, to)) = stanza.from.as_ref().zip(stanza.to.as_ref()) else {
             return false;
         };
-        if ThingsService.has(&self.config, to) {
+        if ThingsService::has(self.engine.config(), to) {
             if let Some((request, home, handler)) = self.returned(stanza)
-                && self.config.shard_of(home.as_str()) == self.id
+                && self.engine.config().shard_of(home.as_str()) == self.engine.id()
             {
                 // An error is never answered.
                 let _ = self.at_home(transaction, &home, io, |cx| handler(cx, &request));
@@ -346,18 +279,19 @@ impl Shard {
         }
         let Some(resource) = to
             .resource()
-            .filter(|_| ThingsService.has(&self.config, from) && self.config.is_account(to))
+            .filter(|_| ThingsService::has(self.engine.config(), from) && self.engine.config().is_account(to))
         else {
             return false;
         };
-        let place = self.sessions.of_resource(to.bare_str(), resource);
-        if let Some(place) = place.filter(|_| !self.blocks(&to.to_bare(), from, io)) {
-            self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
+        let place = self.engine.sessions().of_resource(to.bare_str(), resource);
+        if let Some(place) = place.filter(|_| !self.engine.blocks(&to.to_bare(), from, io)) {
+            self.engine.enqueue_durably(transaction, place, Arc::clone(stanza), io);
         } else if let Some(error) = stanza.error(&StanzaError::service_unavailable()).map(Arc::new)
             && let Some((_, home, _)) = self.returned(&error)
         {
-            let (shard, row) = (self.config.shard_of(home.as_str()), error.encode());
-            self.enqueue_durable(transaction, shard, Durable::Stanza(error), row, io);
+            let (shard, row) = (self.engine.config().shard_of(home.as_str()), error.encode());
+            self.engine
+                .enqueue_durable(transaction, shard, Durable::Stanza(error), row, io);
         }
         true
     }
@@ -368,7 +302,7 @@ impl Shard {
             return None;
         }
         let request = Request::read(Arc::clone(error), None).ok()?;
-        match request.route(&self.config) {
+        match request.route(self.engine.config()) {
             Ok(Route::Home(home, handler)) => Some((request, home, handler)),
             _ => None,
         }
@@ -384,5 +318,131 @@ fn count_refusal(stanza: &Stanza, error: &StanzaError, io: &mut Io<'_>) {
     if stanza.kind.is_request() {
         io.out
             .push(Output::Count(Event::Things(Activity::Refused(error.condition.name()))));
+    }
+}
+
+/// The things of a shard, during one of its steps.
+pub(crate) struct ThingsService<'a> {
+    engine: &'a mut Engine,
+    things: &'a mut Things,
+}
+
+impl<'a> ThingsService<'a> {
+    /// The service for one step.
+    pub(crate) fn new(engine: &'a mut Engine, things: &'a mut Things) -> Self {
+        Self { engine, things }
+    }
+}
+
+impl Service for ThingsService<'_> {
+    type Task = Infallible;
+    type Collector = Box<Tour>;
+
+    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
+
+    fn tick(&mut self, io: &mut Io<'_>) {
+        self.tick_things(io);
+    }
+
+    fn perform(&mut self, _: Infallible, _: &mut Io<'_>) {}
+
+    fn durable_arrives(
+        &mut self,
+        _: &mut Transaction,
+        _: (ShardId, u64),
+        effect: Durable,
+        _: &mut Io<'_>,
+    ) -> Option<Durable> {
+        Some(effect)
+    }
+
+    fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
+
+    fn account_removed(&mut self, account: &BareJid, _: &mut usize, io: &mut Io<'_>) -> bool {
+        self.things_forget(account, io)
+    }
+
+    fn restore(
+        &mut self,
+        _: &mut Transaction,
+        rows: &mut Vec<&(Key, Value)>,
+        io: &mut Io<'_>,
+    ) -> std::result::Result<(), NotRestored> {
+        for (key, value) in rows.extract_if(.., |(key, _)| is_row(key)) {
+            self.restore_thing(key, value, io).ok_or(NotRestored::Damaged)?;
+        }
+        Ok(())
+    }
+
+    fn specs() -> impl Iterator<Item = &'static Spec> {
+        super::SPECS.iter()
+    }
+
+    fn collect(&mut self, tour: Box<Tour>, replies: Vec<Arc<Stanza>>, _: bool, io: &mut Io<'_>) -> Next {
+        self.toured(tour, replies, io)
+    }
+
+    fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
+        self.route_of_things(transaction, stanza, io)
+    }
+
+    fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
+        self.thing_wakes(account, io);
+    }
+
+    fn domains(config: &Config) -> Vec<Box<str>> {
+        let domains = config.domains.iter().filter(|_| config.things.enabled);
+        domains
+            .map(|domain| format!("{LABEL}{domain}").into_boxed_str())
+            .filter(|service| is_free(config, service))
+            .collect()
+    }
+
+    fn has(config: &Config, to: &Jid) -> bool {
+        let of = to.domain().strip_prefix(LABEL);
+        config.things.enabled && of.is_some_and(|domain| config.serves(domain)) && is_free(config, to.domain())
+    }
+
+    fn sent(&mut self, sender: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        let Some(session) = self.engine.session(sender).filter(|_| !stanza.kind.is_presence()) else {
+            return self.engine.settle(sender, frame, None, io);
+        };
+        let account = session.full.bare();
+        let forward = Forward {
+            session: session.id,
+            frame,
+            settled: session.inbound.settled,
+            repeat,
+            stanza: Arc::clone(&stanza),
+            query: None,
+        };
+        if let Err(error) = self.send_to_things(account, forward, io) {
+            count_refusal(&stanza, &error, io);
+            self.engine.bounce(sender, frame, &stanza, error, io);
+        }
+    }
+
+    fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        if let Err(error) = self.things_forwarded(receipt, &forward, io) {
+            count_refusal(&forward.stanza, &error, io);
+            let mut transaction = Transaction::of_shard();
+            transaction.answer(
+                receipt,
+                forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
+            );
+            self.engine.finish(transaction, io);
+        }
+    }
+}
+
+impl Subject for Listing {
+    fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool> {
+        self.read(rows)
+    }
+
+    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
+        io.out
+            .push(Output::Count(Event::Things(Activity::Searched(self.examined))));
+        engine.reply(receipt, Some(request.stanza.result(self.into_part().as_ref())), io);
     }
 }

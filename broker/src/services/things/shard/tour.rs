@@ -12,11 +12,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use sha2::{Digest, Sha256};
 
 use super::count_refusal;
-use crate::engine::{Config, Effect, Io, Shard, Transaction};
-use crate::link::{Forward, SessionId, ShardId};
-use crate::things::Result;
+use crate::engine::{Collector, Config, Gathering, Io, Next};
+use crate::link::{Forward, ShardId};
+use crate::services::ServiceCollector;
 use crate::things::listing::{PAGE_BYTES, POSITIONS, unknown_cursor};
 use crate::things::route::{Request, Route};
+use crate::things::{Result, ThingsService};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::search::{CURSOR, Page};
@@ -25,7 +26,7 @@ use heronry_xmpp::xml::Element;
 
 /// A request on its way through the shards.
 #[derive(Debug)]
-pub(super) struct Tour {
+pub(crate) struct Tour {
     /// The entity of the sender's session.
     account: BareJid,
     forward: Forward,
@@ -56,6 +57,23 @@ enum Progress {
 }
 
 impl Tour {
+    fn visit(&self) -> Vec<(ShardId, Forward)> {
+        let payload = Element::clone(&self.question.payload);
+        let payload = match &self.progress {
+            Progress::List(page) => match &self.cursor {
+                Some(cursor) => {
+                    let here = split(cursor).filter(|(shard, _)| *shard == self.shard);
+                    page.onto(payload)
+                        .with_attr(CURSOR, here.map_or("", |(_, position)| position))
+                }
+                None => page.onto(payload),
+            },
+            Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
+            Progress::LookUp | Progress::Home => payload,
+        };
+        vec![(ShardId(self.shard), self.forward(&self.question.stanza, payload))]
+    }
+
     pub(super) fn new(
         account: BareJid,
         forward: Forward,
@@ -174,13 +192,22 @@ impl Tour {
     }
 }
 
-impl Shard {
+impl ThingsService<'_> {
     pub(super) fn begin_tour(&mut self, mut tour: Tour, io: &mut Io<'_>) -> Result<()> {
-        if self.things.tours.len() >= self.config.limits.things.searches_max {
+        if self.engine.gatherings_of("tour") >= self.engine.config().limits.things.searches_max {
             return Err(StanzaError::resource_constraint().with_text("too many searches are under way"));
         }
         self.open_list(&mut tour, io)?;
-        self.visit(tour, io);
+        let (account, requests) = (tour.account.clone(), tour.visit());
+        self.engine.gather(
+            Gathering {
+                kind: "tour",
+                account,
+                collector: Box::new(tour).into(),
+            },
+            requests,
+            io,
+        );
         Ok(())
     }
 
@@ -189,7 +216,7 @@ impl Shard {
         let Progress::List(page) = &mut tour.progress else {
             return Ok(());
         };
-        let has_cursors = self.feature_level >= crate::levels::THINGS_CURSOR;
+        let has_cursors = self.engine.feature_level() >= crate::levels::THINGS_CURSOR;
         let cursor = match (tour.question.payload.attr(CURSOR), has_cursors) {
             (None, false) => return Ok(()),
             (Some(_), false) => {
@@ -204,7 +231,7 @@ impl Shard {
         if !cursor.is_empty() {
             let shard = split(&cursor).map(|(shard, _)| shard);
             tour.shard = shard
-                .filter(|shard| *shard < self.config.map.shards())
+                .filter(|shard| *shard < self.engine.config().map.shards())
                 .ok_or_else(unknown_cursor)?;
         }
         tour.cursor = Some(cursor);
@@ -229,49 +256,14 @@ impl Shard {
         }
     }
 
-    fn visit(&mut self, tour: Tour, io: &mut Io<'_>) {
-        let payload = Element::clone(&tour.question.payload);
-        let payload = match &tour.progress {
-            Progress::List(page) => match &tour.cursor {
-                Some(cursor) => {
-                    let here = split(cursor).filter(|(shard, _)| *shard == tour.shard);
-                    page.onto(payload)
-                        .with_attr(CURSOR, here.map_or("", |(_, position)| position))
-                }
-                None => page.onto(payload),
-            },
-            Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
-            Progress::LookUp | Progress::Home => payload,
-        };
-        let mut transaction = Transaction::of(&tour.account);
-        transaction.effects.push(Effect::Forward(
-            ShardId(tour.shard),
-            tour.forward(&tour.question.stanza, payload),
-        ));
-        self.things
-            .tours
-            .insert((tour.forward.session, tour.forward.frame), tour);
-        self.finish(transaction, io);
-    }
-
     /// The replies to a frame; `None` while its tour goes on.
-    pub(crate) fn toured(
-        &mut self,
-        session: SessionId,
-        frame: u64,
-        replies: Vec<Arc<Stanza>>,
-        io: &mut Io<'_>,
-    ) -> Option<Vec<Arc<Stanza>>> {
-        if self.things.tours.is_empty() {
-            return Some(replies);
+    pub(crate) fn toured(&mut self, mut tour: Box<Tour>, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) -> Next {
+        if matches!(tour.progress, Progress::Home) {
+            return Next::Reply(replies);
         }
-        let tour = self.things.tours.remove(&(session, frame));
-        let Some(mut tour) = tour.filter(|tour| !matches!(tour.progress, Progress::Home)) else {
-            return Some(replies);
-        };
-        if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.shard < self.config.map.shards() {
-            self.visit(tour, io);
-            return None;
+        if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.shard < self.engine.config().map.shards() {
+            let requests = tour.visit();
+            return Next::Ask(tour.into(), requests);
         }
         self.close_list(&mut tour, io);
         let stanza = &tour.request.stanza;
@@ -281,14 +273,9 @@ impl Shard {
                     .with_attr("id", tour.id())
                     .with_children(found.clone());
                 let forward = tour.forward(stanza, Element::clone(&tour.request.payload).with_child(attachment));
-                let mut transaction = Transaction::of(&tour.account);
-                transaction
-                    .effects
-                    .push(Effect::Forward(self.config.shard_of(home.as_str()), forward));
+                let requests = vec![(self.engine.config().shard_of(home.as_str()), forward)];
                 tour.progress = Progress::Home;
-                self.things.tours.insert((session, frame), tour);
-                self.finish(transaction, io);
-                return None;
+                return Next::Ask(tour.into(), requests);
             }
             (Ok(found), None) => Some(stanza.result(found.as_ref())),
             (Err(error), _) => {
@@ -296,7 +283,7 @@ impl Shard {
                 stanza.error(error)
             }
         };
-        Some(reply.map(Arc::new).into_iter().collect())
+        Next::reply(reply)
     }
 }
 
@@ -304,4 +291,10 @@ impl Shard {
 fn split(cursor: &str) -> Option<(u16, &str)> {
     let (shard, position) = cursor.split_once('.')?;
     Some((shard.parse().ok()?, position))
+}
+
+impl From<Box<Tour>> for Collector {
+    fn from(collector: Box<Tour>) -> Self {
+        Self::Service(ServiceCollector::Things(collector))
+    }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use crate::engine::{Config, Io, Shard, Transaction};
-use crate::services;
+use crate::engine::{Config, Engine, Io, Transaction};
+use crate::extensions;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows as _, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -124,7 +124,7 @@ impl Config {
         }
         let is_allowed = whitelist.entries.is_empty()
             || self.serves(jid.domain())
-            || services::at(self, jid).is_some()
+            || extensions::is_service(self, jid)
             || whitelist.matches(jid);
         (blacklist.matches(jid) || !is_allowed) && !self.is_admin(jid)
     }
@@ -135,7 +135,7 @@ impl Config {
     }
 }
 
-impl Shard {
+impl Engine {
     /// A term begins.
     pub(crate) fn read_access_lists(&mut self, io: &Io<'_>) {
         let lists = AccessLists(AccessList::ALL.map(|list| {

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{NS, PASSWORD, PASSWORD_VERIFY};
-use crate::account::commands;
+use crate::engine::account::commands;
 use heronry_xmpp::sasl::{Password, ScramHash, ScramKeys};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza};
 use heronry_xmpp::xep::data_forms;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use super::{KeyAddress, RegistrationKey};
-use crate::account::management::{self, AccountRow};
-use crate::account::subscription;
-use crate::engine::{Account, Act, Audit, Event, Io, Output, RefusalReason, Shard, Transaction};
+use crate::engine::account::management::{self, AccountRow};
+use crate::engine::account::registration::Registrar;
+use crate::engine::account::subscription;
+use crate::engine::{Account, Act, Audit, Engine, Event, Hooks, Io, Output, RefusalReason, Transaction};
 use crate::link::Durable;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows as _};
@@ -83,7 +84,7 @@ impl RegistrationEffect {
     }
 }
 
-impl Shard {
+impl Engine {
     pub(crate) fn enqueue_registration(
         &mut self,
         transaction: &mut Transaction,
@@ -92,10 +93,20 @@ impl Shard {
     ) {
         let shard = self.config.shard_of(&effect.to);
         let effect = Durable::Registration(Arc::new(effect));
-        let row = effect.encode();
-        self.enqueue_durable(transaction, shard, effect, row, io);
+        self.enqueue_effect(transaction, shard, effect, io);
     }
 
+    /// Whether an invitation holds this address.
+    pub(crate) fn is_reserved(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        let row = self.overlay.over(io.rows).row(&reservation_key(account));
+        row.map_or(true, |row| {
+            row.and_then(|row| u64::decode(row).ok())
+                .is_some_and(|until| io.now.0 < until)
+        })
+    }
+}
+
+impl<H: Hooks> Registrar<'_, H> {
     pub(crate) fn registration_arrives(
         &mut self,
         transaction: &mut Transaction,
@@ -112,41 +123,40 @@ impl Shard {
                     issuer: to,
                     id: id.clone(),
                 };
-                if let Ok(Some(mut key)) = address.read(&self.overlay.over(io.rows)) {
+                if let Ok(Some(mut key)) = address.read(&self.engine.overlay.over(io.rows)) {
                     key.used = key.used.saturating_sub(1);
                     transaction.put(address.row_key(), &key);
                 }
             }
-            Action::Subscribe(contact) if self.account_exists(&to, io) => {
+            Action::Subscribe(contact) if self.engine.account_exists(&to, io) => {
                 self.add_invited_contact(transaction, &to, contact, io);
             }
-            Action::Reserve(until) if !self.account_exists(&to, io) => transaction.put(reservation_key(&to), until),
+            Action::Reserve(until) if !self.engine.account_exists(&to, io) => {
+                transaction.put(reservation_key(&to), until)
+            }
             Action::Subscribe(_) | Action::Reserve(_) => {}
         }
     }
 
-    /// Whether an invitation holds this address.
-    pub(crate) fn is_reserved(&self, account: &BareJid, io: &Io<'_>) -> bool {
-        let row = self.overlay.over(io.rows).row(&reservation_key(account));
-        row.map_or(true, |row| {
-            row.and_then(|row| u64::decode(row).ok())
-                .is_some_and(|until| io.now.0 < until)
-        })
-    }
-
     fn create_with_key(&mut self, transaction: &mut Transaction, account: &BareJid, create: &Create, io: &mut Io<'_>) {
         let reply = |action| RegistrationEffect::new(&create.issuer, action);
-        if self.restoring || self.account_exists(account, io) || (!create.named && self.is_reserved(account, io)) {
-            return self.enqueue_registration(transaction, reply(Action::Refund(create.id.clone())), io);
+        if self.engine.restoring
+            || self.engine.account_exists(account, io)
+            || (!create.named && self.engine.is_reserved(account, io))
+        {
+            return self
+                .engine
+                .enqueue_registration(transaction, reply(Action::Refund(create.id.clone())), io);
         }
         transaction.put(
             management::key(account),
-            &create.row.clone().created_at(self.stamp(io).0),
+            &create.row.clone().created_at(self.engine.stamp(io).0),
         );
         transaction.delete(reservation_key(account));
         if create.subscribes {
             self.add_invited_contact(transaction, account, &create.issuer, io);
-            self.enqueue_registration(transaction, reply(Action::Subscribe(account.to_string())), io);
+            self.engine
+                .enqueue_registration(transaction, reply(Action::Subscribe(account.to_string())), io);
         }
         io.out.push(Output::Count(Event::Service("key-redeemed")));
         io.out.push(Output::Audit(Box::new(Audit {
@@ -164,12 +174,12 @@ impl Shard {
         io: &mut Io<'_>,
     ) {
         let Ok(contact) = BareJid::parse(contact) else { return };
-        match self.in_account(account, &account.into(), io, |context| {
+        match self.engine.in_account(account, &account.into(), io, |context| {
             subscription::make_mutual(context, &contact)
         }) {
             Ok((writes, consequences)) => {
                 transaction.writes.extend(writes);
-                self.carry_out(transaction, account, None, consequences, io);
+                self.router().carry_out(transaction, account, None, consequences, io);
             }
             Err(_) => io.count_refusal(RefusalReason::Subscription),
         }

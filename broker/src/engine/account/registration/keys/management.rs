@@ -1,7 +1,8 @@
 //! Management of the operator's registration keys, for `heronry key`.
 
 use super::{KeyAddress, RegistrationKey, decode, operator};
-use crate::engine::{Administered, Effect, Io, Shard, Transaction};
+use crate::engine::account::registration::Registrar;
+use crate::engine::{Administered, Effect, Hooks, Io, Transaction};
 use heronry_rows::{Rows, RowsError};
 
 /// Keys in one command or answer: with the longest fields they fit into a log entry.
@@ -20,12 +21,12 @@ pub enum KeyCommand {
     List(String),
 }
 
-impl Shard {
+impl<H: Hooks> Registrar<'_, H> {
     pub(crate) fn manage_keys(&mut self, ticket: u64, command: KeyCommand, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&operator());
-        let rows = self.overlay.over(io.rows);
-        let keys =
-            (self.feature_level >= crate::levels::REGISTRATION_KEYS).then(|| execute(&mut transaction, command, &rows));
+        let rows = self.engine.overlay.over(io.rows);
+        let keys = (self.engine.feature_level >= crate::levels::REGISTRATION_KEYS)
+            .then(|| execute(&mut transaction, command, &rows));
         let result = match keys {
             Some(Ok(mut keys)) => {
                 keys.iter_mut().for_each(|key| key.secret.clear());
@@ -38,7 +39,7 @@ impl Shard {
             None => Administered::Unavailable,
         };
         transaction.effects.push(Effect::Administered(ticket, result));
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{KeyAddress, RegistrationEffect, RegistrationKey, operator};
-use crate::account::registration::invitations::may_invite;
-use crate::engine::{Account, Effect, Io, RefusalReason, Shard, Transaction};
+use crate::engine::account::registration::Registrar;
+use crate::engine::account::registration::invitations::may_invite;
+use crate::engine::{Account, Effect, Hooks, Io, RefusalReason, Transaction};
 use crate::link::{Conn, EdgeId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::BareJid;
@@ -31,11 +32,11 @@ impl KeyRequest {
     }
 }
 
-impl Shard {
+impl<H: Hooks> Registrar<'_, H> {
     pub(crate) fn key_requested(&mut self, edge: EdgeId, conn: Conn, request: &KeyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(request.entity());
         let result = match request {
-            _ if self.restoring => Err(StanzaError::recipient_unavailable()),
+            _ if self.engine.restoring => Err(StanzaError::recipient_unavailable()),
             KeyRequest::Look(address) => self.key_secret(address, io),
             KeyRequest::Redeem(address, account) => self
                 .redeem(&mut transaction, address, account, io)
@@ -49,16 +50,16 @@ impl Shard {
         transaction.effects.push(match request {
             // A refusal waits, too: a former leader may have used up the key for this very request.
             KeyRequest::Redeem(_, account) => {
-                let shard = self.config.shard_of(account.jid.as_str());
+                let shard = self.engine.config.shard_of(account.jid.as_str());
                 let answers = (answer(result), answer(Err(StanzaError::recipient_unavailable())));
                 Effect::WhenHeard(
-                    BTreeMap::from([(shard, self.last_durable(shard, io))]),
+                    BTreeMap::from([(shard, self.engine.last_durable(shard, io))]),
                     Box::new(answers),
                 )
             }
             KeyRequest::Look(_) | KeyRequest::Confirm(_) => answer(result),
         });
-        self.finish(transaction, io);
+        self.router().finish(transaction, io);
     }
 
     fn key_secret(&self, address: &KeyAddress, io: &Io<'_>) -> Result<String, StanzaError> {
@@ -87,12 +88,13 @@ impl Shard {
         }
         key.used += 1;
         transaction.put(address.row_key(), &key);
-        self.enqueue_registration(transaction, RegistrationEffect::create(address, &key, account), io);
+        self.engine
+            .enqueue_registration(transaction, RegistrationEffect::create(address, &key, account), io);
         Ok(())
     }
 
     fn confirm_account(&self, account: &Account, io: &Io<'_>) -> Result<(), StanzaError> {
-        match self.account(&account.jid, io).map_err(unreadable)? {
+        match self.engine.account(&account.jid, io).map_err(unreadable)? {
             Some(row) if row.has(&account.keys) => Ok(()),
             _ => Err(StanzaError::conflict()),
         }
@@ -101,12 +103,12 @@ impl Shard {
     /// The invitations of an account count as revoked while it is disabled or may not invite.
     fn unrevoked_key(&self, address: &KeyAddress, io: &Io<'_>) -> Result<RegistrationKey, StanzaError> {
         if address.issuer != operator() {
-            let issuer = self.account(&address.issuer, io).map_err(unreadable)?;
-            if issuer.is_none_or(|row| row.disabled) || !may_invite(&self.config, &(&address.issuer).into()) {
+            let issuer = self.engine.account(&address.issuer, io).map_err(unreadable)?;
+            if issuer.is_none_or(|row| row.disabled) || !may_invite(&self.engine.config, &(&address.issuer).into()) {
                 return Err(unknown());
             }
         }
-        let key = address.read(&self.overlay.over(io.rows)).map_err(unreadable)?;
+        let key = address.read(&self.engine.overlay.over(io.rows)).map_err(unreadable)?;
         key.filter(|key| !key.revoked).ok_or_else(unknown)
     }
 }

@@ -18,7 +18,7 @@ const DIGEST_BYTES: usize = 16;
 
 /// A set of accounts: all but the listed ones, or only those. Administrators are always in it.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(in crate::services::mqtt) struct Accounts {
+pub(crate) struct Accounts {
     #[prost(bool, tag = "1")]
     only: bool,
     /// Sorted digests of bare JIDs: their size does not depend on the names that an owner chooses.
@@ -34,7 +34,7 @@ impl Accounts {
         Self { only, listed }
     }
 
-    pub(in crate::services::mqtt) fn contains(&self, account: &str, config: &Config) -> bool {
+    pub(crate) fn contains(&self, account: &str, config: &Config) -> bool {
         let (digests, _) = self.listed.as_chunks::<DIGEST_BYTES>();
         let is_listed = !digests.is_empty() && digests.binary_search(&digest(account)).is_ok();
         is_listed == self.only || Jid::parse(account).is_ok_and(|account| config.is_admin(&account))
@@ -47,7 +47,7 @@ fn digest(account: &str) -> [u8; DIGEST_BYTES] {
 
 /// Which accounts of its domain may do what at a topic.
 #[derive(Debug)]
-pub(in crate::services::mqtt) struct Access {
+pub(crate) struct Access {
     /// Others may be allowed by `pubsub#publish_model` *subscribers*, which the node itself decides.
     pub(super) publishers: Accounts,
     /// Readers in the shards that have listed ones, and in the others.

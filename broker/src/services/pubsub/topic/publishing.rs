@@ -4,16 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Topics;
 use super::access::Access;
-use crate::engine::{Io, Loss, RefusalReason, Shard, Transaction};
+use crate::engine::{Engine, Io, Loss, Pressure, RefusalReason, Transaction};
 use crate::link::ShardId;
-use crate::mqtt::convert::reason_of;
-use crate::mqtt::link::{FRAMES_MAX, Message};
-use crate::mqtt::peer::{PeerBody, Publication, Publish, Reply, transaction_of_topic};
-use crate::mqtt::rows::account_of;
-use crate::mqtt::session::session_id;
+use crate::link::mqtt::{FRAMES_MAX, Message, reason_of};
 use crate::pubsub::payload::NewItem;
-use crate::pubsub::{Evaluation, NodeAddress, Pressure, Refusal, Waiver, attachments};
+use crate::pubsub::topic::peer::{PeerBody, Publication, Publish, Reply, account_of, session_id, transaction_of_topic};
+use crate::pubsub::{Evaluation, NodeAddress, PubsubService, Refusal, Waiver, attachments};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -48,15 +46,9 @@ enum Mode {
     Delivered(Timestamp),
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// A message from a session of `from`, which waits for a reply unless `call` is 0.
-    pub(in crate::services::mqtt) fn topic_takes(
-        &mut self,
-        from: ShardId,
-        call: u64,
-        publish: Publish,
-        io: &mut Io<'_>,
-    ) {
+    pub(crate) fn topic_takes(&mut self, from: ShardId, call: u64, publish: Publish, io: &mut Io<'_>) {
         if let Some(access) = self.volatile_access(&publish, io) {
             return self.pass_on(from, call, publish, &access, io);
         }
@@ -66,10 +58,15 @@ impl Shard {
             publish,
             since: io.elapsed,
         };
-        if !self.mqtt.topics.parked.contains_key(&parked.publish.topic) && self.try_to_publish(&parked, io) {
+        if !self.pubsub.topics.parked.contains_key(&parked.publish.topic) && self.try_to_publish(&parked, io) {
             return;
         }
-        let waiting = self.mqtt.topics.parked.entry(parked.publish.topic.clone()).or_default();
+        let waiting = self
+            .pubsub
+            .topics
+            .parked
+            .entry(parked.publish.topic.clone())
+            .or_default();
         if call == 0 && waiting.len() >= UNANSWERED_MAX {
             return io.count_refusal(RefusalReason::OutboxFull);
         }
@@ -84,11 +81,13 @@ impl Shard {
             message,
             ..
         } = publish;
-        if let Some(access) = self.cached_access(topic, publisher, message) {
+        if let Some(access) = self.pubsub.topics.cached_access(self.engine, topic, publisher, message) {
             return Some(access);
         }
         let account = account_of(publisher);
-        if !self.may_pass_on(topic, account, message) || self.mqtt.topics.cache.access(topic).is_some() {
+        if !self.pubsub.topics.may_pass_on(self.engine, topic, account, message)
+            || self.pubsub.topics.cache.access(topic).is_some()
+        {
             return None;
         }
         let access = self.look_at_topic(topic, account, io, |evaluation| {
@@ -98,31 +97,11 @@ impl Shard {
                 .filter(|_| !attachments::is_reserved(&evaluation.address.node))?;
             evaluation.topic_access(&node).ok().map(Arc::new)
         })?;
-        self.mqtt
+        self.pubsub
             .topics
             .cache
-            .add(topic, &access, self.config.limits.mqtt.topic_cache_bytes);
-        self.cached_access(topic, publisher, message)
-    }
-
-    fn may_pass_on(&self, topic: &str, account: &str, message: &Message) -> bool {
-        message.is_volatile() && !self.mqtt.topics.parked.contains_key(topic) && !self.pubsub.forgets(account)
-    }
-
-    /// As [`Self::volatile_access`], without reading a row.
-    pub(in crate::services::mqtt) fn cached_access(
-        &self,
-        topic: &str,
-        client: &str,
-        message: &Message,
-    ) -> Option<Arc<Access>> {
-        let account = account_of(client);
-        if !self.may_pass_on(topic, account, message) {
-            return None;
-        }
-        let access = self.mqtt.topics.cache.access(topic)?;
-        let fits = message.payload.len() + message.properties.len() + ELEMENT_BYTES <= access.volatile_bytes_max?;
-        (fits && access.publishers.contains(account, &self.config)).then_some(access)
+            .add(topic, &access, self.engine.config().limits.mqtt.topic_cache_bytes);
+        self.pubsub.topics.cached_access(self.engine, topic, publisher, message)
     }
 
     /// Reads rows of a topic's node on behalf of an account.
@@ -138,9 +117,9 @@ impl Shard {
             Jid::parse(account).ok()?,
             HashMap::new(),
         );
-        let rows = self.overlay.over(io.rows);
-        let mut evaluation = Evaluation::new(&origin, &address, io.now, &self.config, &relations, &rows);
-        evaluation.feature_level = self.feature_level;
+        let rows = self.engine.rows(io);
+        let mut evaluation = Evaluation::new(&origin, &address, io.now, self.engine.config(), &relations, &rows);
+        evaluation.feature_level = self.engine.feature_level();
         look(&evaluation)
     }
 
@@ -151,9 +130,7 @@ impl Shard {
             publisher: publish.publisher,
             messages: vec![publish.message],
         };
-        let is_settled = self
-            .pipeline
-            .is_committed(self.pipeline.waits_for(Some(&publication.topic)));
+        let is_settled = self.engine.is_settled(&publication.topic);
         let mut transaction = match is_settled {
             true => Transaction::of_shard(),
             false => transaction_of_topic(&publication.topic),
@@ -161,9 +138,9 @@ impl Shard {
         self.route_publication(&mut transaction, &publication, access, io);
         reply(&mut transaction, from, call, Reason::SUCCESS);
         if is_settled {
-            self.ready.extend(transaction.effects);
+            self.engine.defer_all(transaction.effects);
         } else {
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
         let publish = Publish {
             topic: publication.topic,
@@ -171,19 +148,19 @@ impl Shard {
             message: publication.messages.pop().unwrap_or_default(),
             ..publish
         };
-        let at = self.stamp(io);
-        self.mqtt
+        let at = self.engine.stamp(io);
+        self.pubsub
             .topics
             .cache
-            .set_unstored(publish, at, self.config.limits.mqtt.topic_cache_bytes);
+            .set_unstored(publish, at, self.engine.config().limits.mqtt.topic_cache_bytes);
     }
 
     /// Somebody asks a node something: if its last message had QoS 0, that becomes an item first, so that a read sees the latest value.
     pub(crate) fn store_last_message(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
-        if let Some((publish, at)) = self.mqtt.topics.cache.take_unstored(address.entity()) {
+        if let Some((publish, at)) = self.pubsub.topics.cache.take_unstored(address.entity()) {
             let mut transaction = Transaction::of_node(address);
             self.evaluate_message(&mut transaction, address, &publish, Mode::Delivered(at), io);
-            self.finish(transaction, io);
+            self.engine.finish(transaction, io);
         }
     }
 
@@ -198,13 +175,13 @@ impl Shard {
         let Some(address) = NodeAddress::of_entity(&publish.topic) else {
             return true;
         };
-        if self.pubsub.is_closing(&address) || self.pubsub.forgets(account_of(&publish.publisher)) {
+        if self.pubsub.is_closing(&address) || self.engine.is_departing(account_of(&publish.publisher)) {
             return false;
         }
         let mut transaction = Transaction::of_node(&address);
         let (session, frame) = (session_id(from, publish.connection), publish.frame);
         let mut reason = Reason::SUCCESS;
-        if !publish.repeat || self.executed(&publish.topic, session, frame, io).is_none() {
+        if !publish.repeat || self.engine.executed(&publish.topic, session, frame, io).is_none() {
             let mode = if publish.message.qos == 2 {
                 Mode::Trial
             } else {
@@ -216,27 +193,23 @@ impl Shard {
             return false;
         }
         // A lone node has no failover that a connection survives.
-        if !transaction.writes.is_empty() && !self.alone && !publish.message.is_volatile() {
+        if !transaction.writes.is_empty() && !self.engine.is_alone() && !publish.message.is_volatile() {
             let settled = frame.saturating_sub(FRAMES_MAX as u64);
-            self.note_executed(&mut transaction, &publish.topic, session, frame, settled, &[], io);
+            self.engine
+                .note_executed(&mut transaction, &publish.topic, session, frame, settled, &[], io);
         }
         reply(&mut transaction, from, call, reason);
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         true
     }
 
     /// A will, or a message with QoS 2.
-    pub(in crate::services::mqtt) fn topic_takes_durably(
-        &mut self,
-        transaction: &mut Transaction,
-        publish: &Publish,
-        io: &mut Io<'_>,
-    ) {
+    pub(crate) fn topic_takes_durably(&mut self, transaction: &mut Transaction, publish: &Publish, io: &mut Io<'_>) {
         let Some(address) = NodeAddress::of_entity(&publish.topic) else {
             return;
         };
         if let Some(waiting) = self
-            .mqtt
+            .pubsub
             .topics
             .parked
             .get_mut(&publish.topic)
@@ -248,7 +221,7 @@ impl Shard {
         let waiver = if publish.is_will() { Waiver::Room } else { Waiver::All };
         let reason = self.evaluate_message(transaction, &address, publish, Mode::Accepted(waiver), io);
         if reason.is_error() && !publish.is_will() {
-            self.count_loss(Loss::MqttTopicReplaced, &publish.topic, 1, io);
+            self.engine.count_loss(Loss::MqttTopicReplaced, &publish.topic, 1, io);
         }
     }
 
@@ -296,9 +269,9 @@ impl Shard {
     }
 
     /// Tries what waits again. What is older than `forward_timeout` has been refused by its session's shard.
-    pub(in crate::services::mqtt) fn retry_parked_publishes(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
-        let mut topics = std::mem::take(&mut self.mqtt.topics.parked);
+    pub(crate) fn retry_parked_publishes(&mut self, io: &mut Io<'_>) {
+        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
+        let mut topics = std::mem::take(&mut self.pubsub.topics.parked);
         topics.retain(|_, waiting| {
             while waiting
                 .pop_front_if(|parked| parked.since < oldest || self.try_to_publish(parked, io))
@@ -306,7 +279,7 @@ impl Shard {
             {}
             !waiting.is_empty()
         });
-        self.mqtt.topics.parked = topics;
+        self.pubsub.topics.parked = topics;
     }
 }
 
@@ -315,5 +288,28 @@ fn reply(transaction: &mut Transaction, to: ShardId, call: u64, reason: Reason) 
         transaction
             .effects
             .push(PeerBody::Reply(Reply::of(reason)).to(to, call));
+    }
+}
+
+impl Topics {
+    fn may_pass_on(&self, engine: &Engine, topic: &str, account: &str, message: &Message) -> bool {
+        message.is_volatile() && !self.parked.contains_key(topic) && !engine.is_departing(account)
+    }
+
+    /// As [`Self::volatile_access`], without reading a row.
+    pub(crate) fn cached_access(
+        &self,
+        engine: &Engine,
+        topic: &str,
+        client: &str,
+        message: &Message,
+    ) -> Option<Arc<Access>> {
+        let account = account_of(client);
+        if !self.may_pass_on(engine, topic, account, message) {
+            return None;
+        }
+        let access = self.cache.access(topic)?;
+        let fits = message.payload.len() + message.properties.len() + ELEMENT_BYTES <= access.volatile_bytes_max?;
+        (fits && access.publishers.contains(account, engine.config())).then_some(access)
     }
 }

@@ -1,6 +1,6 @@
 //! Conversions between MQTT and XMPP: messages and payloads, reason codes and stanza errors.
 
-use super::link::Message;
+use super::Message;
 use crate::sizes::Bound;
 use heronry_mqtt::{Properties, Property, Reason, topic};
 use heronry_xmpp::stanza::{Condition, StanzaError};
@@ -8,7 +8,7 @@ use heronry_xmpp::xep::payload::Payload;
 
 impl Message {
     /// What XMPP has taken exactly once, so each subscriber gets it with the QoS of its subscription. Properties that MQTT cannot carry are left out.
-    pub(super) fn of_payload(topic: &str, payload: Payload) -> Self {
+    pub(crate) fn of_payload(topic: &str, payload: Payload) -> Self {
         let response_topic = payload.response_topic.filter(|name| topic::is_name(name));
         let correlation = payload.correlation.filter(|data| u16::try_from(data.len()).is_ok());
         let known = [
@@ -29,7 +29,7 @@ impl Message {
         }
     }
 
-    pub(super) fn to_payload(&self) -> Payload {
+    pub(crate) fn to_payload(&self) -> Payload {
         let mut payload = Payload {
             retain: self.retain,
             expiry: self.expiry,
@@ -64,7 +64,7 @@ impl Message {
 }
 
 /// The reason in a PUBACK or PUBREC (§3.4.2.1) for an error of a pubsub node or of a message's recipient.
-pub(super) fn reason_of(error: &StanzaError) -> Reason {
+pub(crate) fn reason_of(error: &StanzaError) -> Reason {
     match error.condition {
         // A node is not found by whoever may not create it.
         Condition::Forbidden | Condition::NotAuthorized | Condition::NotAllowed | Condition::ItemNotFound => {

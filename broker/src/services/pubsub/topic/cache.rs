@@ -7,7 +7,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::access::Access;
-use crate::mqtt::peer::Publish;
+use crate::pubsub::topic::peer::Publish;
 use heronry_rows::Timestamp;
 
 #[derive(Debug, Default)]

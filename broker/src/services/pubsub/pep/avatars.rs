@@ -4,26 +4,26 @@
 //! account's row has the hash, which presence carries (§4).
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use prost::Message as _;
+
 use sha1::{Digest as _, Sha1};
 
-use crate::account::management::{self, AccountRow};
-use crate::account::vcard_temp::NS as NS_VCARD;
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::feature::{Consequence, Context};
 use crate::pubsub::config::OPTIONS_FORM_TYPE;
 use crate::pubsub::payload::NewItem;
-use crate::pubsub::{AccessModel, Evaluation, node_key, pep};
+use crate::pubsub::pep::vcard_temp::NS as NS_VCARD;
+use crate::pubsub::{AccessModel, Evaluation, PubsubService, node_key, pep};
 use heronry_xmpp::hex;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::spec::Spec;
-use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
+use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::{self, Field, Form};
 use heronry_xmpp::xml::{Element, Verbatim};
+
+pub use crate::engine::account::avatar::Image;
 
 /// XEP-0398.
 pub static SPEC: Spec = Spec {
@@ -57,16 +57,6 @@ const DATA: &str = "urn:xmpp:avatar:data";
 
 /// Namespace and node of its description.
 const METADATA: &str = "urn:xmpp:avatar:metadata";
-
-/// The namespace of the hash in presence.
-const UPDATE: &str = "vcard-temp:x:update";
-
-/// An avatar.
-#[derive(Clone, Debug)]
-pub struct Image {
-    media_type: String,
-    bytes: Vec<u8>,
-}
 
 impl Image {
     fn decode(media_type: String, base64: &Element) -> Option<Self> {
@@ -133,19 +123,6 @@ pub(super) fn publish_photo(context: &mut Context<'_>, vcard: &Element) {
     }
 }
 
-/// §4: the presence with the hash, unless the client has put in a `<photo/>` of its own.
-pub(crate) fn with_hash(presence: Arc<Stanza>, hash: &str) -> Arc<Stanza> {
-    let has_photo = |root: Element| {
-        root.child("x", UPDATE)
-            .is_some_and(|x| x.child("photo", UPDATE).is_some())
-    };
-    if presence.root_element().is_ok_and(has_photo) {
-        return presence;
-    }
-    let update = Element::new("x", UPDATE).with_child(Element::new("photo", UPDATE).with_text(hash));
-    Arc::new(presence.without(|child| child.is("x", UPDATE)).with_appended(&update))
-}
-
 fn photo_of(vcard: &Element) -> Option<Image> {
     Image::of_photo(vcard.child("PHOTO", NS_VCARD)?)
 }
@@ -180,41 +157,7 @@ impl Evaluation<'_> {
     }
 }
 
-impl Shard {
-    /// Adds the hash of its sender's avatar to available presence.
-    pub(crate) fn with_avatar(&self, stanza: Arc<Stanza>, io: &Io<'_>) -> Arc<Stanza> {
-        let (Kind::Presence(PresenceType::Available), Some(from)) = (stanza.kind, &stanza.from) else {
-            return stanza;
-        };
-        match self
-            .account(&from.to_bare(), io)
-            .ok()
-            .flatten()
-            .and_then(|row| row.avatar)
-        {
-            Some(hash) => with_hash(stanza, &hash),
-            None => stanza,
-        }
-    }
-
-    /// Keeps the hash in the account's row.
-    pub(crate) fn note_avatar(
-        &self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        hash: Option<String>,
-        io: &Io<'_>,
-    ) {
-        let key = management::key(account);
-        let row = self
-            .row_after(transaction, &key, io)
-            .and_then(|row| AccountRow::decode(row).ok());
-        if let Some(mut row) = row.filter(|row| row.avatar != hash) {
-            row.avatar = hash;
-            transaction.put(key, &row);
-        }
-    }
-
+impl PubsubService<'_> {
     /// §3.2: first the data, then the metadata. Without an image, empty metadata (XEP-0084 §3.5).
     ///
     /// # Errors
@@ -269,7 +212,7 @@ impl Shard {
                 evaluation.publish(&[item], is_new.then_some(&open))
             },
         );
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
         published
             .map(drop)
             .map_err(|_| StanzaError::not_acceptable().with_text(format!("the node {node} does not take the photo")))

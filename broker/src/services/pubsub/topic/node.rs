@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use super::Topics;
 use super::access::Access;
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
-use crate::mqtt::SECOND;
-use crate::mqtt::index::is_topic;
-use crate::mqtt::link::Message;
-use crate::mqtt::peer::Publication;
-use crate::mqtt::rows::{RetainedRow, retained_key};
+use crate::link::mqtt::{Message, SECOND};
 use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
 use crate::pubsub::payload::NewItem;
-use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress};
+use crate::pubsub::topic::index::is_topic;
+use crate::pubsub::topic::peer::Publication;
+use crate::pubsub::topic::rows::{RetainedRow, retained_key};
+use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress, PubsubService};
 use crate::tables::Table;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
@@ -242,7 +241,7 @@ impl Evaluation<'_> {
     }
 }
 
-impl Shard {
+impl PubsubService<'_> {
     /// Carries out what a node's evaluation means for MQTT, in its transaction.
     pub(crate) fn topic_evaluated(
         &mut self,
@@ -251,14 +250,18 @@ impl Shard {
         outcome: Outcome,
         io: &mut Io<'_>,
     ) {
-        let cache = &mut self.mqtt.topics.cache;
+        let cache = &mut self.pubsub.topics.cache;
         if outcome.changes_access {
             cache.remove(address.entity());
         } else if outcome.has_published {
             cache.take_unstored(address.entity());
         }
         if let Some((publication, access)) = outcome.routed {
-            cache.add(address.entity(), &access, self.config.limits.mqtt.topic_cache_bytes);
+            cache.add(
+                address.entity(),
+                &access,
+                self.engine.config().limits.mqtt.topic_cache_bytes,
+            );
             self.route_publication(transaction, &publication, &access, io);
         }
     }

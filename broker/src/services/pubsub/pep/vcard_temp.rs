@@ -1,7 +1,7 @@
 //! XEP-0054: vcard-temp. What an account says about itself, to everybody who asks (§5).
 
-use crate::account::avatars;
 use crate::feature::{Context, Feature, Payload, Target};
+use crate::pubsub::pep::avatars;
 use crate::rows::unreadable;
 use crate::tables::{Table, account_key};
 use heronry_xmpp::spec::Spec;

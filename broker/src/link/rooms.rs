@@ -11,17 +11,17 @@ use heronry_xmpp::jid::Jid;
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Client {
     #[prost(string, tag = "1")]
-    pub(super) jid: String,
+    pub(crate) jid: String,
     /// Its [`SessionId`]; empty for an address that is no session of an account here, to which stanzas are routed.
     #[prost(bytes = "vec", tag = "2")]
     session: Vec<u8>,
     /// The session's frame that entered the room, or that is being evaluated.
     #[prost(uint64, tag = "3")]
-    pub(super) frame: u64,
+    pub(crate) frame: u64,
 }
 
 impl Client {
-    pub(super) fn of_session(jid: &Jid, session: SessionId, frame: u64) -> Self {
+    pub(crate) fn of_session(jid: &Jid, session: SessionId, frame: u64) -> Self {
         Self {
             jid: jid.as_str().to_owned(),
             session: session.to_bytes().to_vec(),
@@ -29,24 +29,24 @@ impl Client {
         }
     }
 
-    pub(super) fn routed(jid: &str) -> Self {
+    pub(crate) fn routed(jid: &str) -> Self {
         Self {
             jid: jid.to_owned(),
             ..Self::default()
         }
     }
 
-    pub(super) fn session(&self) -> Option<SessionId> {
+    pub(crate) fn session(&self) -> Option<SessionId> {
         SessionId::from_bytes(&self.session)
     }
 
     /// Its bare JID.
-    pub(super) fn user(&self) -> &str {
+    pub(crate) fn user(&self) -> &str {
         self.jid.split_once('/').map_or(&self.jid, |(bare, _)| bare)
     }
 
     /// The shard that delivers to it: that of its account, or of its domain if that is foreign.
-    pub(super) fn shard(&self, config: &Config) -> ShardId {
+    pub(crate) fn shard(&self, config: &Config) -> ShardId {
         let user = self.user();
         let domain = user.split_once('@').map_or(user, |(_, domain)| domain);
         config.shard_of(if config.serves(domain) { user } else { domain })
@@ -57,18 +57,18 @@ impl Client {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Dispatch {
     #[prost(string, tag = "1")]
-    pub(super) room: String,
+    pub(crate) room: String,
     #[prost(message, repeated, tag = "2")]
-    pub(super) steps: Vec<Step>,
+    pub(crate) steps: Vec<Step>,
 }
 
 /// An action with the clients that it is for; for a broadcast, those that it is not for.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Step {
     #[prost(message, repeated, tag = "1")]
-    pub(super) clients: Vec<Client>,
+    pub(crate) clients: Vec<Client>,
     #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6")]
-    pub(super) action: Option<Action>,
+    pub(crate) action: Option<Action>,
 }
 
 /// What a shard of occupants does. Stanzas are encoded and have no `to`.
@@ -95,17 +95,17 @@ pub(crate) enum Action {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Seat {
     #[prost(string, tag = "1")]
-    pub(super) nick: String,
+    pub(crate) nick: String,
     #[prost(bool, tag = "2")]
-    pub(super) moderator: bool,
+    pub(crate) moderator: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Broadcast {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(super) stanza: Bytes,
+    pub(crate) stanza: Bytes,
     #[prost(enumeration = "Audience", tag = "2")]
-    pub(super) audience: i32,
+    pub(crate) audience: i32,
 }
 
 /// The listeners that a broadcast is for.
@@ -117,7 +117,7 @@ pub(crate) enum Audience {
 }
 
 impl Audience {
-    pub(super) fn includes(self, seat: &Seat) -> bool {
+    pub(crate) fn includes(self, seat: &Seat) -> bool {
         self == Self::All || (self == Self::Moderators) == seat.moderator
     }
 }
@@ -126,32 +126,32 @@ impl Audience {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Close {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(super) presence: Bytes,
+    pub(crate) presence: Bytes,
     /// The key of the room's occupant ids.
     #[prost(bytes = "bytes", tag = "2")]
-    pub(super) secret: Bytes,
+    pub(crate) secret: Bytes,
 }
 
 /// A stanza that a shard sends to a room for a client: the unavailable presence of a session that has ended, an account's vCard.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Inbound {
     #[prost(message, required, tag = "1")]
-    pub(super) sender: Client,
+    pub(crate) sender: Client,
     /// Encoded, with `from` and `to`.
     #[prost(bytes = "bytes", tag = "2")]
-    pub(super) stanza: Bytes,
+    pub(crate) stanza: Bytes,
 }
 
 impl Step {
     /// Whether it is for every shard that has listeners.
-    pub(super) fn is_for_listeners(&self) -> bool {
+    pub(crate) fn is_for_listeners(&self) -> bool {
         matches!(self.action, Some(Action::Broadcast(_) | Action::Close(_)))
     }
 }
 
 impl Dispatch {
     /// The part that concerns one shard.
-    pub(super) fn part_for(&self, shard: ShardId, config: &Config) -> Self {
+    pub(crate) fn part_for(&self, shard: ShardId, config: &Config) -> Self {
         let part = |step: &Step| {
             let clients = step.clients.iter().filter(|client| client.shard(config) == shard);
             let clients: Vec<Client> = clients.cloned().collect();

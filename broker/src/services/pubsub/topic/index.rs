@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-pub(super) const WILDCARDS: [char; 2] = ['+', '#'];
+pub(crate) const WILDCARDS: [char; 2] = ['+', '#'];
 
 /// Values by `filter`, a zero byte, and `owner`. The first level of every filter is literal: it is the service or account that qualifies it.
 ///
 /// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes, and a lookup costs a few
 /// searches for each level of the topic.
 #[derive(Debug)]
-pub(super) struct Index<V> {
+pub(crate) struct Index<V> {
     exact: BTreeMap<Box<str>, V>,
     wild: BTreeMap<Box<str>, V>,
 }
@@ -25,7 +25,7 @@ impl<V> Default for Index<V> {
 }
 
 /// Whether a qualified filter, or the key of one, has a wildcard.
-pub(super) fn is_wild(key: &str) -> bool {
+pub(crate) fn is_wild(key: &str) -> bool {
     let filter = key.split('\0').next().unwrap_or_default();
     filter
         .split_once('/')
@@ -33,22 +33,22 @@ pub(super) fn is_wild(key: &str) -> bool {
 }
 
 /// A topic or filter as clients write it.
-pub(super) fn unqualified(name: &str) -> &str {
+pub(crate) fn unqualified(name: &str) -> &str {
     name.split_once('/').unwrap_or_default().1
 }
 
 /// Whether a client's topic or filter is of its own account, and names no pubsub node.
-pub(super) fn is_private(name: &str) -> bool {
+pub(crate) fn is_private(name: &str) -> bool {
     name.starts_with('$') && matches!(name.split('/').next(), Some("$xmpp" | "$share"))
 }
 
 /// Whether a client's topic or filter is below `$SYS`.
-pub(super) fn is_system(name: &str) -> bool {
+pub(crate) fn is_system(name: &str) -> bool {
     name.starts_with('$') && name.split('/').next() == Some("$SYS")
 }
 
 /// Whether no pubsub node is the topic of this name. Below `$SYS` there are only the topics in which bridges say whether they are connected.
-pub(super) fn is_reserved(name: &str) -> bool {
+pub(crate) fn is_reserved(name: &str) -> bool {
     let is_bridge_state = || name.starts_with("$SYS/broker/connection/") && name.ends_with("/state");
     is_private(name) || (is_system(name) && !is_bridge_state())
 }
@@ -59,7 +59,7 @@ pub fn is_topic(name: &str) -> bool {
 }
 
 /// The entries whose keys begin with `prefix`.
-pub(super) fn with_prefix<'m, V, P: AsRef<str>>(
+pub(crate) fn with_prefix<'m, V, P: AsRef<str>>(
     map: &'m BTreeMap<Box<str>, V>,
     prefix: P,
 ) -> impl Iterator<Item = (&'m str, &'m V)> + use<'m, V, P> {
@@ -70,12 +70,12 @@ pub(super) fn with_prefix<'m, V, P: AsRef<str>>(
 }
 
 impl<V> Index<V> {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.exact.is_empty() && self.wild.is_empty()
     }
 
     /// Adds or replaces an entry, or removes it for `None`.
-    pub(super) fn set(&mut self, key: &str, value: Option<V>) {
+    pub(crate) fn set(&mut self, key: &str, value: Option<V>) {
         let map = if is_wild(key) { &mut self.wild } else { &mut self.exact };
         match value {
             Some(value) => map.insert(key.into(), value),
@@ -84,13 +84,13 @@ impl<V> Index<V> {
     }
 
     /// Whether anybody has this very filter.
-    pub(super) fn contains(&self, filter: &str) -> bool {
+    pub(crate) fn contains(&self, filter: &str) -> bool {
         let map = if is_wild(filter) { &self.wild } else { &self.exact };
         with_prefix(map, [filter, "\0"].concat()).next().is_some()
     }
 
     /// The keys and values of the filters that match a topic. Those of one filter are adjacent and sorted.
-    pub(super) fn matching(&self, topic: &str) -> Vec<(&str, &V)> {
+    pub(crate) fn matching(&self, topic: &str) -> Vec<(&str, &V)> {
         let mut found = Vec::new();
         if !self.exact.is_empty() {
             found.extend(with_prefix(&self.exact, [topic, "\0"].concat()));
@@ -132,7 +132,7 @@ impl<V> Index<V> {
 }
 
 /// What all topics that match a qualified filter begin with.
-pub(super) fn literal_prefix(filter: &str) -> &str {
+pub(crate) fn literal_prefix(filter: &str) -> &str {
     let prefix = filter.split(WILDCARDS).next().unwrap_or_default();
     // `a/#` also matches `a`.
     let parent = prefix.strip_suffix('/').filter(|parent| parent.contains('/'));
@@ -140,7 +140,7 @@ pub(super) fn literal_prefix(filter: &str) -> &str {
 }
 
 /// Where a search of sorted topics goes on after `topic`: none in between matches the filter.
-pub(super) fn seek_after(filter: &str, topic: &str) -> String {
+pub(crate) fn seek_after(filter: &str, topic: &str) -> String {
     let (mut wanted, mut start) = (filter.split('/'), 0);
     for level in topic.split('/') {
         let parent = &topic[..start];

@@ -5,24 +5,28 @@
 
 mod access;
 mod cache;
+pub(crate) mod credit;
+pub(crate) mod index;
 mod node;
+pub mod peer;
 mod publishing;
 mod retained;
 mod routes;
+pub(crate) mod rows;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::credit::Credit;
 use crate::link::ShardId;
 pub(super) use access::Accounts;
+use credit::Credit;
 pub(crate) use node::AsTopic;
 
 /// What a leader keeps of the topics in its shard.
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
-    pub(super) routes: routes::Routes,
+    pub(crate) routes: routes::Routes,
     /// For QoS 0 to the shards of subscribers.
-    pub(super) credits: BTreeMap<ShardId, Credit>,
+    pub(crate) credits: BTreeMap<ShardId, Credit>,
     cache: cache::Cache,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,

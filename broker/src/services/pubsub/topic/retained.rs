@@ -3,13 +3,15 @@
 use prost::Message as _;
 
 use super::access::reads;
-use crate::engine::{Io, Shard, Transaction};
+use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
-use crate::mqtt::index::{is_wild, literal_prefix, seek_after, unqualified};
-use crate::mqtt::link::Message;
-use crate::mqtt::peer::{PeerBody, Read, Reply, transaction_of_topic};
-use crate::mqtt::rows::{RetainedRow, retained_key, topic_of_retained};
+use crate::link::mqtt::Message;
+use crate::pubsub::PubsubService;
+use crate::pubsub::topic::index::{is_wild, literal_prefix, seek_after, unqualified};
+use crate::pubsub::topic::peer::{PeerBody, Read, Reply, transaction_of_topic};
+use crate::pubsub::topic::rows::{RetainedRow, retained_key, topic_of_retained};
 use heronry_mqtt::{Reason, topic};
+use heronry_rows::{Key, Value, Write};
 
 /// Rows that are read at once, and how often for one page.
 const ROWS: usize = 8;
@@ -18,15 +20,9 @@ const SEEKS: usize = 16;
 /// Bytes of a page, one message more or less.
 const PAGE_BYTES: usize = 32 << 10;
 
-impl Shard {
+impl PubsubService<'_> {
     /// A topic that does not exist yet may be subscribed to.
-    pub(in crate::services::mqtt) fn answer_may_read(
-        &mut self,
-        from: ShardId,
-        call: u64,
-        read: &Read,
-        io: &mut Io<'_>,
-    ) {
+    pub(crate) fn answer_may_read(&mut self, from: ShardId, call: u64, read: &Read, io: &mut Io<'_>) {
         let may_read = self.look_at_topic(&read.filter, &read.account, io, |evaluation| {
             let node = evaluation.node().ok()?;
             Some(reads(&node, evaluation.asks_as(&node).ok()?))
@@ -39,23 +35,20 @@ impl Shard {
         transaction
             .effects
             .push(PeerBody::Reply(Reply::of(reason)).to(from, call));
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
-    pub(in crate::services::mqtt) fn answer_retained(
-        &mut self,
-        from: ShardId,
-        call: u64,
-        read: &Read,
-        io: &mut Io<'_>,
-    ) {
+    pub(crate) fn answer_retained(&mut self, from: ShardId, call: u64, read: &Read, io: &mut Io<'_>) {
         let mut reply = Reply::default();
-        if self.pubsub.forgets(&read.account) {
+        if self.engine.is_departing(&read.account) {
             // Nodes still take it for the account that had its address before: it asks again.
             reply.next = Some(read.from.clone());
         } else if is_wild(&read.filter) {
             reply.next = self.search_retained(read, &mut reply.retained, io);
-        } else if let Some(row) = self.mqtt_row(&retained_key(self.id, &read.filter), io) {
+        } else if let Some(row) = self
+            .engine
+            .row_or_log(&retained_key(self.engine.id(), &read.filter), io)
+        {
             reply
                 .retained
                 .extend(self.retained_for(&read.account, &read.filter, &row, io));
@@ -63,16 +56,18 @@ impl Shard {
         // A value may be in a batch of any node.
         let mut transaction = Transaction::of_shard();
         transaction.effects.push(PeerBody::Reply(reply).to(from, call));
-        self.finish(transaction, io);
+        self.engine.finish(transaction, io);
     }
 
     /// Fills a page, and says where the next one begins.
     fn search_retained(&self, read: &Read, page: &mut Vec<Message>, io: &Io<'_>) -> Option<String> {
         let literal = literal_prefix(&read.filter);
-        let prefix = retained_key(self.id, literal);
+        let prefix = retained_key(self.engine.id(), literal);
         let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
         for _ in 0..SEEKS {
-            let rows = self.mqtt_rows(&prefix, &retained_key(self.id, &from), ROWS, io);
+            let rows = self
+                .engine
+                .scan_or_log(&prefix, &retained_key(self.engine.id(), &from), ROWS, io);
             for (key, value) in &rows {
                 let name = topic_of_retained(key)?;
                 if bytes >= PAGE_BYTES {
@@ -101,5 +96,12 @@ impl Shard {
             let may_read = evaluation.has_topic_name() && reads(&node, evaluation.asks_as(&node).ok()?);
             evaluation.retained_message(&node, row).filter(|_| may_read)
         })
+    }
+
+    /// Restores a retained value to the shard that has its topic now.
+    pub(crate) fn restore_retained(&self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+        let key = retained_key(self.engine.id(), topic_of_retained(key)?);
+        transaction.writes.push(Write::Put(key, value.clone()));
+        Some(())
     }
 }

@@ -7,14 +7,16 @@ use std::cell::Cell;
 use prost::Message;
 
 use super::access::Access;
-use crate::engine::{Io, Loss, RefusalReason, Shard, Transaction};
+use super::rows::for_each;
+use crate::engine::{Io, Loss, RefusalReason, Transaction};
 use crate::link::{Durable, ShardId};
-use crate::mqtt::credit::DELIVERY_BYTES;
-use crate::mqtt::index::Index;
-use crate::mqtt::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route};
-use crate::mqtt::rows::{RouteRow, account_of};
-use crate::pubsub::event_key;
+use crate::pubsub::topic::credit::DELIVERY_BYTES;
+use crate::pubsub::topic::index::Index;
+use crate::pubsub::topic::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route, account_of};
+use crate::pubsub::topic::rows::RouteRow;
+use crate::pubsub::{PubsubService, event_key};
 use crate::tables::{Table, shard_key};
+use heronry_rows::RowsError;
 
 /// Bytes of the copies of a publication in outboxes. Beyond: they refer to one row.
 const COPIES_BYTES_MAX: usize = 32 << 10;
@@ -23,7 +25,7 @@ const COPIES_BYTES_MAX: usize = 32 << 10;
 const MEMBERS_BYTES_MAX: usize = 96 << 10;
 
 #[derive(Debug, Default)]
-pub(in crate::services::mqtt) struct Routes {
+pub(crate) struct Routes {
     /// By filter and shard.
     plain: Index<ShardId>,
     /// By filter, group and client. The first member of a group counts its turns.
@@ -35,7 +37,7 @@ impl Routes {
         self.plain.is_empty() && self.shared.is_empty()
     }
 
-    pub(in crate::services::mqtt) fn set(&mut self, key: &str, row: Option<RouteRow>) {
+    pub(crate) fn set(&mut self, key: &str, row: Option<RouteRow>) {
         self.plain
             .set(key, row.filter(|row| row.shared.is_none()).as_ref().map(shard_of));
         self.shared.set(
@@ -45,7 +47,7 @@ impl Routes {
     }
 
     /// The members of the shared subscriptions that match a topic, by filter, group and client.
-    pub(in crate::services::mqtt) fn members(&self, topic: &str) -> impl Iterator<Item = (&str, RouteRow)> + use<'_> {
+    pub(crate) fn members(&self, topic: &str) -> impl Iterator<Item = (&str, RouteRow)> + use<'_> {
         self.shared
             .matching(topic)
             .into_iter()
@@ -73,14 +75,28 @@ fn split(key: &str) -> (&str, &str) {
     key.rsplit_once('\0').unwrap_or_default()
 }
 
-impl Shard {
-    pub(in crate::services::mqtt) fn keep_route(&mut self, transaction: &mut Transaction, route: Route) {
-        self.mqtt.topics.routes.set(&route.key, route.row);
-        let key = shard_key(Table::MqttRoute, self.id.0, route.key.as_bytes());
+impl PubsubService<'_> {
+    pub(crate) fn keep_route(&mut self, transaction: &mut Transaction, route: Route) {
+        self.pubsub.topics.routes.set(&route.key, route.row);
+        let key = shard_key(Table::MqttRoute, self.engine.id().0, route.key.as_bytes());
         match route.row {
             Some(row) => transaction.put(key, &row),
             None => transaction.delete(key),
         }
+    }
+
+    /// Reads the routes at the start of a term.
+    ///
+    /// # Errors
+    /// When a row cannot be read.
+    pub(crate) fn load_routes(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        let routes = shard_key(Table::MqttRoute, self.engine.id().0, &[]);
+        for_each(io.rows, &routes, |key, value| {
+            let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
+            self.pubsub.topics.routes.set(name, Some(RouteRow::decode(value).ok()?));
+            Some(())
+        })?;
+        Ok(())
     }
 
     /// Sends a publication to each shard with subscribers: as a durable effect, unless it has QoS 0.
@@ -93,22 +109,22 @@ impl Shard {
     ) {
         let (mut members, left_out) = self.next_members(&publication.topic, access, io);
         let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
-        self.count_loss(
+        self.engine.count_loss(
             Loss::MqttSharedGroups,
             &publication.topic,
             (left_out * acknowledged) as u64,
             io,
         );
-        let plain = self.mqtt.topics.routes.plain.matching(&publication.topic).into_iter();
+        let plain = self.pubsub.topics.routes.plain.matching(&publication.topic).into_iter();
         let mut shards: Vec<ShardId> = plain.map(|(_, shard)| *shard).collect();
         shards.extend(members.iter().map(|(shard, _)| *shard));
         shards.sort_unstable();
         shards.dedup();
         let is_durable = publication.messages.iter().any(|message| message.qos > 0);
         let is_large = is_durable && shards.len() > 1 && shards.len() * publication.encoded_len() > COPIES_BYTES_MAX;
-        let event = is_large.then(|| self.stamp(io).0);
+        let event = is_large.then(|| self.engine.stamp(io).0);
         if let Some(stamp) = event {
-            transaction.put(event_key(self.id, stamp), publication);
+            transaction.put(event_key(self.engine.id(), stamp), publication);
         }
         for shard in shards {
             let here = members.extract_if(.., |(of, _)| *of == shard);
@@ -125,9 +141,11 @@ impl Shard {
                     ..deliver.clone()
                 };
                 let row = Durable::from(EffectBody::Deliver(reference)).encode();
-                self.enqueue_durable(transaction, shard, EffectBody::Deliver(deliver).into(), row, io);
+                self.engine
+                    .enqueue_durable(transaction, shard, EffectBody::Deliver(deliver).into(), row, io);
             } else if is_durable {
-                self.enqueue_mqtt(transaction, shard, EffectBody::Deliver(deliver), io);
+                self.engine
+                    .enqueue_effect(transaction, shard, EffectBody::Deliver(deliver).into(), io);
             } else {
                 self.send_at_most_once(transaction, shard, deliver, io);
             }
@@ -135,8 +153,8 @@ impl Shard {
     }
 
     fn send_at_most_once(&mut self, transaction: &mut Transaction, to: ShardId, deliver: Deliver, io: &mut Io<'_>) {
-        let max = self.config.limits.mqtt.qos0_bytes_max;
-        let credit = self.mqtt.topics.credits.entry(to).or_default();
+        let max = self.engine.config().limits.mqtt.qos0_bytes_max;
+        let credit = self.pubsub.topics.credits.entry(to).or_default();
         if credit.take(DELIVERY_BYTES + deliver.encoded_len(), max) {
             transaction.effects.push(PeerBody::Deliver(deliver).to(to, 0));
         } else {
@@ -149,14 +167,14 @@ impl Shard {
     /// One member of each matching shared subscription (§4.8.2), in turns among those who may read the topic and, if any is, are connected.
     /// Also how many subscriptions are left out.
     fn next_members(&self, topic: &str, access: &Access, io: &mut Io<'_>) -> (Vec<(ShardId, Member)>, usize) {
-        let routes = self.mqtt.topics.routes.shared.matching(topic);
+        let routes = self.pubsub.topics.routes.shared.matching(topic);
         let (mut chosen, mut bytes, mut left_out) = (Vec::new(), 0, 0);
         for group in routes.chunk_by(|(one, _), (other, _)| split(one).0 == split(other).0) {
             let mut able: Vec<(&str, &RouteRow)> = group.iter().map(|(key, (row, _))| (split(key).1, row)).collect();
             able.retain(|(client, row)| {
                 access
                     .readers_in(shard_of(row))
-                    .contains(account_of(client), &self.config)
+                    .contains(account_of(client), self.engine.config())
             });
             if able.iter().any(|(_, row)| row.connected) {
                 able.retain(|(_, row)| row.connected);
@@ -167,7 +185,7 @@ impl Shard {
             // Each shard begins with another member.
             let turn = turns
                 .replace(turns.get().wrapping_add(1))
-                .wrapping_add(self.id.0.into());
+                .wrapping_add(self.engine.id().0.into());
             let (client, row) = able[turn % able.len()];
             let member = Member {
                 client: client.to_owned(),

@@ -4,6 +4,10 @@
 //! connection as [asking](crate::edge::Attach::Asking); after `Leading` it repeats an unanswered [`Connect`], or sends [`Action::Resume`] and then
 //! repeats its unanswered frames and its [`Disconnect`]. Publishes with QoS 0 that are not retained are never repeated.
 
+mod convert;
+
+pub(crate) use convert::reason_of;
+
 use bytes::Bytes;
 
 use crate::link::Conn;
@@ -308,3 +312,6 @@ impl Fanout {
         self.conns.iter().map(move |conn| (Conn(*conn), notice()))
     }
 }
+
+/// Microseconds of a second.
+pub(crate) const SECOND: u64 = 1_000_000;

@@ -1,14 +1,14 @@
 //! Credit for QoS 0. Nobody acknowledges such messages, so a probe is sent among them now and then, and its echo says how far the receiver is.
 
 /// Memory that one delivery takes besides its content, in bytes.
-pub(super) const DELIVERY_BYTES: usize = 256;
+pub(crate) const DELIVERY_BYTES: usize = 256;
 
 /// Probes among the bytes that may be under way.
 const PROBES: u64 = 64;
 
 /// How far another shard, or an edge, is behind with the messages of this one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Credit {
+pub(crate) struct Credit {
     /// Bytes for it so far. Dropped ones count, so probes go on while there is no room.
     offered: u64,
     probed: u64,
@@ -17,21 +17,21 @@ pub(super) struct Credit {
 
 impl Credit {
     /// Counts a message, and says whether there is room for it.
-    pub(super) fn take(&mut self, bytes: usize, bytes_max: usize) -> bool {
+    pub(crate) fn take(&mut self, bytes: usize, bytes_max: usize) -> bool {
         let has_room = self.offered - self.echoed <= bytes_max as u64;
         self.offered += bytes as u64;
         has_room
     }
 
     /// The number of the probe that is due.
-    pub(super) fn probe(&mut self, bytes_max: usize) -> Option<u64> {
+    pub(crate) fn probe(&mut self, bytes_max: usize) -> Option<u64> {
         (self.offered - self.probed > bytes_max as u64 / PROBES).then(|| {
             self.probed = self.offered;
             self.probed
         })
     }
 
-    pub(super) fn echo(&mut self, probe: u64) {
+    pub(crate) fn echo(&mut self, probe: u64) {
         self.echoed = probe.clamp(self.echoed, self.probed);
     }
 }

@@ -1,0 +1,165 @@
+//! An account's side of its pubsub nodes (XEP-0163): which stanzas are for them, and the last items that its resources
+//! ask of other accounts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::disco;
+use crate::engine::session::Receipt;
+use crate::engine::{Effect, Engine, Hooks, Io, Router, Service, SessionIndex, Transaction};
+use crate::levels;
+use crate::link::{Forward, LastItemsRequest, Origin, ShardId};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+
+impl Engine {
+    /// Whether a stanza to an account is for its nodes.
+    pub(crate) fn is_for_nodes<H: Hooks>(&self, stanza: &Stanza) -> bool {
+        let account = stanza.to.as_ref().or(stanza.from.as_ref());
+        // XEP-0175 §3: who is nobody in particular leaves nothing behind.
+        let has_any = account.is_some_and(|account| !is_anonymous(&account.to_bare()));
+        self.feature_level >= levels::PEP && has_any && H::is_for_nodes(stanza)
+    }
+
+    /// What is said when a request is refused. RFC 6121 §8.5.1: to who does not see an account's presence, its nodes answer as if there were
+    /// no such account.
+    pub(crate) fn refused(&self, request: &Stanza, error: &StanzaError, io: &Io<'_>) -> Option<Stanza> {
+        if self.is_stranger(request, io) {
+            disco::answer_of_nobody(request)
+        } else {
+            request.error(error)
+        }
+    }
+
+    /// Whether who asks something of an account's nodes does not see its presence.
+    pub(crate) fn is_stranger(&self, request: &Stanza, io: &Io<'_>) -> bool {
+        let (Some(from), Some(to)) = (&request.from, &request.to) else {
+            return false;
+        };
+        let sees = || {
+            let state = self.state_between(&to.to_bare(), from, io);
+            state.is_ok_and(|state| state.discloses())
+        };
+        self.config.is_account(to) && from.bare_str() != to.bare_str() && !sees()
+    }
+
+    /// A resource has become available, or its interests are known: it gets the last items of those nodes of its account and of
+    /// everybody whose presence it sees (§4.3.4).
+    pub(crate) fn want_last_items(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        nodes: &Arc<[Box<str>]>,
+        io: &mut Io<'_>,
+    ) {
+        let session = self.sessions.get(place).filter(|_| !nodes.is_empty());
+        let Some(account) = session.map(|session| session.full.bare()) else {
+            return;
+        };
+        let contacts = self.contacts_of(&account, io).into_iter();
+        let seen = contacts.filter(|(_, row)| row.state().receives());
+        let mut accounts: BTreeSet<BareJid> = seen.map(|(contact, _)| contact.to_bare()).collect();
+        accounts.insert(account);
+        // XEP-0060 §9.1.3.
+        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        accounts.extend(flags.iter().flat_map(|flags| flags.directed.iter().map(Jid::to_bare)));
+        let accounts = accounts.into_iter().collect();
+        self.want_last_items_of(transaction, place, accounts, nodes, io);
+    }
+
+    /// A device has shown itself to somebody for the first time: it gets the last items that it is interested in.
+    pub(crate) fn want_last_items_of_new(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        account: BareJid,
+        io: &mut Io<'_>,
+    ) {
+        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
+            self.want_last_items_of(transaction, place, vec![account], &interests.nodes, io);
+        }
+    }
+
+    /// An account sees somebody's presence from now on: its resources get the last items that they are interested in (XEP-0060 §12.2).
+    pub(crate) fn sees_from_now_on(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        contact: &BareJid,
+        io: &mut Io<'_>,
+    ) {
+        for (place, _) in self.shown_by(account) {
+            let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+            if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
+                self.want_last_items_of(transaction, place, vec![contact.clone()], &interests.nodes, io);
+            }
+        }
+    }
+
+    /// Likewise, of these accounts.
+    pub(crate) fn want_last_items_of(
+        &mut self,
+        transaction: &mut Transaction,
+        place: SessionIndex,
+        accounts: Vec<BareJid>,
+        nodes: &Arc<[Box<str>]>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+            return;
+        };
+        if nodes.is_empty() || self.feature_level < levels::PEP {
+            return;
+        }
+        let mut by_shard: BTreeMap<ShardId, Vec<BareJid>> = BTreeMap::new();
+        for account in accounts {
+            if self.config.is_account(&Jid::from(&account)) {
+                by_shard
+                    .entry(self.config.shard_of(account.as_str()))
+                    .or_default()
+                    .push(account);
+            }
+        }
+        for (shard, accounts) in by_shard {
+            let want = LastItemsRequest {
+                number: self.stamp(io).0,
+                resource: full.clone(),
+                accounts,
+                nodes: Arc::clone(nodes),
+            };
+            transaction.effects.push(Effect::LastItemsRequest(shard, want));
+        }
+    }
+
+    /// A last item that a resource of this shard wanted.
+    pub(crate) fn last_item_arrives(&mut self, item: Arc<Stanza>, io: &mut Io<'_>) {
+        let (Some(from), Some(to)) = (&item.from, &item.to) else {
+            return;
+        };
+        let account = to.to_bare();
+        let place = to
+            .resource()
+            .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
+        if let Some(place) = place.filter(|_| !self.blocks(&account, from, io)) {
+            let mut transaction = Transaction::of(&account);
+            self.enqueue(&mut transaction, place, Origin::None, item, None, io);
+            self.finish(transaction, io);
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// A stanza for the nodes of an account of this shard.
+    pub(crate) fn account_forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        let account = forward.stanza.to.as_ref().map(Jid::to_bare);
+        if account.is_some_and(|account| self.engine.account_exists(&account, io)) {
+            return self.nodes().forwarded(receipt, forward, io);
+        }
+        let mut transaction = Transaction::of_shard();
+        let answer = disco::answer_of_nobody(&forward.stanza);
+        transaction.answer(receipt, answer.map(Arc::new).into_iter().collect());
+        self.finish(transaction, io);
+    }
+}

@@ -1,0 +1,85 @@
+//! Removed accounts: services forget them in every shard before the address can be used again.
+//!
+//! The account's shard tells all shards in the batch that removes the account. Each notes that in a row, and has its
+//! services forget the account in slices. Until then, requests from that address are refused with `wait`.
+
+use bytes::Bytes;
+
+use super::{Effect, Engine, Hooks, Io, Router, Service, Transaction};
+use crate::link::{Durable, ShardId};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows, Write};
+use heronry_xmpp::jid::BareJid;
+
+/// The entities that forget an account in one step.
+const ENTITIES: usize = 64;
+
+/// Accounts that are being forgotten and that a new leader reads: far more than are removed in the time that takes.
+const ACCOUNTS: usize = 1 << 20;
+
+impl Engine {
+    /// An account is removed: all shards hear of it.
+    pub(crate) fn announce_removal(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
+        if self.feature_level < crate::levels::PEP {
+            return;
+        }
+        for shard in (0..self.config.map.shards()).map(ShardId) {
+            let gone = Durable::Gone(account.clone());
+            self.enqueue_effect(transaction, shard, gone, io);
+        }
+    }
+
+    /// An account is gone. Part of the turn that notes it.
+    pub(crate) fn departs(&mut self, transaction: &mut Transaction, account: BareJid) {
+        transaction
+            .writes
+            .push(Write::Put(self.departing_key(&account), Bytes::new()));
+        transaction.effects.push(Effect::Forget);
+        self.departing.insert(account);
+    }
+
+    /// A backup says that nodes of some shard had yet to forget an account: now all do. `None`: it does not say which.
+    pub(crate) fn restore_departing(&mut self, transaction: &mut Transaction, key: &Key) -> Option<()> {
+        let account = BareJid::parse(std::str::from_utf8(key.get(3..)?).ok()?).ok()?;
+        self.departs(transaction, account);
+        Some(())
+    }
+
+    /// Whether services may still take an account for the removed one that had its address.
+    pub(crate) fn is_departing(&self, account: &str) -> bool {
+        !self.departing.is_empty() && BareJid::parse(account).is_ok_and(|account| self.departing.contains(&account))
+    }
+
+    /// A term begins: who was being forgotten is forgotten on.
+    pub(crate) fn go_on_forgetting(&mut self, io: &Io<'_>) {
+        let prefix = shard_key(Table::PubsubDeparting, self.id.0, &[]);
+        match self.overlay.over(io.rows).scan(&prefix, &prefix, ACCOUNTS) {
+            Ok(rows) => {
+                let account = |key: Key| BareJid::parse(std::str::from_utf8(key.get(prefix.len()..)?).ok()?).ok();
+                self.departing = rows.into_iter().filter_map(|(key, _)| account(key)).collect();
+            }
+            Err(error) => tracing::error!(%error, "accounts that are gone cannot be read"),
+        }
+    }
+
+    fn departing_key(&self, account: &BareJid) -> Key {
+        shard_key(Table::PubsubDeparting, self.id.0, account.as_str().as_bytes())
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Has the services forget removed accounts, as far as one step may.
+    pub(super) fn forget_departed(&mut self, io: &mut Io<'_>) {
+        let mut budget = ENTITIES;
+        while let Some(account) = self.engine.departing.first().cloned() {
+            if budget == 0 || !self.services().account_removed(&account, &mut budget, io) {
+                return;
+            }
+            let mut transaction = Transaction::of_shard();
+            transaction.delete(self.engine.departing_key(&account));
+            self.engine.departing.remove(&account);
+            self.finish(transaction, io);
+            budget = budget.saturating_sub(1);
+        }
+    }
+}

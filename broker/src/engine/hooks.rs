@@ -1,0 +1,227 @@
+//! The interface through which the engine calls services.
+//!
+//! [`Service`] is for what concerns all of them. Three services are also a part of every account: it has an archive
+//! ([`Archives`]), pubsub nodes ([`Nodes`]) and MQTT clients ([`Clients`]).
+
+use std::sync::Arc;
+
+use super::account::avatar::Image;
+use super::account::uses::Uses;
+use super::endings::Ending;
+use super::{Engine, Findings, Inspect, Io, Log, Service, SessionIndex, SessionInfo, Transaction};
+use crate::extensions::{ServiceCollector, ServiceTask};
+use crate::feature::Consequence;
+use crate::link::address::NodeAddress;
+use crate::link::mqtt::Request;
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer};
+use heronry_rows::RowsError;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
+
+/// The state of all services.
+pub(crate) trait Hooks: Default {
+    /// The archives of accounts.
+    type Archives: Archives;
+
+    /// Whether a stanza for an account's bare address is meant for its nodes (XEP-0163).
+    fn is_for_nodes(stanza: &Stanza) -> bool;
+
+    /// All services as one.
+    fn all<'a>(&'a mut self, engine: &'a mut Engine) -> impl Service<Task = ServiceTask, Collector = ServiceCollector>;
+
+    /// The [logs](Service::log) of the services that keep one, always in the same order.
+    fn logs(&mut self, engine: &mut Engine) -> impl Iterator<Item = Log> + use<Self>;
+
+    /// The pubsub nodes.
+    fn nodes<'a>(&'a mut self, engine: &'a mut Engine) -> impl Nodes;
+
+    /// The MQTT clients.
+    fn clients<'a>(&'a mut self, engine: &'a mut Engine) -> impl Clients;
+
+    /// The MQTT clients, to look at.
+    fn client_index(&self) -> &impl ClientIndex;
+}
+
+/// The archives of accounts (XEP-0313). They have rows and no state.
+pub(crate) trait Archives {
+    /// Whether an account of this domain archives the stanza.
+    fn archives(engine: &Engine, domain: &str, uses: Uses, stanza: &Stanza) -> bool;
+
+    /// Archives a message that a session sends in a frame, which may be a repeat. Returns it with its stanza id.
+    fn sent(
+        engine: &mut Engine,
+        transaction: &mut Transaction,
+        sender: SessionIndex,
+        frame: (u64, bool),
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> Option<Arc<Stanza>>;
+
+    /// Archives a message for an account. Returns it with its stanza id.
+    fn received(
+        engine: &mut Engine,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        uses: Uses,
+        stanza: &Stanza,
+        frame: Option<&Forward>,
+        io: &mut Io<'_>,
+    ) -> Option<Arc<Stanza>>;
+}
+
+/// Pubsub nodes, as far as accounts and their sessions concern them.
+pub(crate) trait Nodes: Service {
+    /// A roster or a blocklist changes: [`Consequence::RelationChanged`] or [`Consequence::Blocked`].
+    fn access_changed(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        change: &Consequence,
+        io: &mut Io<'_>,
+    );
+
+    /// Whether these consequences take a right away at some node, so that the answer has to wait for it.
+    fn lose_access(&self, account: &BareJid, consequences: &[Consequence], io: &Io<'_>) -> bool;
+
+    /// A session has sent initial presence.
+    fn session_available(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>);
+
+    /// A device has sent presence to an account (XEP-0060 §9.1.3).
+    fn presence_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        device: &Jid,
+        kind: PresenceType,
+        io: &Io<'_>,
+    );
+
+    /// Whether the account's nodes know the device by its directed presence.
+    fn knows_device(&self, account: &BareJid, device: &Jid) -> bool;
+
+    /// The notification with a node's last item, if the resource may have it.
+    fn last_item_for(&mut self, node: &NodeAddress, resource: &Jid, io: &mut Io<'_>) -> Option<Stanza>;
+
+    /// Publishes the photo of a vCard, or that there is none (XEP-0398 §3.2).
+    ///
+    /// # Errors
+    /// The refusal of a node.
+    fn publish_photo(&mut self, account: &BareJid, image: Option<&Image>, io: &mut Io<'_>) -> Result<(), StanzaError>;
+
+    /// Publishes a push notification if it is for a node of this cluster, and returns the node's answer.
+    fn publish_push(&mut self, transaction: &mut Transaction, publish: &Stanza, io: &mut Io<'_>) -> Option<Stanza>;
+
+    /// A message of a service could not be delivered to this address.
+    fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>);
+
+    /// Takes a request for last items, a relation query or its reply from a shard, which may be this one.
+    fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>);
+
+    /// The relation query with this number has had no reply in time.
+    fn query_expired(&mut self, number: u64);
+
+    /// An edge has reported progress, so it can take another burst of notifications.
+    fn edge_keeps_up(&mut self);
+
+    /// Delivers a notification without a commit, if no subscriber has to wait for one.
+    fn deliver_at_once(&mut self, effect: &Durable, io: &mut Io<'_>) -> Option<Notified>;
+
+    /// All edges have a notification that was delivered at once.
+    fn confirmed(&mut self, effect: &Durable, io: &mut Io<'_>);
+
+    /// Logs a notification that was delivered at once under this stamp, and that some edge has not confirmed.
+    fn keep_unconfirmed(&mut self, transaction: &mut Transaction, stamp: u64, effect: &Durable, io: &Io<'_>);
+}
+
+/// A notification that was delivered without a commit.
+pub(crate) struct Notified {
+    /// Its stamp.
+    pub(crate) stamp: u64,
+    /// The sessions that were given it.
+    pub(crate) sessions: Vec<SessionIndex>,
+}
+
+/// MQTT clients, which are resources of accounts without being sessions of the engine.
+pub(crate) trait Clients {
+    /// Reads the sessions of clients at the start of a term, before edges attach.
+    ///
+    /// # Errors
+    /// When the rows cannot be read.
+    fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError>;
+
+    /// Takes a request of a client's connection.
+    fn request(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>);
+
+    /// Takes a [`ToPeer::Mqtt`] from a shard, which may be this one.
+    fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>);
+
+    /// Another shard leads a new term, and has forgotten what it was asked.
+    fn peer_leads(&mut self, peer: ShardId);
+
+    /// A shard has carried out durable effects of this one.
+    fn effects_done(&mut self);
+
+    /// An edge is gone with its sockets. The ends of its clients are queued.
+    fn edge_died(&mut self, edge: EdgeId);
+
+    /// Gives a message to the clients of its recipient that have subscribed to messages. Returns whether one took it.
+    fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool;
+
+    /// Closes the connections of an account's clients; `reason` is for metrics.
+    fn expel(&mut self, transaction: &mut Transaction, account: &BareJid, reason: &'static str, io: &mut Io<'_>);
+
+    /// Ends the sessions of the clients at a bare or full address. Returns whether one was connected.
+    fn end(&mut self, jid: &Jid, reason: &'static str, io: &mut Io<'_>) -> bool;
+
+    /// Removes the clients of an account, without their wills.
+    fn remove(&mut self, account: &Jid, io: &mut Io<'_>);
+
+    /// Whether an account has too many clients to end them in one step.
+    fn are_many(&self, account: &str, cause: Cause) -> bool;
+
+    /// Queues the ends of these accounts' clients, and the request after them.
+    fn end_before(&mut self, request: Ending, accounts: &[&str], cause: Cause);
+
+    /// Settles the session or will whose deadline is first, if it is due. Returns whether it was.
+    fn expire_one(&mut self, io: &mut Io<'_>) -> bool;
+
+    /// Answers [`Inspect::Client`] and [`Inspect::Subscribers`].
+    fn inspect(&self, question: &Inspect, io: &Io<'_>) -> Findings;
+}
+
+/// What can be seen of the MQTT clients without reading a row.
+pub(crate) trait ClientIndex {
+    /// The edges that hold connections.
+    fn edges(&self) -> impl Iterator<Item = EdgeId>;
+
+    /// Whether a client of the account may have subscribed to messages.
+    fn may_take_messages(&self, account: &str) -> bool;
+
+    /// A presence from each connected client at a bare or full address.
+    fn presences(&self, address: &str, type_: PresenceType) -> Vec<Arc<Stanza>>;
+
+    /// The account of each connected client.
+    fn connected_accounts(&self) -> impl Iterator<Item = &str>;
+
+    /// The connections of the clients at a bare or full address, each with the client's full address.
+    fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)>;
+
+    /// All clients but the first `skipped`.
+    fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo>;
+
+    /// An account's clients but the first `skipped`.
+    fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo>;
+}
+
+/// Why a client is ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cause {
+    /// The connection with this number is gone with its edge.
+    Lost(u64),
+    /// Its account may not log in as it did; the text is for metrics.
+    Expelled(&'static str),
+    /// An administrator ends its session, too.
+    Ended(&'static str),
+    /// Its account is removed.
+    Removed,
+}

@@ -1,0 +1,435 @@
+//! The router: the engine together with the services, for one step of a shard.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use super::account::commands::administration;
+use super::account::commands::orders::Commands;
+use super::endings::{Detach, Ending, Endings, Subject};
+use super::federation::Queues;
+use super::gathering::Gatherings;
+use super::gone::Gone;
+use super::heard::Heard;
+use super::hooks::{Clients, Nodes};
+use super::lost::Resumption;
+use super::negotiation::Wanted;
+use super::overload::Overload;
+use super::pipeline::Pipeline;
+use super::scans::Scans;
+use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Reader, Role, Service, Sessions};
+use crate::component::Components;
+use crate::extensions::{self, ServiceCollector, ServiceTask};
+use crate::link::{EdgeId, Finding, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use crate::rows::Deadlines;
+use heronry_rows::{Key, RowsError, Value};
+use heronry_xmpp::xep::sm::Enable;
+
+/// Takes what edges, other shards, the store and the clock say, and performs effects.
+///
+/// Whatever may call a service is a method of this type. Services have only the [`Engine`], so none of them can be
+/// called while it runs.
+pub(crate) struct Router<'a, H> {
+    pub(super) engine: &'a mut Engine,
+    pub(super) hooks: &'a mut H,
+}
+
+impl<'a, H: Hooks> Router<'a, H> {
+    /// A router for one step, which ends with [`Self::perform_ready`].
+    pub(crate) fn new(engine: &'a mut Engine, hooks: &'a mut H) -> Self {
+        Self { engine, hooks }
+    }
+
+    pub(super) fn services(&mut self) -> impl Service<Task = ServiceTask, Collector = ServiceCollector> {
+        self.hooks.all(self.engine)
+    }
+
+    pub(super) fn nodes(&mut self) -> impl Nodes {
+        self.hooks.nodes(self.engine)
+    }
+
+    pub(super) fn clients(&mut self) -> impl Clients {
+        self.hooks.clients(self.engine)
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// See [`Shard::lead`](crate::shard::Shard::lead).
+    pub(crate) fn lead(&mut self, term: u64, io: &mut Io<'_>) -> Result<(), RowsError> {
+        let round = if self.engine.term.term == term && self.engine.term != Term::default() {
+            self.engine.term.round + 1
+        } else {
+            0
+        };
+        self.begin(Term { term, round }, io)
+    }
+
+    /// See [`Shard::failed`](crate::shard::Shard::failed).
+    pub(crate) fn failed(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        if matches!(self.engine.role, Role::Following) {
+            return Ok(());
+        }
+        io.out.push(Output::Count(Event::StartedOver));
+        self.begin(
+            Term {
+                term: self.engine.term.term,
+                round: self.engine.term.round + 1,
+            },
+            io,
+        )
+    }
+
+    /// See [`Shard::follow`](crate::shard::Shard::follow).
+    pub(crate) fn follow(&mut self, io: &mut Io<'_>) {
+        self.forget();
+        self.tell_successor(io);
+    }
+
+    /// See [`Shard::from_edge`](crate::shard::Shard::from_edge).
+    pub(crate) fn from_edge(&mut self, edge: EdgeId, term: Term, message: ToShard, io: &mut Io<'_>) {
+        if term != self.engine.term {
+            return io.out.push(Output::Count(Event::Fenced));
+        }
+        match (&mut self.engine.role, message) {
+            (Role::CatchingUp(_), ToShard::Attach { sessions, asking, last }) => {
+                self.attach(edge, sessions, &asking, last, io);
+            }
+            (Role::Leading, message) => self.edge_message(edge, message, io),
+            // An edge sends nothing else before it has heard that the shard leads.
+            _ => {}
+        }
+    }
+
+    fn edge_message(&mut self, edge: EdgeId, message: ToShard, io: &mut Io<'_>) {
+        match message {
+            ToShard::Credentials { conn, account, hash } => self.credentials(edge, conn, &account, hash, io),
+            ToShard::AddKeys { account, version, keys } => self.add_keys(&account, version, &keys, io),
+            ToShard::Token { conn, request } => self.engine.tokens(edge, conn, &request, io),
+            ToShard::Redeem { conn, request } => self.registrar().key_requested(edge, conn, &request, io),
+            ToShard::Register { conn, account, keys } => self.registrar().register(edge, conn, &account, &keys, io),
+            ToShard::Bind {
+                conn,
+                account,
+                resource,
+                version,
+                own,
+                enable,
+                carbons,
+            } => {
+                let wanted = Wanted {
+                    resource: resource.as_deref(),
+                    own,
+                    enable,
+                    carbons,
+                };
+                self.end_before_login(&account, io);
+                self.bind(edge, conn, &account, version, &wanted, io);
+            }
+            ToShard::Resume {
+                conn,
+                account,
+                version,
+                previd,
+                h,
+            } => {
+                self.end_before_login(&account, io);
+                let resumption = Resumption {
+                    edge,
+                    conn,
+                    account,
+                    version,
+                    previd,
+                    h,
+                };
+                self.resume(resumption, io);
+            }
+            ToShard::Enable {
+                conn,
+                session,
+                base,
+                resume,
+                max,
+            } => {
+                if let Some(place) = self.engine.sessions.at(session, edge, conn) {
+                    let enable = Enable {
+                        resume,
+                        max_seconds: max,
+                    };
+                    self.enable(place, base, enable, io);
+                }
+            }
+            ToShard::Submit {
+                conn,
+                session,
+                frame,
+                settled,
+                repeat,
+                stanza,
+                finding,
+            } => {
+                if let Some(place) = self.engine.sessions.at(session, edge, conn)
+                    && self.number(place, frame, settled, io)
+                {
+                    match finding.map(|finding| *finding) {
+                        None => self.submit(place, frame, repeat, stanza, io),
+                        Some(Finding::Refused(error)) => self.engine.bounce(place, frame, &stanza, error, io),
+                        Some(Finding::NewPassword(keys)) if extensions::commands::is_command(&stanza) => {
+                            let stanza = Arc::new(administration::keys::put_in(&stanza, &keys));
+                            self.submit(place, frame, repeat, stanza, io);
+                        }
+                        Some(Finding::NewPassword(keys)) => {
+                            self.registrar()
+                                .change_password(place, frame, repeat, &stanza, &keys, io);
+                        }
+                    }
+                }
+            }
+            ToShard::Progress {
+                conn,
+                session,
+                received,
+                released,
+                voided,
+                inactive,
+            } => {
+                if let Some(place) = self.engine.sessions.at(session, edge, conn) {
+                    self.progress(place, received, released, &voided, io);
+                    self.engine.pushes().client_state(place, inactive, io);
+                }
+            }
+            ToShard::Detach {
+                conn,
+                session,
+                released,
+                voided,
+                clean,
+            } => {
+                let detach = Box::new(Detach {
+                    edge,
+                    conn,
+                    session,
+                    released,
+                    voided,
+                    clean,
+                });
+                self.end_in_turn([(Subject::Session(session), Ending::Detach(detach))], io);
+            }
+            ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
+            ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
+            ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
+        }
+    }
+
+    /// See [`Shard::peer_leads`](crate::shard::Shard::peer_leads).
+    pub(crate) fn peer_leads(&mut self, peer: ShardId, term: Term, io: &mut Io<'_>) {
+        if !self.engine.peers.admits(peer, term) {
+            return io.out.push(Output::Count(Event::Fenced));
+        }
+        self.engine.peers.leads(peer);
+        self.engine.overload = Overload::after_failover(io.elapsed);
+        if self.engine.is_leading() {
+            self.send_again(peer, io);
+            self.clients().peer_leads(peer);
+        }
+    }
+
+    /// See [`Shard::from_peer`](crate::shard::Shard::from_peer).
+    pub(crate) fn from_peer(&mut self, peer: ShardId, term: Term, known: Term, message: ToPeer, io: &mut Io<'_>) {
+        if !self.engine.peers.admits(peer, term) || known != self.engine.term || !self.engine.is_leading() {
+            return io.out.push(Output::Count(Event::Fenced));
+        }
+        self.peer_message(peer, message, io);
+    }
+
+    /// Takes a message of a shard, which may be this one.
+    pub(super) fn peer_message(&mut self, peer: ShardId, message: ToPeer, io: &mut Io<'_>) {
+        match message {
+            ToPeer::Forward(forward) => self.forwarded(peer, forward, io),
+            ToPeer::Answer {
+                session,
+                frame,
+                replies,
+            } => self.peer_answers(peer, session, frame, replies, io),
+            ToPeer::PresenceBroadcast(tell) => self.tell_arrives(peer, tell, io),
+
+            ToPeer::LastItem(item) => self.engine.last_item_arrives(item, io),
+            ToPeer::Acknowledged { number } => {
+                if let Some(broadcast) = self.engine.peers.told(peer, number) {
+                    self.engine.broadcast_done(broadcast, io);
+                }
+            }
+            ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
+            ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
+            ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
+            ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
+                self.nodes().peer_message(peer, message, io)
+            }
+        }
+    }
+
+    /// See [`Shard::from_replica`](crate::shard::Shard::from_replica).
+    pub(crate) fn from_replica(&mut self, replica: EdgeId, term: Term, message: ToReplica, io: &mut Io<'_>) {
+        match message {
+            ToReplica::NewLeader => self.succeeded_by(replica, term, io),
+            ToReplica::UnderWay { sessions, last } if term == self.engine.term => {
+                self.inherit(replica, sessions, last, io)
+            }
+            // Of a leader before this one was, it is about something else.
+            ToReplica::Safe if self.engine.is_following() && term > self.engine.term => self.engine.kept.forget(),
+            ToReplica::Missing { edge, sessions, last } if self.engine.is_following() && term > self.engine.term => {
+                self.attach_for_edge(replica, term, edge, &sessions, last, io);
+            }
+            ToReplica::Attach { sessions, last } if term == self.engine.term => {
+                self.attached_by_former(sessions, last, io);
+            }
+            ToReplica::UnderWay { .. } | ToReplica::Safe | ToReplica::Missing { .. } | ToReplica::Attach { .. } => {
+                io.out.push(Output::Count(Event::Fenced));
+            }
+        }
+    }
+
+    /// See [`Shard::committed`](crate::shard::Shard::committed).
+    pub(crate) fn committed(&mut self, no: BatchNo, io: &mut Io<'_>) {
+        self.engine.overlay.settle(no.0);
+        let released = self.engine.pipeline.committed(no);
+        self.engine.kept.committed(no);
+        self.engine
+            .overload
+            .committed(no, &self.engine.config.limits, io.elapsed);
+        self.engine.ready.extend(released);
+        self.perform_ready(io);
+        self.endings_committed(io);
+    }
+
+    /// See [`Shard::page`](crate::shard::Shard::page).
+    pub(crate) fn page(&mut self, reader: Reader, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
+        if !self.engine.is_leading() {
+            return;
+        }
+        match reader {
+            Reader::Session(session) => self.engine.drained(session, ticket, rows, io),
+            reader => {
+                self.services().page(reader, ticket, rows, io);
+            }
+        }
+    }
+
+    /// See [`Shard::edge_died`](crate::shard::Shard::edge_died).
+    pub(crate) fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        match &mut self.engine.role {
+            Role::Following => {}
+            Role::CatchingUp(catching_up) => {
+                catching_up.edge_died(edge);
+                self.try_to_lead(io);
+            }
+            Role::Leading => {
+                self.engine.federation.edge_died(edge);
+                self.clients().edge_died(edge);
+                let lost = |(session, conn)| (Subject::Session(session), Ending::EdgeLost(session, edge, conn));
+                self.end_in_turn(self.engine.sessions.of_edge(edge).into_iter().map(lost), io);
+            }
+        }
+    }
+
+    /// See [`Shard::tick`](crate::shard::Shard::tick).
+    pub(crate) fn tick(&mut self, io: &mut Io<'_>) {
+        match &mut self.engine.role {
+            Role::Following => {}
+            Role::CatchingUp(catching_up) => {
+                if catching_up.is_late(io.elapsed) {
+                    catching_up.give_up();
+                }
+                self.try_to_lead(io);
+            }
+            Role::Leading => {
+                self.expire_forwards(io);
+                self.engine.tick_federation(io);
+                self.commit_overdue_notifications(io);
+                self.engine.forget_done_effects(io);
+                self.engine.forget_executed(io);
+
+                self.engine.pushes().tick_push(io);
+                self.engine.sessions.forget_given(io.elapsed);
+
+                self.tick_capabilities(io);
+
+                self.engine.tick_components(io);
+                self.perform_ready(io);
+                self.services().tick(io);
+                if !self.engine.restoring {
+                    self.forget_departed(io);
+                }
+                self.tick_endings(io);
+                self.administration().tick_commands(io);
+                self.answer_late(io);
+                self.engine.write_losses(io);
+                self.engine.overload.tick(io.elapsed);
+            }
+        }
+    }
+
+    /// See [`Shard::flush`](crate::shard::Shard::flush).
+    pub(crate) fn flush(&mut self, io: &mut Io<'_>) {
+        self.say_all_done(io);
+        self.perform_ready(io);
+        if self.engine.accepted.is_empty() {
+            return;
+        }
+        self.engine.accepted.sort_unstable();
+        self.engine.accepted.dedup();
+        let mut by_edge: SmallVec<[(EdgeId, Vec<_>); 1]> = SmallVec::new();
+        let sessions = self
+            .engine
+            .accepted
+            .drain(..)
+            .filter_map(|place| self.engine.sessions.get(place));
+        for session in sessions.filter(|session| session.is_attached()) {
+            let accepted = (session.conn, session.inbound.accepted());
+            match by_edge.binary_search_by_key(&session.edge, |(edge, _)| *edge) {
+                Ok(index) => by_edge[index].1.push(accepted),
+                Err(index) => by_edge.insert(index, (session.edge, vec![accepted])),
+            }
+        }
+        for (to, accepted) in by_edge {
+            io.out.push(Output::Edge {
+                to,
+                term: self.engine.term,
+                message: ToEdge::Accepted(accepted),
+            });
+        }
+    }
+
+    /// Follows, and forgets everything but what was under way.
+    pub(super) fn forget(&mut self) {
+        if !matches!(self.engine.role, Role::Following) {
+            let led = self.engine.is_leading();
+            let sessions = std::mem::take(&mut self.engine.sessions);
+            let uncommitted = self.engine.pipeline.held().filter_map(|effect| match effect {
+                Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
+                _ => None,
+            });
+            self.engine.kept.keep(sessions, led, uncommitted);
+        }
+        self.engine.role = Role::Following;
+        self.engine.overlay.clear();
+        self.engine.pipeline = Pipeline::new();
+        self.engine.ready.clear();
+        self.engine.sessions = Sessions::default();
+        self.engine.peers.forget();
+        self.engine.telling.clear();
+        self.engine.late_unavailable.clear();
+        self.engine.federation = Queues::default();
+        self.engine.endings = Endings::default();
+        self.engine.gone = Gone::default();
+        self.engine.heard = Heard::default();
+        self.engine.components = Components::default();
+        self.engine.push_deadlines = Deadlines::default();
+        self.engine.accepted.clear();
+        self.engine.departing.clear();
+        self.engine.paused.clear();
+        self.engine.commands = Commands::default();
+        self.engine.gatherings = Gatherings::default();
+        self.engine.scans = Scans::default();
+        *self.hooks = H::default();
+    }
+}

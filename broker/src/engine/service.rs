@@ -1,0 +1,159 @@
+//! The life cycle that every service implements.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::session::Receipt;
+use super::{Config, Io, Next, NotRestored, Reader, SessionIndex, Transaction};
+use crate::link::{Conn, Durable, EdgeId, Forward, SessionId, ShardId};
+use heronry_rows::{Key, Timestamp, Value};
+use heronry_xmpp::jid::{BareJid, FullJid, Jid};
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+
+/// A kind of entity beside accounts, during one step of its shard: the service's own state together with the
+/// [`Engine`](super::Engine).
+///
+/// The state begins as its `Default` in every term. No method is called while another one of a service runs: the
+/// effects of a transaction are performed after the method has returned.
+///
+/// The methods without a body are the life cycle. The others concern only some services.
+pub(crate) trait Service {
+    /// Work that the service leaves to itself for later, as an [`Effect`](super::Effect).
+    type Task;
+
+    /// What the service keeps while other shards answer a request ([`Gathering`](super::Gathering)).
+    type Collector;
+
+    /// The shard leads a new term: the service reads from its rows what was under way. `waiting` are the connections
+    /// that edges hold without a session of the engine.
+    fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>);
+
+    /// Time has passed. The shard calls this several times a second.
+    fn tick(&mut self, io: &mut Io<'_>);
+
+    /// Performs a task.
+    fn perform(&mut self, task: Self::Task, io: &mut Io<'_>);
+
+    /// Carries out a durable effect in the transaction that notes it, or returns an effect of another service.
+    /// `source` is the sending shard and its number for the effect.
+    fn durable_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        source: (ShardId, u64),
+        effect: Durable,
+        io: &mut Io<'_>,
+    ) -> Option<Durable>;
+
+    /// A session has ended, or has sent unavailable presence.
+    fn session_ended(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>);
+
+    /// Forgets a removed account in this shard, and returns whether nothing is left to do. `budget` is the number of
+    /// entities that may still be changed in this step; the shard calls again until all services are done.
+    fn account_removed(&mut self, account: &BareJid, budget: &mut usize, io: &mut Io<'_>) -> bool;
+
+    /// Takes the service's rows out of a chunk of a backup and restores them.
+    ///
+    /// # Errors
+    /// When a row is damaged or the store cannot be read.
+    fn restore(
+        &mut self,
+        transaction: &mut Transaction,
+        rows: &mut Vec<&(Key, Value)>,
+        io: &mut Io<'_>,
+    ) -> Result<(), NotRestored>;
+
+    /// The documents that the service follows, unless [`extensions`](crate::extensions) lists them itself.
+    fn specs() -> impl Iterator<Item = &'static Spec> {
+        std::iter::empty()
+    }
+
+    /// The domains of the service, as disco#items lists them.
+    fn domains(_: &Config) -> Vec<Box<str>> {
+        Vec::new()
+    }
+
+    /// Whether an address is the service's.
+    fn has(_: &Config, _: &Jid) -> bool {
+        false
+    }
+
+    /// The shard and the effect that bring a stanza to the service exactly once, if the service waits for such a
+    /// stanza. The number is the feature level.
+    fn route_durable(_: &Config, _: u32, _: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
+        None
+    }
+
+    /// A session of this shard has sent a stanza to an address that the service [has](Self::has), in the frame with
+    /// this number; the flag marks a possible repeat. The service settles the frame or forwards it.
+    fn sent(&mut self, _: SessionIndex, _: u64, _: bool, _: Arc<Stanza>, _: &mut Io<'_>) {}
+
+    /// A stanza has arrived for an address of the service in this shard. The service answers the receipt once.
+    fn forwarded(&mut self, _: Receipt, _: Forward, _: &mut Io<'_>) {}
+
+    /// Takes the replies of one shard; the flag says that no other shard is awaited.
+    fn collect(&mut self, _: Self::Collector, _: Vec<Arc<Stanza>>, _: bool, _: &mut Io<'_>) -> Next {
+        Next::Done
+    }
+
+    /// Takes a stanza that has arrived as a durable effect, and returns whether it was for the service.
+    fn take_stanza(&mut self, _: &mut Transaction, _: &Arc<Stanza>, _: &mut Io<'_>) -> bool {
+        false
+    }
+
+    /// The durable effect in an outbox row that refers to other rows of the service.
+    fn effect_in_row(&mut self, _: &Value, _: &Io<'_>) -> Option<Durable> {
+        None
+    }
+
+    /// What the service has taken from other shards and not delivered yet, if it keeps such a log.
+    fn log(&self) -> Option<Log> {
+        None
+    }
+
+    /// Takes the rows of the [`Read`](super::Read) with this reader and ticket, or returns those of another reader.
+    fn page(&mut self, _: Reader, _: u64, rows: Vec<(Key, Value)>, _: &mut Io<'_>) -> Option<Vec<(Key, Value)>> {
+        Some(rows)
+    }
+
+    /// A session has sent initial presence or has been resumed, so its account can be reached.
+    fn account_wakes(&mut self, _: &BareJid, _: &mut Io<'_>) {}
+
+    /// Adds to the transaction that removes an account, in the account's own shard.
+    ///
+    /// # Errors
+    /// When the store cannot be read; the account then stays.
+    fn removing_account(&mut self, _: &mut Transaction, _: &BareJid, _: &mut Io<'_>) -> Result<(), StanzaError> {
+        Ok(())
+    }
+}
+
+/// A session that has ended or has become unavailable.
+#[derive(Debug)]
+pub(crate) struct Departure {
+    /// The session, which may be gone.
+    pub(crate) session: SessionId,
+    /// Its address.
+    pub(crate) full: FullJid,
+    /// The frame with its unavailable presence; `None` when the session has ended.
+    pub(crate) frame: Option<u64>,
+    /// Whether no other session of the account is available.
+    pub(crate) is_last: bool,
+}
+
+/// The state of a service's log of deliveries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Log {
+    /// The stamp of the oldest entry that is not delivered.
+    pub(crate) oldest: Option<u64>,
+    /// Whether other shards have to wait before they send more.
+    pub(crate) is_full: bool,
+}
+
+impl Log {
+    /// How long the oldest entry has waited.
+    pub(crate) fn delay(self, now: Timestamp) -> Duration {
+        Duration::from_micros(self.oldest.map_or(0, |stamp| now.0.saturating_sub(stamp)))
+    }
+}

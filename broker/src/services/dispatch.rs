@@ -1,0 +1,162 @@
+//! Static dispatch to a list of services.
+
+/// Makes `Services`, `ServiceTask`, `ServiceCollector` and `All` of lines `Name: module::Handler(State, needs…)`.
+/// A handler is made by `Handler::new(engine, state, states of the services that it needs…)`.
+macro_rules! services {
+    ($($name:ident: $module:ident::$handler:ident($state:ty $(, $needs:ident)*),)*) => {
+        /// The state of all services of a shard. A new term begins with the default.
+        #[derive(Debug, Default)]
+        pub(crate) struct Services {
+            $(pub(crate) $module: $state,)*
+        }
+
+        /// A [task](Service::Task) of some service. The engine queues it and does not look inside.
+        #[derive(Debug)]
+        #[expect(dead_code, reason = "a service may have none")]
+        pub(crate) enum ServiceTask {
+            $($name(<$module::$handler<'static> as Service>::Task),)*
+        }
+
+        /// A [collector](Service::Collector) of some service. The engine keeps it and does not look inside.
+        #[derive(Debug)]
+        #[expect(dead_code, reason = "a service may have none")]
+        pub(crate) enum ServiceCollector {
+            $($name(<$module::$handler<'static> as Service>::Collector),)*
+        }
+
+        impl Services {
+            $(fn $module<'a>(&'a mut self, engine: &'a mut Engine) -> $module::$handler<'a> {
+                $module::$handler::new(engine, &mut self.$module $(, &mut self.$needs)*)
+            })*
+
+            fn each_log(&mut self, engine: &mut Engine) -> impl Iterator<Item = Log> + use<> {
+                [$(self.$module(engine).log()),*].into_iter().flatten()
+            }
+        }
+
+        /// All services as one: a call goes to each in turn, or to the one that it concerns.
+        struct All<'a> {
+            engine: &'a mut Engine,
+            services: &'a mut Services,
+        }
+
+        impl Service for All<'_> {
+            type Task = ServiceTask;
+            type Collector = ServiceCollector;
+
+            fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+                $(self.services.$module(self.engine).begin_term(waiting, io);)*
+            }
+
+            fn tick(&mut self, io: &mut Io<'_>) {
+                $(self.services.$module(self.engine).tick(io);)*
+            }
+
+            fn perform(&mut self, task: ServiceTask, io: &mut Io<'_>) {
+                match task {
+                    $(ServiceTask::$name(task) => self.services.$module(self.engine).perform(task, io),)*
+                }
+            }
+
+            fn durable_arrives(
+                &mut self,
+                transaction: &mut Transaction,
+                source: (ShardId, u64),
+                effect: Durable,
+                io: &mut Io<'_>,
+            ) -> Option<Durable> {
+                $(let effect = self.services.$module(self.engine).durable_arrives(transaction, source, effect, io)?;)*
+                Some(effect)
+            }
+
+            fn session_ended(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>) {
+                $(self.services.$module(self.engine).session_ended(transaction, departure, io);)*
+            }
+
+            fn account_removed(&mut self, account: &BareJid, budget: &mut usize, io: &mut Io<'_>) -> bool {
+                $(self.services.$module(self.engine).account_removed(account, budget, io))&&*
+            }
+
+            fn restore(
+                &mut self,
+                transaction: &mut Transaction,
+                rows: &mut Vec<&(Key, Value)>,
+                io: &mut Io<'_>,
+            ) -> Result<(), NotRestored> {
+                $(self.services.$module(self.engine).restore(transaction, rows, io)?;)*
+                Ok(())
+            }
+
+            fn specs() -> impl Iterator<Item = &'static Spec> {
+                std::iter::empty()$(.chain($module::$handler::specs()))*
+            }
+
+            fn domains(config: &Config) -> Vec<Box<str>> {
+                [$($module::$handler::domains(config)),*].concat()
+            }
+
+            fn has(config: &Config, to: &Jid) -> bool {
+                $($module::$handler::has(config, to))||*
+            }
+
+            fn route_durable(config: &Config, level: u32, stanza: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
+                None$(.or_else(|| $module::$handler::route_durable(config, level, stanza)))*
+            }
+
+            fn sent(&mut self, sender: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+                let Some(to) = &stanza.to else { return };
+                $(if $module::$handler::has(self.engine.config(), to) {
+                    return self.services.$module(self.engine).sent(sender, frame, repeat, stanza, io);
+                })*
+            }
+
+            fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+                let Some(to) = &forward.stanza.to else { return };
+                $(if $module::$handler::has(self.engine.config(), to) {
+                    return self.services.$module(self.engine).forwarded(receipt, forward, io);
+                })*
+            }
+
+            fn collect(&mut self, of: ServiceCollector, replies: Vec<Arc<Stanza>>, last: bool, io: &mut Io<'_>) -> Next {
+                match of {
+                    $(ServiceCollector::$name(of) => self.services.$module(self.engine).collect(of, replies, last, io),)*
+                }
+            }
+
+            fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
+                $(self.services.$module(self.engine).take_stanza(transaction, stanza, io))||*
+            }
+
+            fn effect_in_row(&mut self, row: &Value, io: &Io<'_>) -> Option<Durable> {
+                None$(.or_else(|| self.services.$module(self.engine).effect_in_row(row, io)))*
+            }
+
+            fn page(
+                &mut self,
+                reader: Reader,
+                ticket: u64,
+                rows: Vec<(Key, Value)>,
+                io: &mut Io<'_>,
+            ) -> Option<Vec<(Key, Value)>> {
+                $(let rows = self.services.$module(self.engine).page(reader, ticket, rows, io)?;)*
+                Some(rows)
+            }
+
+            fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
+                $(self.services.$module(self.engine).account_wakes(account, io);)*
+            }
+
+            fn removing_account(
+                &mut self,
+                transaction: &mut Transaction,
+                account: &BareJid,
+                io: &mut Io<'_>,
+            ) -> Result<(), StanzaError> {
+                $(self.services.$module(self.engine).removing_account(transaction, account, io)?;)*
+                Ok(())
+            }
+        }
+    };
+}
+
+pub(super) use services;

@@ -1,0 +1,112 @@
+//! MQTT sessions in the life of a shard.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::recovery::is_session_row;
+use super::session::Sent;
+use super::{Mqtt, Task};
+use crate::engine::{Departure, Effect, Engine, Io, Next, NotRestored, Service, Transaction};
+use crate::link::{Conn, Durable, EdgeId, ShardId};
+use crate::pubsub::topic::peer::EffectBody;
+use crate::pubsub::{Pubsub, PubsubService};
+use crate::services::ServiceTask;
+use heronry_rows::{Key, Value};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Stanza;
+
+/// The MQTT sessions of a shard, during one of its steps. Their topics are pubsub nodes.
+pub(crate) struct MqttService<'a> {
+    pub(super) engine: &'a mut Engine,
+    pub(super) mqtt: &'a mut Mqtt,
+    pub(super) pubsub: &'a mut Pubsub,
+}
+
+impl<'a> MqttService<'a> {
+    /// The service for one step.
+    pub(crate) fn new(engine: &'a mut Engine, mqtt: &'a mut Mqtt, pubsub: &'a mut Pubsub) -> Self {
+        Self { engine, mqtt, pubsub }
+    }
+
+    /// The pubsub nodes, which are the topics.
+    pub(super) fn topics(&mut self) -> PubsubService<'_> {
+        PubsubService::new(self.engine, self.pubsub)
+    }
+}
+
+impl Service for MqttService<'_> {
+    type Task = Task;
+    type Collector = Sent;
+
+    fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.attach_mqtt_clients(waiting, io);
+    }
+
+    fn tick(&mut self, io: &mut Io<'_>) {
+        self.expire_calls(io);
+        self.expire_clients(io);
+    }
+
+    fn perform(&mut self, task: Task, io: &mut Io<'_>) {
+        match task {
+            Task::Connected(ticket, connected) => self.client_connected(&ticket, connected, io),
+            Task::Step(ticket, reason) => self.frame_step(&ticket, 0, reason, io),
+            Task::Queued(queued) => self.queue_row_committed(*queued, io),
+            Task::SendQueue(client) => self.send_queue(&client, io),
+            Task::DeliverOnce(deliver) => self.deliver_at_most_once(&deliver, io),
+            Task::Expel(account, why) => {
+                self.disconnect_clients(&account.into(), why, io);
+            }
+            Task::End(client, cause) => self.end_client(&client, cause, io),
+            Task::RoutesInstalled => self.release_calls(),
+        }
+    }
+
+    fn durable_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        source: (ShardId, u64),
+        effect: Durable,
+        io: &mut Io<'_>,
+    ) -> Option<Durable> {
+        let Durable::Mqtt(effect) = effect else {
+            return Some(effect);
+        };
+        match effect.body? {
+            EffectBody::Route(route) => self.topics().keep_route(transaction, route),
+            EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, &publish, io),
+            EffectBody::Deliver(deliver) => self.durable_delivery_arrives(transaction, source, deliver, io),
+        }
+        None
+    }
+
+    fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
+
+    /// Clients are in the shard of their account, which has [removed](crate::engine::hooks::Clients::remove) them.
+    fn account_removed(&mut self, _: &BareJid, _: &mut usize, _: &mut Io<'_>) -> bool {
+        true
+    }
+
+    fn restore(
+        &mut self,
+        _: &mut Transaction,
+        rows: &mut Vec<&(Key, Value)>,
+        io: &mut Io<'_>,
+    ) -> Result<(), NotRestored> {
+        for (key, value) in rows.extract_if(.., |(key, _)| is_session_row(key)) {
+            self.restore_mqtt_session(key, value, io).ok_or(NotRestored::Damaged)?;
+        }
+        Ok(())
+    }
+
+    fn collect(&mut self, sent: Sent, replies: Vec<Arc<Stanza>>, _: bool, io: &mut Io<'_>) -> Next {
+        self.mqtt_message_answered(sent, &replies, io);
+        Next::Done
+    }
+}
+
+impl From<Task> for Effect {
+    fn from(task: Task) -> Self {
+        Self::Service(ServiceTask::Mqtt(task))
+    }
+}

@@ -1,0 +1,92 @@
+//! What the engine asks of MQTT clients.
+
+use crate::engine::endings::Ending;
+use crate::engine::hooks::{Cause, Clients};
+use crate::engine::{Findings, Inspect, Io, Transaction};
+use crate::link::mqtt::Request;
+use crate::link::{Conn, EdgeId, ShardId, ToPeer};
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::peer::PeerBody;
+use heronry_rows::RowsError;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::Stanza;
+
+impl Clients for MqttService<'_> {
+    fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        self.load_mqtt(io)
+    }
+
+    fn request(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>) {
+        self.client_requests(edge, conn, request, io);
+    }
+
+    fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>) {
+        let ToPeer::Mqtt(message) = message else { return };
+        match message.body {
+            Some(PeerBody::Publish(publish)) => self.topics().topic_takes(from, message.call, publish, io),
+            Some(PeerBody::MayRead(read)) => self.topics().answer_may_read(from, message.call, &read, io),
+            Some(PeerBody::Retained(read)) => self.topics().answer_retained(from, message.call, &read, io),
+            Some(PeerBody::Reply(reply)) => self.call_answered(message.call, reply, io),
+            Some(PeerBody::Deliver(deliver)) => self.volatile_delivery_arrives(deliver, io),
+            Some(PeerBody::Probe(probe)) => self.engine.defer(PeerBody::Echo(probe).to(from, 0)),
+            Some(PeerBody::Echo(probe)) => self.pubsub.topics.credits.entry(from).or_default().echo(probe),
+            None => {}
+        }
+    }
+
+    fn peer_leads(&mut self, peer: ShardId) {
+        self.repeat_mqtt_calls(peer);
+    }
+
+    fn effects_done(&mut self) {
+        if self.mqtt.calls.holds_any() {
+            self.engine.defer(Task::RoutesInstalled);
+        }
+    }
+
+    fn edge_died(&mut self, edge: EdgeId) {
+        self.mqtt.sessions.credits.remove(&edge);
+        self.lose_clients(|client| client.edge == edge);
+    }
+
+    fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+        self.message_for_clients(transaction, stanza, io)
+    }
+
+    fn expel(&mut self, transaction: &mut Transaction, account: &BareJid, reason: &'static str, io: &mut Io<'_>) {
+        self.expel_clients(transaction, account, reason, io);
+    }
+
+    fn end(&mut self, jid: &Jid, reason: &'static str, io: &mut Io<'_>) -> bool {
+        self.end_clients(jid, reason, io)
+    }
+
+    fn remove(&mut self, account: &Jid, io: &mut Io<'_>) {
+        self.remove_clients(account, io);
+    }
+
+    fn are_many(&self, account: &str, cause: Cause) -> bool {
+        self.has_many_clients(account, cause)
+    }
+
+    fn end_before(&mut self, request: Ending, accounts: &[&str], cause: Cause) {
+        self.end_clients_before(request, accounts, cause);
+    }
+
+    fn expire_one(&mut self, io: &mut Io<'_>) -> bool {
+        let first = self.mqtt.sessions.deadlines.first();
+        let is_due = !self.engine.is_restoring() && first.is_some_and(|(at, _)| *at <= io.now.0);
+        if is_due {
+            self.settle_first_deadline(io);
+        }
+        is_due
+    }
+
+    fn inspect(&self, question: &Inspect, io: &Io<'_>) -> Findings {
+        match question {
+            Inspect::Client(name) => self.inspect_client(name, io).unwrap_or_default(),
+            Inspect::Subscribers(page) => self.inspect_subscribers(page),
+            _ => Findings::default(),
+        }
+    }
+}

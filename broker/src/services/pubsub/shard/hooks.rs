@@ -1,0 +1,111 @@
+//! What accounts and their sessions ask of pubsub nodes.
+
+use crate::engine::account::avatar::Image;
+use crate::engine::hooks::{Nodes, Notified};
+use crate::engine::{Io, SessionIndex, Transaction};
+use crate::feature::Consequence;
+use crate::link::address::NodeAddress;
+use crate::link::{Durable, ShardId, ToPeer};
+use crate::pubsub::PubsubService;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
+
+impl Nodes for PubsubService<'_> {
+    fn access_changed(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        change: &Consequence,
+        io: &mut Io<'_>,
+    ) {
+        match change {
+            Consequence::RelationChanged(contact, relation) => {
+                self.send_relation(transaction, account, contact, relation, io)
+            }
+            Consequence::Blocked(address, blocked) => {
+                self.tell_nodes_of_block(transaction, account, address, *blocked, io)
+            }
+            _ => {}
+        }
+    }
+
+    fn lose_access(&self, account: &BareJid, consequences: &[Consequence], io: &Io<'_>) -> bool {
+        self.takes_from_nodes(account, consequences, io)
+    }
+
+    fn session_available(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+        self.subscriber_available(transaction, index, io);
+    }
+
+    fn presence_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        device: &Jid,
+        kind: PresenceType,
+        io: &Io<'_>,
+    ) {
+        self.shares_presence_with(transaction, account, device, kind, io);
+    }
+
+    fn knows_device(&self, account: &BareJid, device: &Jid) -> bool {
+        self.pubsub
+            .directed_presence
+            .get(account)
+            .is_some_and(|known| known.contains(device))
+    }
+
+    fn last_item_for(&mut self, node: &NodeAddress, resource: &Jid, io: &mut Io<'_>) -> Option<Stanza> {
+        self.last_item(node, resource, io)
+    }
+
+    fn publish_photo(&mut self, account: &BareJid, image: Option<&Image>, io: &mut Io<'_>) -> Result<(), StanzaError> {
+        self.publish_avatar(account, image, io)
+    }
+
+    fn publish_push(&mut self, transaction: &mut Transaction, publish: &Stanza, io: &mut Io<'_>) -> Option<Stanza> {
+        self.pushed_to_node(transaction, publish, io)
+    }
+
+    fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
+        self.undeliverable(transaction, to, stanza, io);
+    }
+
+    fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>) {
+        match message {
+            ToPeer::LastItemsRequest(request) => self.want_arrives(from, *request, io),
+            ToPeer::RelationQuery(query) => self.ask_arrives(from, &query, io),
+            ToPeer::RelationReply {
+                number,
+                roster_relation,
+                relative,
+            } => self.relation_answered(number, roster_relation, relative.into(), io),
+            _ => {}
+        }
+    }
+
+    fn query_expired(&mut self, number: u64) {
+        self.pubsub.parked.remove(&number);
+    }
+
+    fn edge_keeps_up(&mut self) {
+        self.pubsub.notifying.burst = 0;
+    }
+
+    fn deliver_at_once(&mut self, effect: &Durable, io: &mut Io<'_>) -> Option<Notified> {
+        let Durable::Pubsub(effect) = effect else { return None };
+        self.notify_at_once(effect, io)
+    }
+
+    fn confirmed(&mut self, effect: &Durable, io: &mut Io<'_>) {
+        if let Durable::Pubsub(effect) = effect {
+            self.forget_earlier(effect, io);
+        }
+    }
+
+    fn keep_unconfirmed(&mut self, transaction: &mut Transaction, stamp: u64, effect: &Durable, io: &Io<'_>) {
+        if let Durable::Pubsub(effect) = effect {
+            self.keep_delivered(transaction, stamp, effect, io);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Rows of topics: routes and retained values.
+
+use crate::link::ShardId;
+use crate::link::mqtt::{Message, Options};
+use crate::pubsub::ItemRow;
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Rows, RowsError};
+
+/// A shard has subscribers to a filter, or a client is in a shared subscription.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct RouteRow {
+    #[prost(uint32, tag = "1")]
+    pub(crate) shard: u32,
+    /// The client's options, if the subscription is shared.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) shared: Option<Options>,
+    /// Whether that client is connected.
+    #[prost(bool, tag = "3")]
+    pub(crate) connected: bool,
+}
+
+/// The retained value of a topic, in the form in which it was published.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct RetainedRow {
+    /// Without a payload if there is a message.
+    #[prost(message, required, tag = "1")]
+    pub(crate) item: ItemRow,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) message: Option<Message>,
+    /// The id of the item that set it.
+    #[prost(string, tag = "3")]
+    pub(crate) id: String,
+}
+
+pub(crate) fn retained_key(shard: ShardId, topic: &str) -> Key {
+    shard_key(Table::MqttRetained, shard.0, topic.as_bytes())
+}
+
+/// The qualified topic in the key of a retained value.
+pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
+    std::str::from_utf8(key.get(3..)?).ok()
+}
+
+/// Rows that are read at once.
+const PAGE: usize = 256;
+
+/// Visits and counts the rows under a prefix; `None` says that one is damaged.
+pub(crate) fn for_each(
+    rows: &dyn Rows,
+    prefix: &Key,
+    mut visit: impl FnMut(&Key, &[u8]) -> Option<()>,
+) -> Result<usize, RowsError> {
+    let (mut from, mut count) = (prefix.to_vec(), 0);
+    loop {
+        let page = rows.scan(prefix, &from, PAGE)?;
+        for (key, value) in &page {
+            visit(key, value).ok_or_else(|| damaged(key))?;
+        }
+        count += page.len();
+        let Some((last, _)) = page.get(PAGE - 1) else {
+            return Ok(count);
+        };
+        from = [last, &[0][..]].concat();
+    }
+}
+
+pub(crate) fn damaged(key: &[u8]) -> RowsError {
+    RowsError(format!(
+        "a row of MQTT cannot be read, its key is {}",
+        key.escape_ascii()
+    ))
+}

@@ -1,0 +1,111 @@
+//! Where a row of a backup is restored: in which phase, and by which shard.
+
+use prost::Message as _;
+
+use super::{Afterwards, OnRestore, SHARD_SLOTS, Table};
+use crate::engine::account::subscription::states::Verb;
+use crate::engine::session::QueueRow;
+use crate::engine::{Phase, ShardMap};
+use crate::link::{Durable, ShardId, is_room_effect};
+use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::shard::{node_of_leftover, subscriber_of_digest};
+use crate::pubsub::topic::rows::topic_of_retained;
+use heronry_rows::Value;
+use heronry_xmpp::jid;
+use heronry_xmpp::stanza::Stanza;
+
+/// When a row of a backup comes back, and where.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestorePlace {
+    /// In which phase.
+    pub phase: Phase,
+    /// Before the others of that phase: they are refused or dropped without it.
+    pub first: bool,
+    /// To which shard; `None`: to every one.
+    pub shard: Option<ShardId>,
+}
+
+/// A row of a backup that cannot be restored.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnknownRow {
+    /// A newer program has written it.
+    #[error("a row is of a table that this version does not know, its key is {0}")]
+    Table(String),
+    /// It is not as any program has written it.
+    #[error("a row cannot be read, its key is {0}")]
+    Damaged(String),
+}
+
+/// When a row of a backup comes back and to which shard; `None`: it is left out.
+///
+/// # Errors
+/// When it is not a row that this program knows.
+pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<RestorePlace>, UnknownRow> {
+    let damaged = || UnknownRow::Damaged(key.escape_ascii().to_string());
+    let slot = key.first_chunk::<2>().map(|slot| u16::from_be_bytes(*slot));
+    let slot = slot.filter(|_| key.len() > 2).ok_or_else(damaged)?;
+    let Some(table) = Table::of_key(key) else {
+        return Err(UnknownRow::Table(key.escape_ascii().to_string()));
+    };
+    let in_slot = |phase, first| {
+        let shard = (slot < SHARD_SLOTS).then(|| map.shard_of(slot)).ok_or_else(damaged)?;
+        let shard = Some(shard);
+        Ok(Some(RestorePlace { phase, first, shard }))
+    };
+    match table.on_restore() {
+        OnRestore::BelongingFirst => in_slot(Phase::Belongings, true),
+        OnRestore::Belonging => in_slot(Phase::Belongings, false),
+        OnRestore::Account => in_slot(Phase::Accounts, false),
+        OnRestore::MadeAnew | OnRestore::BeginsAnew | OnRestore::LeftOut(_) => Ok(None),
+        OnRestore::Afterwards(afterwards) => {
+            let of = |address: &str| Some(map.shard_of(jid::slot(address)));
+            let shard = match afterwards {
+                Afterwards::Everywhere => None,
+                Afterwards::WithNode if table == Table::MqttRetained => of(topic_of_retained(key).ok_or_else(damaged)?),
+                Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
+                Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
+                Afterwards::Effects if table == Table::FederationQueue => {
+                    match queued_stanza(value).ok_or_else(damaged)? {
+                        stanza if stanza.kind.is_message() || Verb::of(stanza.kind).is_some() => {
+                            of(stanza.from.as_ref().ok_or_else(damaged)?.bare_str())
+                        }
+                        _ => return Ok(None),
+                    }
+                }
+                Afterwards::Effects if is_room_effect(value) => return Ok(None),
+                Afterwards::Effects => match Durable::pubsub_in(value) {
+                    Some(effect) => match PubsubEffect::decode(effect).filter(PubsubEffect::is_lasting) {
+                        Some(PubsubEffect::Rooted { .. }) => None,
+                        Some(effect) => Some(map.shard_of(effect.address().slot())),
+                        // Who was to be notified now has no session any more, and followers are made anew.
+                        None => return Ok(None),
+                    },
+                    None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
+                        Durable::RoomDispatch(_) | Durable::RoomInbound(_) => return Ok(None),
+                        // Routes are made anew. Messages are later than the backup's beginning (`backlog.rs`), and may
+                        // be in both shards.
+                        Durable::Mqtt(_) => return Ok(None),
+                        // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
+                        Durable::Registration(_) => return Ok(None),
+                        // Those of one sender stay in order.
+                        Durable::Stanza(stanza) => match &stanza.from {
+                            Some(from) => of(from.bare_str()),
+                            None => return Ok(None),
+                        },
+                        Durable::Gone(_) | Durable::Pubsub(_) => None,
+                    },
+                },
+            };
+            let phase = Phase::Effects;
+            Ok(Some(RestorePlace {
+                phase,
+                first: false,
+                shard,
+            }))
+        }
+    }
+}
+
+pub(crate) fn queued_stanza(row: &Value) -> Option<Stanza> {
+    QueueRow::decode(row.clone()).ok()?.stanza()
+}
