@@ -1,5 +1,7 @@
 //! Configuration of a room, and its form (XEP-0045 §10.2, §16.5.3).
 
+use std::fmt;
+
 use super::room::check_size;
 use super::{Limits, Result};
 use heronry_xmpp::stanza::StanzaError;
@@ -25,6 +27,7 @@ const WHOIS_OPTIONS: [&str; 2] = ["moderators", "anyone"];
 
 /// What an owner decides. The labels in [`SWITCHES`] and [`RoomConfig::form`] say what each field means.
 #[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
 pub(super) struct RoomConfig {
     #[prost(string, tag = "1")]
     pub(super) name: String,
@@ -69,6 +72,15 @@ pub(super) struct RoomConfig {
     pub(super) forward_mentions: bool,
     #[prost(bool, tag = "20")]
     pub(super) forward_messages: bool,
+}
+
+/// The password is left out.
+impl fmt::Debug for RoomConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RoomConfig")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A boolean field: its name, its label, and its place in the configuration.
