@@ -16,30 +16,51 @@ use crate::muc;
 use crate::upload::UploadConfig;
 use crate::{extensions, pubsub};
 use heronry_rows::Timestamp;
+use heronry_units as units;
 use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 use heronry_xmpp::xep::data_policy::DataPolicy;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-/// What is done for a client that asks for a resource which another connection of its account has (RFC 6120 §7.7.2.2).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What is done about two clients that want one resource (RFC 6120 §7.7.2.2).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+#[serde(rename_all = "lowercase")]
 pub enum Conflict {
-    /// It gets the resource, and the other connection ends: that is often dead and does not know it.
+    /// The newer connection has it.
     #[default]
     Replace,
-    /// It gets `conflict`, as long as the other connection is there.
+    /// The former connection keeps it.
     Refuse,
-    /// It gets another resource.
+    /// The newer connection gets another one.
     Rename,
 }
 
-/// What becomes of a request to a device from somebody whom it shows no presence (RFC 6121 §8.5.3.1).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What becomes of a request to a device from an account that may not see its presence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+#[serde(rename_all = "lowercase")]
 pub enum IqFromStrangers {
-    /// It is refused as if there were no such device.
+    /// It is refused.
     #[default]
     Refuse,
-    /// An available device gets it. One that has not said that it is available is not there for strangers.
+    /// The device gets it.
     Deliver,
+}
+
+/// Who may make pubsub nodes, or rooms. Administrators may in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+#[serde(rename_all = "kebab-case")]
+pub enum Creators {
+    /// Accounts and components of this broker.
+    #[default]
+    Everybody,
+    /// Accounts of the domain that the service is of.
+    Domain,
+    /// Accounts in `auth.admins`.
+    Admins,
 }
 
 /// Settings of a shard. The same for all shards of a cluster node.
@@ -52,7 +73,7 @@ pub struct Config {
     /// The pubsub services: domains, prepared, that are none of `domains`.
     pub pubsub_services: Vec<Box<str>>,
     /// Who may make pubsub nodes.
-    pub pubsub_creators: pubsub::Creators,
+    pub pubsub_creators: Creators,
     /// Whether a new topic is open to the accounts of its domain, or only to whoever created it.
     pub topics_are_open: bool,
     /// How long the will of an MQTT client waits for its return when the broker has ended its connection. Rounded up to seconds.
@@ -120,7 +141,7 @@ impl Config {
             domains: vec![domain.into()],
             muc: muc::Settings::of_domain(domain),
             pubsub_services: vec![format!("pubsub.{domain}").into()],
-            pubsub_creators: pubsub::Creators::default(),
+            pubsub_creators: Creators::default(),
             topics_are_open: true,
             will_grace: Duration::ZERO,
             pubsub_partners: Vec::new(),
@@ -219,89 +240,160 @@ impl ShardMap {
     }
 }
 
-/// Bounds on what a shard keeps for others, each with what happens when it is reached.
-#[derive(Clone, Debug)]
+/// `[limits.shard]`: what a shard keeps for accounts and their sessions.
+///
+/// The comments of its keys are the text of `docs/configuration.md`. The node enforces those from `inbox_messages_max`
+/// on, and fills the limits of services from their own sections.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Shard")]
 pub struct Limits {
-    /// Sessions of one account. Beyond: the one ends that has waited longest to be resumed; where all have a device, bind gets
-    /// `resource-constraint` (RFC 6120 §7.6.2.1).
+    /// Sessions of one account. Beyond it the one ends that has waited longest to be resumed, and what its device did not get is kept; where all
+    /// have a device, a bind gets `resource-constraint` (RFC 6120 §7.6.2.1).
+    #[serde(with = "units::U32")]
     pub sessions_per_account_max: usize,
-    /// Clients of one account that have tokens (XEP-0484). Beyond: that of them whose token would end first needs its password again.
+    /// Clients of one account that have tokens to log in with (XEP-0484); beyond it the one whose token would end first needs its
+    /// password again.
+    #[serde(with = "units::U32")]
     pub tokens_per_account_max: usize,
-    /// Bytes under way to one device, one stanza more or less. Beyond: the session queues in rows.
+    /// Bytes under way to one device; beyond it its session queues in rows until the device has read, or acknowledged (XEP-0198), some.
+    #[serde(with = "units::Bytes")]
     pub session_credit_bytes: usize,
-    /// Bytes one session may have queued in rows. Beyond: it ends, and what is queued is stored for its account.
+    /// Bytes that one session may have queued in rows; beyond it the session ends, and what is queued is stored for its account.
+    #[serde(with = "units::Bytes")]
     pub session_queue_bytes_max: usize,
-    /// Further bytes of that queue for stanzas above [`crate::sizes::FORMER_ITEM_BYTES`].
+    /// Further bytes of that queue, which only stanzas above 128 KiB may use.
+    /// Follows `limits.payload_bytes_max`: three to four of the largest stanzas.
+    #[serde(with = "units::Bytes")]
     pub session_queue_large_bytes_max: usize,
-    /// Of components, in place of the bounds of a session.
-    pub component: component::Limits,
-    /// Messages stored for one account. Beyond: the sender gets `service-unavailable` (XEP-0160 §3).
+    /// Messages stored for one account that is away; beyond it the sender gets `service-unavailable` (XEP-0160 §3).
     pub stored_messages_max: u32,
-    /// Bytes of the messages stored for one account. Beyond: the same.
+    /// Bytes of the messages stored for one account that is away; beyond it the sender gets `service-unavailable`.
+    /// Follows `limits.payload_bytes_max`: four of the largest stanzas.
+    #[serde(with = "units::Bytes")]
     pub stored_bytes_max: usize,
-    /// Of archives.
-    pub archive: archive::Limits,
-    /// Of push notifications.
-    pub push: push::Limits,
-    /// Elements an account may keep under XEP-0049. Beyond: `resource-constraint`.
+    /// Elements that an account may keep under XEP-0049; beyond it the device gets `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub private_elements_max: usize,
-    /// Bytes of a vCard (XEP-0054). Beyond: `not-acceptable`.
+    /// Most bytes of a vCard (XEP-0054); a larger one is `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub vcard_bytes_max: usize,
-    /// Bytes of the blacklist, of the whitelist, and of the list of administrators (XEP-0133). Beyond: the command fails.
+    /// Bytes of the blacklist, of the whitelist, and of the list of administrators (XEP-0133); beyond it the command fails.
+    #[serde(with = "units::Bytes")]
     pub access_list_bytes_max: usize,
-    /// Bytes of all copies of one multicast stanza. Beyond: the sender gets `not-acceptable`.
+    /// Bytes of all copies of one multicast stanza; beyond it the sender gets `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub multicast_bytes_max: usize,
-    /// Addresses in one multicast stanza (XEP-0033), at most 255. Beyond: the sender gets `not-acceptable`.
+    /// Addresses in one multicast stanza (XEP-0033), at most 255; beyond it the sender gets `not-acceptable`.
+    #[serde(with = "units::U32")]
     pub multicast_addresses_max: usize,
-    /// Unexpired invitations of one account, used ones included (XEP-0401). Beyond: the sender gets `resource-constraint`.
+    /// Unexpired invitations of one account, used ones included (XEP-0401); beyond it the sender gets `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub invitations_max: usize,
-    /// Items of one roster. Beyond: `resource-constraint`.
+    /// Items of one roster; beyond it the device gets `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub roster_items_max: usize,
-    /// Bytes of one roster as it is sent. Beyond: `resource-constraint`.
+    /// Bytes of one roster as it is sent; beyond it the device gets `resource-constraint`.
+    #[serde(with = "units::Bytes")]
     pub roster_bytes_max: usize,
-    /// Bytes of the name of a contact or of a group. Beyond: `not-acceptable` (RFC 6121 §2.3.3).
+    /// Longest name of a contact or of a group; beyond it the device gets `not-acceptable` (RFC 6121 §2.3.3).
+    #[serde(with = "units::Bytes")]
     pub roster_name_bytes_max: usize,
-    /// Groups of a contact. Beyond: `not-acceptable`.
+    /// Groups of a contact; beyond it the device gets `not-acceptable`.
+    #[serde(with = "units::U32")]
     pub roster_groups_max: usize,
-    /// Subscription requests of strangers that wait for one account's answer. Beyond: they are dropped.
+    /// Subscription requests that wait for one account's answer; further ones are dropped (RFC 6121 §3.1.3).
+    #[serde(with = "units::U32")]
     pub subscription_requests_max: usize,
-    /// Addresses one resource may have sent presence to of its own accord. Beyond: `resource-constraint`.
+    /// Addresses that one resource may have sent presence to of its own accord (RFC 6121 §4.6); beyond it the device gets
+    /// `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub directed_presence_max: usize,
-    /// Addresses one account may block. Beyond: `resource-constraint`.
+    /// Addresses that one account may block (XEP-0191); beyond it the device gets `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub blocked_max: usize,
-    /// Versions of clients whose interests are known ([XEP-0115](heronry_xmpp::xep::caps)). Beyond: the one not needed longest is asked for again.
+    /// Versions of clients whose interests a shard knows from their capabilities (XEP-0115); the one not needed longest is forgotten, and
+    /// asked for again.
+    #[serde(with = "units::U32")]
     pub capabilities_max: usize,
-    /// Bytes of the ids of pubsub nodes that one session wants to be notified of. Beyond: of the last ones it is not.
+    /// Bytes of the ids of pubsub nodes that one session wants to be notified of; beyond it there are no notifications of the others.
+    #[serde(with = "units::Bytes")]
     pub interests_bytes_max: usize,
-    /// How long a session may outlive its socket at most, in seconds; what a device gets that asks for nothing.
+    /// How long a session may outlive its socket, in whole seconds: what a device gets that asks for no time, or for more.
+    #[serde(with = "units::Seconds")]
     pub resume_timeout_max: u32,
-    /// Stanzas that wait for other shards. Beyond: the sender gets `resource-constraint`.
+    /// Stanzas that wait for other shards; beyond it the sender gets `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub forwards_max: usize,
-    /// Of stanzas that wait for other servers.
-    pub federation: QueueLimits,
-    /// Durable effects under way to one other shard. Beyond: they wait as rows until that shard has done some.
+    /// Effects that one shard has under way to one other, such as notifications; the others wait on the disk until that shard has done some.
+    #[serde(with = "units::U32")]
     pub durables_under_way_max: u64,
-    /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` (type wait).
+    /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` of type `wait`.
+    #[serde(with = "units::Time")]
     pub forward_timeout: Duration,
-    /// How long a commit may take under lasting load. Stanzas that would make it longer get `resource-constraint` (type wait). Zero: none does.
+    /// How long a commit may take under lasting load; where disks or links are slow, twice the time of a commit without a queue. When a
+    /// shard's queue of writes has been slower for `commit_delay_grace`, it admits only so many publishes and messages that they wait about
+    /// this long in all queues together. The others get `resource-constraint` of type `wait`. `0s`: they all wait.
+    #[serde(with = "units::Time")]
     pub commit_delay_target: Duration,
-    /// How long commits may be later than that before anything is refused.
+    /// How long commits may be slower than `commit_delay_target` before anything is refused. A shorter burst only waits. Lower it if
+    /// devices retry after `wait` and latency matters more: the backlog of this time delays the first seconds of an overload.
+    #[serde(with = "units::Time")]
     pub commit_delay_grace: Duration,
-    /// How long a new leader waits for the edges its session rows name; then they count as dead.
+    /// How long a new leader waits for an edge that its sessions are at and that no core hears; then the edge counts as
+    /// dead. An edge that is heard is waited for up to `forward_timeout`.
+    #[serde(with = "units::Time")]
     pub attach_timeout: Duration,
     /// How long a session whose connection has not heard of it yet waits for that connection to ask again.
+    #[serde(with = "units::Time")]
     pub asking_timeout: Duration,
-    /// How long the answer to a frame that wrote something is kept for a repeat.
+    /// How long the answer to a stanza that wrote something is kept, for an edge that sends it again.
+    #[serde(with = "units::Time")]
     pub executed_keep: Duration,
+    /// Rows read at once when a queue is drained, before other work has its turn.
+    #[serde(with = "units::U32")]
+    pub drain_rows: usize,
+    /// Most messages that wait for one shard; beyond it connections whose stanzas go there are not read.
+    #[serde(with = "units::U32")]
+    pub inbox_messages_max: usize,
+    /// Most bytes of stanzas that wait for one shard; beyond it connections whose stanzas go there are not read.
+    #[serde(with = "units::Bytes")]
+    pub inbox_bytes_max: usize,
+    /// Most bytes that one shard has evaluated and not given to its group; beyond it the shard evaluates nothing.
+    #[serde(with = "units::Bytes")]
+    pub unproposed_bytes_max: usize,
+    /// Most entries of one shard that are proposed and not committed; what comes meanwhile becomes one entry. While one is in flight,
+    /// the next is proposed when it has 32 KiB or has waited 20 ms.
+    #[serde(with = "units::U8")]
+    pub entries_in_flight_max: usize,
+    /// Most sessions of one shard that are drained at a time; the others wait.
+    #[serde(with = "units::U32")]
+    pub entities_active_max: usize,
+    /// How long such a session keeps what it needs for that when there is nothing to drain any more.
+    #[serde(with = "units::Time")]
+    pub entity_linger: Duration,
+    /// Of components, in place of the bounds of a session.
+    #[serde(skip)]
+    pub component: component::Limits,
+    /// Of archives.
+    #[serde(skip)]
+    pub archive: archive::Limits,
+    /// Of push notifications.
+    #[serde(skip)]
+    pub push: push::Limits,
+    /// Of stanzas that wait for other servers.
+    #[serde(skip)]
+    pub federation: QueueLimits,
     /// Of MQTT sessions and topics.
+    #[serde(skip)]
     pub mqtt: crate::mqtt::Limits,
     /// Of rooms.
+    #[serde(skip)]
     pub muc: muc::Limits,
     /// Of the things service.
+    #[serde(skip)]
     pub things: crate::things::Limits,
-    /// Rows read at once when a queue or store is drained.
-    pub drain_rows: usize,
     /// Of pubsub nodes.
+    #[serde(skip)]
     pub pubsub: pubsub::Limits,
 }
 
@@ -348,6 +440,12 @@ impl Default for Limits {
             things: crate::things::Limits::default(),
             drain_rows: 32,
             pubsub: pubsub::Limits::default(),
+            inbox_messages_max: 4096,
+            inbox_bytes_max: 4 << 20,
+            unproposed_bytes_max: 1 << 20,
+            entries_in_flight_max: 4,
+            entities_active_max: 256,
+            entity_linger: Duration::from_secs(2),
         }
     }
 }

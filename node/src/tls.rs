@@ -169,7 +169,7 @@ impl TlsMaterial {
             lists_good_until,
         } = clients::clients(&config.tls)?;
         // Each remembers sessions of its own: who goes on with one is bound to the certificate it saw then.
-        let sessions = config.limits.edge.tls_sessions().div_ceil(certificates.len());
+        let sessions = config.limits.tls_sessions().div_ceil(certificates.len());
         let max_fragment_size = Some(config.tls.record_bytes_max + record::HEADER_BYTES);
         let mut shown = Vec::with_capacity(certificates.len());
         for certificate in &certificates {

@@ -5,8 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use heronry_units as units;
 use heronry_xmpp::stanza::{Parsed, Stanza};
 use heronry_xmpp::xml::{StreamPrefixes, XmlError};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::link::Conn;
 use crate::sizes::Bound;
@@ -23,38 +26,76 @@ pub struct Config {
     pub location: Option<Box<str>>,
 }
 
-/// Bounds on what an edge does and keeps for one connection.
-#[derive(Clone, Debug)]
+/// `[limits.edge]`: what an edge does and keeps for one connection.
+///
+/// The comments of its keys are the text of `docs/configuration.md`. The node enforces those about sockets, TLS and
+/// passwords.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Edge")]
 pub struct EdgeLimits {
-    /// Frames that are not accepted yet. Full: the socket is not read. At most 32.
+    /// Most stanzas of a device that are not accepted yet, at most 32; beyond it the socket is not read.
+    #[serde(with = "units::U8")]
     pub frames_max: usize,
-    /// Bytes of those frames. Full: the socket is not read.
-    pub frames_bytes_max: usize,
-    /// Bytes of a stanza or MQTT packet below [`crate::levels::SIZES`]. A larger one is refused.
-    pub former_stanza_bytes_max: usize,
-    /// Bytes released before the shard is told at once; a tick tells it otherwise.
-    pub progress_bytes: usize,
-    /// How long the device may take for each part of a negotiation.
-    pub patience: Patience,
-    /// How long a shard may take to answer a request of the negotiation. Then: `temporary-auth-failure`, or a bind or resume
-    /// error of type wait.
-    pub answer_timeout: Duration,
-    /// How long a device may wait for its shard when nobody leads it. Then its socket is closed, to try elsewhere. A device that waits for
-    /// nothing and could go on with its session elsewhere keeps its socket for half of the time in which it could.
-    pub orphan_timeout: Duration,
-    /// How long an acknowledgement the device asked for may wait for frames to be accepted (XEP-0198 §4).
-    pub acknowledge_timeout: Duration,
-    /// Bytes of presence and chat states that came while a device is inactive and wait until it is not (XEP-0352); less than the
-    /// credit of a session. Full: everything is written, and waiting begins anew. 0: nothing waits.
-    pub held_bytes_max: usize,
-    /// How long nothing may be said on a stream, by neither side, until it carries a space (RFC 6120 §4.6.1): then the device's operating system
-    /// acknowledges it, or the connection turns out to be lost. Zero: for ever.
+    /// Most connections; the next is closed at once. When not set: as many as the process may have open files, less those
+    /// that it needs for other things.
+    pub connections_max: Option<u32>,
+    /// TLS sessions that are remembered for resumption, each for once; the oldest is forgotten for the next.
+    pub tls_sessions_max: u32,
+    /// Most passwords (of PLAIN, of new accounts) that wait to be hashed; the next gets `resource-constraint`.
+    pub passwords_waiting_max: u32,
+    /// How long nothing may go over a connection until a space does (RFC 6120 §4.6.1), which is no stanza: the device's operating system has to
+    /// acknowledge it. `0s`: for ever.
+    #[serde(with = "units::Time", rename = "keepalive_after", alias = "probe_after")]
     pub probe_after: Duration,
-    /// How long a device may say nothing, not even white space, until it is asked whether it is there (XEP-0199; `<r/>` under XEP-0198).
-    /// Zero: for ever.
+    /// How long the device's operating system may take to acknowledge that, or anything else; then the connection is lost. Meanwhile it is sent again
+    /// and again, so a packet that is lost does no harm. `0s`: as long as this operating system is ready to wait.
+    #[serde(with = "units::Time", rename = "tcp_user_timeout", alias = "lost_after")]
+    pub lost_after: Duration,
+    /// Most bytes that the operating system takes for a device before it can send them, which is most of the memory of its own that a device costs
+    /// that reads nothing. `0`: as many as it is set to (`net.ipv4.tcp_notsent_lowat`), which may be megabytes.
+    #[serde(with = "units::Bytes")]
+    pub unsent_bytes_max: usize,
+    /// How long a stream that is over waits for the device to end it too (RFC 6120 §4.4).
+    #[serde(with = "units::Time")]
+    pub close_timeout: Duration,
+    /// Most streams that are ended in a second when the node is drained and devices go to other edges.
+    pub handovers_per_second_max: u32,
+    /// Most bytes of those stanzas; beyond it the socket is not read.
+    #[serde(with = "units::Bytes")]
+    pub frames_bytes_max: usize,
+    /// Bytes given to a device after which its session is told at once; otherwise it is told a little later.
+    #[serde(with = "units::Bytes")]
+    pub progress_bytes: usize,
+    /// How long a shard may take to answer a login, bind or resumption. Then the device gets `temporary-auth-failure`, or an error
+    /// of type `wait`.
+    #[serde(with = "units::Time")]
+    pub answer_timeout: Duration,
+    /// How long a device may wait for its shard to get a leader. Then its socket is closed, so that it tries elsewhere; its session can be resumed
+    /// when there is a leader. A device that waits for nothing keeps its socket for half of the time in which it could resume.
+    #[serde(with = "units::Time")]
+    pub orphan_timeout: Duration,
+    /// How long an acknowledgement that a device asked for may wait for its stanzas to be accepted (XEP-0198 §4). Then it counts those
+    /// that are, and another follows unasked when all are.
+    #[serde(with = "units::Time")]
+    pub acknowledge_timeout: Duration,
+    /// Most bytes of presence and chat states that a device is spared at a time while it says that it is inactive (XEP-0352);
+    /// beyond them it gets all that waits. Less than `session_credit_bytes`; 0 spares it nothing.
+    #[serde(with = "units::Bytes")]
+    pub held_bytes_max: usize,
+    /// How long a device may say nothing at all until it is asked whether it is there, at the latest after half as long again: with a ping
+    /// (XEP-0199), or `<r/>` where stream management is on. That finds connections which a proxy keeps alive, and programs that hang. `0s`: never.
+    #[serde(with = "units::Time")]
     pub ping_after: Duration,
-    /// How long it may take to answer. Then its stream ends, and its session may be resumed.
+    /// How long it may take to answer, with whatever it says. Then its stream ends with `connection-timeout`, and its session waits to be resumed
+    /// where that was agreed.
+    #[serde(with = "units::Time")]
     pub ping_timeout: Duration,
+    /// Bytes of a stanza or MQTT packet below [`crate::levels::SIZES`]. A larger one is refused.
+    #[serde(skip)]
+    pub former_stanza_bytes_max: usize,
+    /// How long the device may take for each part of a negotiation.
+    #[serde(skip)]
+    pub patience: Patience,
 }
 
 impl Config {
@@ -86,13 +127,20 @@ impl Default for EdgeLimits {
             probe_after: Duration::from_secs(10 * 60),
             ping_after: Duration::from_secs(20 * 60),
             ping_timeout: Duration::from_secs(60),
+            connections_max: None,
+            tls_sessions_max: 16_384,
+            passwords_waiting_max: 4096,
+            lost_after: Duration::from_secs(180),
+            unsent_bytes_max: 32 << 10,
+            close_timeout: Duration::from_secs(2),
+            handovers_per_second_max: 200,
         }
     }
 }
 
 /// How long a device may take for each part of a negotiation, however many bytes it sends meanwhile. Then, or a little later
 /// ([`Patience::staggered`]), it gets `connection-timeout` (RFC 6120 §4.9.3.4).
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
     /// For a stream header.
     pub header: Duration,

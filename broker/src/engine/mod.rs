@@ -89,7 +89,7 @@ use pipeline::Pipeline;
 use scans::Scans;
 use session::Session;
 
-pub use crate::config::{Config, Conflict, IqFromStrangers, Limits, ShardMap};
+pub use crate::config::{Config, Conflict, Creators, IqFromStrangers, Limits, ShardMap};
 pub use crate::engine::account::commands::administration::{Stop, access_lists::AccessLists};
 pub use crate::engine::account::management::{
     Account, Administer, Administered, Existing, Imported, Listed, SessionInfo, accounts_beginning, accounts_of,

@@ -13,7 +13,7 @@ use crate::services::Services;
 use heronry_rows::{Key, RowsError, Timestamp, Value};
 
 pub use crate::engine::{
-    AccessLists, Account, Act, Administer, Administered, Audit, BatchNo, Config, Conflict, Event, Existing,
+    AccessLists, Account, Act, Administer, Administered, Audit, BatchNo, Config, Conflict, Creators, Event, Existing,
     FEATURE_LEVEL, Findings, HOPS_MAX, HeldToken, INSPECTION_LEVEL, Imported, Inspect, Inspection, Io, IqFromStrangers,
     Lane, Limits, Listed, Loss, OPERATOR_RESOURCE, Output, Phase, Read, Reader, RefusalReason, Relief, Restore,
     SUCCESSION_LEVEL, Scan, SessionInfo, ShardMap, Stats, Stop, SubscribersOf, Subscription, TraceStep, Will,

@@ -19,8 +19,7 @@ pub struct Config {
     pub listen_tls: Vec<SocketAddr>,
     /// A client that sends no request for this long is disconnected, unless it has an LwM2M registration, or observes
     /// something and answers a ping.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub idle_timeout: Duration,
     /// Observations of one client. Further requests are answered without the Observe option.
     pub observations_max: usize,

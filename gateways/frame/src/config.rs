@@ -65,12 +65,10 @@ pub struct Callbacks {
     #[schemars(with = "Option<units::Path>")]
     pub ca: Option<PathBuf>,
     /// How long one attempt may take.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub timeout: Duration,
     /// How long a callback is retried before it is dropped.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub retry_for: Duration,
 }
 
@@ -97,30 +95,24 @@ pub struct Limits {
     /// Accounts with a session. The next replaces an unused session, or is told to retry.
     pub sessions_max: usize,
     /// How long an unused session stays open, and its account available.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub idle_timeout: Duration,
     /// How long a client may take to send a request, and the broker or a device to answer.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub request_timeout: Duration,
     /// Bytes of a value or a message; a larger one is refused. Follows `limits.payload_bytes_max`.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub payload_bytes_max: usize,
     /// Bytes of the body of an HTTP request (status 413), or of the response to a callback. Follows
     /// `limits.payload_bytes_max`: six times that, for JSON and XML escapes, and 64 KiB.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub body_bytes_max: usize,
     /// Bytes of all HTTP requests in progress; the next gets status 503.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bodies_bytes_max: usize,
     /// Bytes that wait for one slow reader or callback. Further values are read from their topic later, as far as it stores them; a stream of
     /// messages or connection events ends. Follows `limits.payload_bytes_max`.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,
     /// Tokens of one account; the next is refused.
     pub tokens_per_account_max: usize,

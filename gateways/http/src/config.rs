@@ -22,8 +22,7 @@ pub struct Config {
     /// there. When not set: pages are served in a sandbox below `/pages/`.
     pub pages_url: Option<String>,
     /// How long the link to a device's web page is valid.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub page_lifetime: Duration,
 }
 

@@ -32,12 +32,10 @@ pub struct Config {
     #[schemars(with = "String")]
     pub device_access: DeviceAccess,
     /// How long a device has to answer a piggy-backed request before it gets it again.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub resend_after: Duration,
     /// How often a subscription with a callback looks for new InfoItems in its Objects; at least 100 ms.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub rescan_interval: Duration,
     /// Other O-MI nodes: a table for each, or a list of `NAME.KEY=VALUE`. The keys are `url`, `version`, `user`, `password`, `account`,
     /// `account_password`, `import`, `export`, `prefix` and `poll_interval`. `heronry config show` leaves them out.

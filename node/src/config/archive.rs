@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use heronry_broker::archive::{self, Policies, Policy};
+use heronry_broker::archive::{Accounts, Policies, Policy};
 use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{
@@ -40,19 +40,6 @@ pub struct Archive {
     pub domains: Vec<String>,
 }
 
-/// Which accounts have an archive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-#[schemars(inline)]
-pub enum Accounts {
-    /// Those that use it.
-    OnUse,
-    /// All.
-    Always,
-    /// None.
-    Never,
-}
-
 impl Archive {
     /// The policies of the `served` domains.
     ///
@@ -68,7 +55,7 @@ impl Archive {
             ..
         } = *self;
         let default = Policy {
-            accounts: accounts.into(),
+            accounts,
             chat,
             groupchat,
             headline,
@@ -100,7 +87,7 @@ fn set(policy: &mut Policy, setting: &str) -> Result<(), &'static str> {
     match setting.split_once('=') {
         Some(("accounts", value)) => {
             let accounts = Accounts::deserialize(StrDeserializer::<Error>::new(value));
-            policy.accounts = accounts.map_err(|_| "`on-use`, `always` or `never`")?.into();
+            policy.accounts = accounts.map_err(|_| "`on-use`, `always` or `never`")?;
         }
         Some(("chat", value)) => policy.chat = retention(value)?,
         Some(("groupchat", value)) => policy.groupchat = retention(value)?,
@@ -109,16 +96,6 @@ fn set(policy: &mut Policy, setting: &str) -> Result<(), &'static str> {
         _ => return Err("`accounts=`, `chat=`, `groupchat=`, `headline=` or `data=` and a value"),
     }
     Ok(())
-}
-
-impl From<Accounts> for archive::Accounts {
-    fn from(accounts: Accounts) -> Self {
-        match accounts {
-            Accounts::OnUse => Self::OnUse,
-            Accounts::Always => Self::Always,
-            Accounts::Never => Self::Never,
-        }
-    }
 }
 
 impl Default for Archive {

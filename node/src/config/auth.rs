@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use heronry_broker::shard::Conflict;
+pub use heronry_broker::shard::Conflict as ResourceConflict;
 use heronry_gateway::units;
 use heronry_xmpp::sasl::ScramHash;
 use schemars::JsonSchema;
@@ -28,8 +28,7 @@ pub struct Auth {
     pub resource_conflict: ResourceConflict,
     /// How long a token is good that a client asks for to log in with the next time, in place of its password (XEP-0484). A client that uses
     /// one gets another when half of the time is over; a new password makes all of them void. `0s`: there are no tokens.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub token_lifetime: Duration,
     /// Accounts that may administer the broker over XMPP. At pubsub services they may do what a node's owners may, at every node.
     #[schemars(with = "Vec<units::BareJid>")]
@@ -63,29 +62,6 @@ impl Auth {
             vec![ScramHash::Sha512]
         } else {
             hashes
-        }
-    }
-}
-
-/// What is done about two clients that want one resource (RFC 6120 §7.7.2.2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-#[serde(rename_all = "lowercase")]
-pub enum ResourceConflict {
-    /// The newer connection has it.
-    Replace,
-    /// The former connection keeps it.
-    Refuse,
-    /// The newer connection gets another one.
-    Rename,
-}
-
-impl From<ResourceConflict> for Conflict {
-    fn from(conflict: ResourceConflict) -> Self {
-        match conflict {
-            ResourceConflict::Replace => Self::Replace,
-            ResourceConflict::Refuse => Self::Refuse,
-            ResourceConflict::Rename => Self::Rename,
         }
     }
 }

@@ -35,31 +35,7 @@ pub(super) fn prepare(loaded: &mut Loaded) -> Result<(), ConfigError> {
         };
         served.domain().clone_into(domain);
     }
-    for service in loaded.config.muc_settings().services {
-        // An IP address has no subdomains, whatever the label.
-        if loaded.config.muc.service != super::muc::Muc::default().service
-            && BareJid::new(None, &service).map_or(true, |prepared| prepared.domain() != &*service)
-        {
-            let problem = format!(
-                "is `{}`, which is no label of a domain in lower case",
-                loaded.config.muc.service
-            );
-            return Err(refuse("muc.service", problem, loaded.source("muc.service")));
-        }
-    }
-    let label = &loaded.config.pubsub.service;
-    for service in loaded.config.pubsub_services() {
-        let key = "pubsub.service";
-        if loaded.config.domains.iter().any(|domain| **domain == *service) {
-            let problem = format!("is `{label}`, and `{service}` is one of `domains`");
-            return Err(refuse(key, problem, loaded.source(key)));
-        }
-        if BareJid::new(None, &service).map_or(true, |prepared| prepared.domain() != &*service) {
-            let problem = format!("is `{label}`, which is no label of a domain in lower case");
-            return Err(refuse(key, problem, loaded.source(key)));
-        }
-    }
-    if let Some((key, problem)) = loaded.config.things.problem() {
+    if let Some((key, problem)) = loaded.config.service_problem() {
         return Err(refuse(key, problem, loaded.source(key)));
     }
     for admin in &mut loaded.config.auth.admins {
@@ -274,13 +250,13 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
     let ranges = [
         (
             "limits.before_auth.sasl_retries_max",
-            limits.before_auth.sasl_retries_max,
+            limits.before_auth.sasl_retries_max.into(),
             2..=5,
             "RFC 6120 §6.4.5",
         ),
         (
             "limits.before_auth.bind_retries_max",
-            limits.before_auth.bind_retries_max,
+            limits.before_auth.bind_retries_max.into(),
             5..=10,
             "RFC 6120 §7.7.3",
         ),

@@ -1,11 +1,11 @@
 //! `[delivery]`: who reaches whom.
 
-use heronry_broker::shard;
+pub use heronry_broker::shard::IqFromStrangers;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// `[delivery]`: who reaches whom. The same on all nodes of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Delivery {
     /// What becomes of a request (`<iq/>`) to one device from an account that may not see its presence (RFC 6121 §8.5.3.1). `refuse`: the
@@ -15,32 +15,4 @@ pub struct Delivery {
     /// answers, if only with an error, shows the sender that it is there. Who is blocked or asks for idle times (XEP-0012) is refused in
     /// any case.
     pub iq_from_strangers: IqFromStrangers,
-}
-
-impl Default for Delivery {
-    fn default() -> Self {
-        Self {
-            iq_from_strangers: IqFromStrangers::Refuse,
-        }
-    }
-}
-
-/// What becomes of a request to a device from an account that may not see its presence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-#[serde(rename_all = "lowercase")]
-pub enum IqFromStrangers {
-    /// It is refused.
-    Refuse,
-    /// The device gets it.
-    Deliver,
-}
-
-impl From<IqFromStrangers> for shard::IqFromStrangers {
-    fn from(setting: IqFromStrangers) -> Self {
-        match setting {
-            IqFromStrangers::Refuse => Self::Refuse,
-            IqFromStrangers::Deliver => Self::Deliver,
-        }
-    }
 }

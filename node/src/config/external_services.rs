@@ -21,8 +21,7 @@ pub struct ExternalServices {
     #[schemars(with = "Option<units::Path>")]
     pub turn_secret_file: Option<PathBuf>,
     /// How long credentials for TURN are valid.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub credential_lifetime: Duration,
 }
 

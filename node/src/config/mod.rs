@@ -1,7 +1,8 @@
 //! Configuration: every key with its type, default and doc, and where its value came from.
 //!
-//! The structs of this module are the only place that names a key. [`keys`] reads names, docs, defaults and expected types out of
-//! their schema; loading, `heronry config show` and `docs/configuration.md` are computed from that list.
+//! The struct of a section, here or in its service or gateway, is the only place that declares a key; `sections` lists
+//! them. [`keys`] reads names, docs, defaults and expected types out of their schema; loading, `heronry config show`
+//! and `docs/configuration.md` are computed from that list.
 //!
 //! Precedence: flag, then environment, then file, then default. An unknown key is an error in each of them.
 
@@ -22,11 +23,11 @@ pub mod keys;
 mod limits;
 mod listeners;
 mod load;
-mod muc;
 mod peer;
 mod pubsub;
 mod push;
 mod registration;
+mod sections;
 mod show;
 pub mod things;
 mod tls;
@@ -50,6 +51,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::telemetry::LogFormat;
 
+pub use heronry_broker::{edge::EdgeLimits, shard::Limits as ShardLimits};
+
 pub(crate) use self::show::without_secrets;
 pub use self::{
     archive::Archive,
@@ -61,82 +64,17 @@ pub use self::{
     edge::Edge,
     external_services::ExternalServices,
     federation::Federation,
-    limits::{
-        BeforeAuth, Edge as EdgeLimits, Federation as FederationLimits, Group as GroupLimits, Limits, Rate,
-        Shard as ShardLimits, Store as StoreLimits,
-    },
+    limits::{BeforeAuth, Federation as FederationLimits, Group as GroupLimits, Rate, Store as StoreLimits},
     load::{ConfigError, Loaded, Source, Sources},
     peer::Peer,
     pubsub::{Creators, Pubsub},
     push::Push,
     registration::{Inviters, Registration},
+    sections::{Config, Limits},
     show::{markdown, toml},
     tls::{ExpiredList, Tls, TlsVersion},
     upload::Upload,
 };
-
-/// All of the configuration.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// The domains served: the part of an address after the `@`. The first is the default.
-    #[schemars(with = "Vec<units::Domain>")]
-    pub domains: Vec<String>,
-    /// What this cluster node does: `edge` holds sockets, `core` holds shards.
-    pub roles: Vec<Role>,
-    /// Whether the process runs with Linux's `SCHED_BATCH`, in which a thread that wakes does not interrupt a running one. Under load, logins
-    /// and publishes then cost less CPU; on processors that other programs keep busy, a stanza can take some milliseconds longer. When not
-    /// set: `true`, except under a seccomp filter, as in most containers. A policy or nice value that the process was started with is kept.
-    pub batch_scheduling: Option<bool>,
-    /// `[edge]`
-    pub edge: Edge,
-    /// `[core]`
-    pub core: Core,
-    /// `[component]`
-    pub component: Component,
-    /// `[tls]`
-    pub tls: Tls,
-    /// `[auth]`
-    pub auth: Auth,
-    /// `[registration]`
-    pub registration: Registration,
-    /// `[delivery]`
-    pub delivery: Delivery,
-    /// `[archive]`
-    pub archive: Archive,
-    /// `[federation]`
-    pub federation: Federation,
-    /// `[push]`
-    pub push: Push,
-    /// `[data_policy]`
-    pub data_policy: DataPolicy,
-    /// `[upload]`
-    pub upload: Upload,
-    /// Protocols other than XMPP.
-    pub gateway: gateway::Gateway,
-    /// `[contact]`
-    pub contact: Contact,
-    /// `[muc]`
-    pub muc: muc::Muc,
-    /// `[external_services]`
-    pub external_services: ExternalServices,
-    /// `[pubsub]`
-    pub pubsub: Pubsub,
-    /// `[things]`
-    pub things: things::Things,
-    /// `[admin]`
-    pub admin: Admin,
-    /// `[peer]`
-    pub peer: Peer,
-    /// `[storage]`
-    pub storage: Storage,
-    /// `[log]`
-    pub log: Log,
-    /// `[telemetry]`
-    pub telemetry: Telemetry,
-    /// `[limits]`
-    pub limits: Limits,
-}
 
 /// A role of a cluster node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -206,49 +144,6 @@ pub struct Telemetry {
     pub ca: Option<PathBuf>,
     /// Which part of stanzas is traced, from 0 to 1. A stanza is traced on its whole way or not at all.
     pub sampling_ratio: f64,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            domains: vec!["localhost".to_owned()],
-            roles: vec![Role::Edge, Role::Core],
-            batch_scheduling: None,
-            edge: Edge::default(),
-            core: Core::default(),
-            component: Component::default(),
-            tls: Tls::default(),
-            auth: Auth::default(),
-            registration: Registration::default(),
-            delivery: Delivery::default(),
-            archive: Archive::default(),
-            federation: Federation::default(),
-            push: Push::default(),
-            data_policy: DataPolicy::default(),
-            upload: Upload::default(),
-            gateway: gateway::Gateway::default(),
-            contact: Contact::default(),
-            muc: muc::Muc::default(),
-            external_services: ExternalServices::default(),
-            pubsub: Pubsub::default(),
-            things: things::Things::default(),
-            admin: Admin::default(),
-            peer: Peer::default(),
-            storage: Storage::default(),
-            log: Log::default(),
-            telemetry: Telemetry::default(),
-            limits: Limits::default(),
-        }
-    }
-}
-
-impl Config {
-    /// The domains of pubsub services.
-    pub(crate) fn pubsub_services(&self) -> Vec<Box<str>> {
-        let label = &self.pubsub.service;
-        let domains = self.domains.iter().filter(|_| !label.is_empty());
-        domains.map(|domain| format!("{label}.{domain}").into()).collect()
-    }
 }
 
 impl Default for Admin {

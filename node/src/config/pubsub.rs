@@ -1,9 +1,12 @@
 //! `[pubsub]`: the services, and who may create nodes.
 
-use heronry_broker::pubsub;
+pub use heronry_broker::shard::Creators;
 use heronry_gateway::units;
+use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::Config;
 
 /// `[pubsub]`: publish-subscribe (XEP-0060).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,32 +41,24 @@ impl Default for Pubsub {
     }
 }
 
-impl Pubsub {
-    /// Who may make nodes, as shards know it.
-    pub(crate) fn creators(&self) -> pubsub::Creators {
-        self.create.into()
+impl Config {
+    /// The domains of pubsub services.
+    pub(crate) fn pubsub_services(&self) -> Vec<Box<str>> {
+        let label = &self.pubsub.service;
+        let domains = self.domains.iter().filter(|_| !label.is_empty());
+        domains.map(|domain| format!("{label}.{domain}").into()).collect()
     }
-}
 
-/// Who may make pubsub nodes, or rooms.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-#[serde(rename_all = "kebab-case")]
-pub enum Creators {
-    /// Accounts and components of this broker.
-    Everybody,
-    /// Accounts of the domain that the service is of.
-    Domain,
-    /// Accounts in `auth.admins`.
-    Admins,
-}
-
-impl From<Creators> for pubsub::Creators {
-    fn from(creators: Creators) -> Self {
-        match creators {
-            Creators::Everybody => Self::Everybody,
-            Creators::Domain => Self::Domain,
-            Creators::Admins => Self::Admins,
-        }
+    /// The key of `[pubsub]` whose value cannot be used, and why.
+    pub(super) fn pubsub_problem(&self) -> Option<(&'static str, String)> {
+        let label = &self.pubsub.service;
+        let problem = self.pubsub_services().into_iter().find_map(|service| {
+            if self.domains.iter().any(|domain| **domain == *service) {
+                return Some(format!("is `{label}`, and `{service}` is one of `domains`"));
+            }
+            let is_prepared = BareJid::new(None, &service).is_ok_and(|prepared| prepared.domain() == &*service);
+            (!is_prepared).then(|| format!("is `{label}`, which is no label of a domain in lower case"))
+        });
+        Some(("pubsub.service", problem?))
     }
 }

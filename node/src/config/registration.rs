@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use heronry_broker::account::registration::keys;
+pub use heronry_broker::account::registration::keys::Inviters;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,24 +19,10 @@ pub struct Registration {
     /// Which accounts may invite (XEP-0401, XEP-0445): `nobody`, `admins` or `everybody`. With `nobody`, no invitation is accepted.
     pub invitations: Inviters,
     /// How long the invitation of an account is valid.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub invitation_lifetime: Duration,
     /// A web page that explains an invitation to people without a client, such as `https://example.org/invite/`. The invitation follows a `#`.
     pub landing_url: Option<String>,
-}
-
-/// Which accounts may invite.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-#[serde(rename_all = "lowercase")]
-pub enum Inviters {
-    /// There are no invitations.
-    Nobody,
-    /// Administrators.
-    Admins,
-    /// All accounts.
-    Everybody,
 }
 
 impl Default for Registration {
@@ -54,11 +41,7 @@ impl Registration {
     pub(crate) fn settings(&self) -> keys::Settings {
         keys::Settings {
             signed: self.signed,
-            inviters: match self.invitations {
-                Inviters::Nobody => keys::Inviters::Nobody,
-                Inviters::Admins => keys::Inviters::Admins,
-                Inviters::Everybody => keys::Inviters::Everybody,
-            },
+            inviters: self.invitations,
             invitation_lifetime: self.invitation_lifetime,
             landing_url: self.landing_url.clone(),
         }

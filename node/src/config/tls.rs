@@ -34,8 +34,7 @@ pub struct Tls {
     pub extended_master_secret_required: bool,
     /// Most plaintext in a record to any client, from `512` to `16 KiB`: for devices with a small buffer that cannot
     /// ask for less. One that asks (RFC 6066 §4, RFC 8449) gets the lower of both.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub record_bytes_max: usize,
     /// File with certificates (PEM) of authorities that vouch for clients. With it clients are asked for a certificate, and who shows one
     /// logs in without a password (SASL EXTERNAL): as the account that its `xmppAddr` names, or, without any, as `lamp@example.org` for
@@ -52,8 +51,7 @@ pub struct Tls {
     /// How often the files above are looked at. When they have changed, new connections see the new certificate and
     /// nobody is disconnected; what cannot be used is logged, and the former certificate stays. SIGHUP has them looked at at
     /// once.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub check_interval: Duration,
 }
 

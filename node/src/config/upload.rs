@@ -33,8 +33,7 @@ pub struct Upload {
     /// The region of the bucket. When not set: `AWS_REGION`, or `us-east-1`.
     pub s3_region: Option<String>,
     /// How long a file is kept. A change applies to later uploads.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub retention: Duration,
 }
 

@@ -1,6 +1,6 @@
 //! MQTT connections: what they share, and their metrics. They run in the same tasks as XMPP connections.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use heronry_broker::edge::mqtt::{self, Event};
 use heronry_mqtt::Reason;
@@ -57,7 +57,7 @@ impl Edge {
             config: Arc::new(mqtt::Config {
                 edge: Arc::clone(&self.config),
                 limits: mqtt::Limits {
-                    idle_orphan_timeout: config.limits.shard.resume_timeout_max / 2,
+                    idle_orphan_timeout: Duration::from_secs(config.limits.shard.resume_timeout_max.into()) / 2,
                     ..settings.limits(&config.limits)
                 },
             }),

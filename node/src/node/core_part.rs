@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, thread::available_parallelism};
 
-use heronry_broker::{extensions, shard};
+use heronry_broker::shard;
 use heronry_cluster::Group;
 #[cfg(test)]
 use heronry_cluster::{Groups, Store};
@@ -33,39 +33,12 @@ impl CorePart {
         let cores = available_parallelism().map_or(1, usize::from);
         let threads = Threads::of_shards(routing.threads, config.core.threads.map_or(cores, usize::from))?;
         let shard_config = Arc::new(shard::Config {
-            domains: config.domains.iter().map(|domain| domain.as_str().into()).collect(),
-            muc: config.muc_settings(),
-            pubsub_services: config.pubsub_services(),
-            pubsub_creators: config.pubsub.creators(),
-            admins: config.auth.admins.iter().map(|admin| admin.as_str().into()).collect(),
-            components: config.components(),
-            pubsub_partners: config.pubsub_partners(),
-            owners_chain: config.pubsub.owners_chain,
-            topics_are_open: config.pubsub.open_topics,
-            will_grace: config.gateway.mqtt.will_grace,
             map: routing.map.clone(),
             node: routing.registry.id().node,
             alone: routing.router.is_alone(),
             feature_level: routing.router.feature_level(),
-            limits: config.limits.shard_limits(),
-            conflict: config.auth.resource_conflict.into(),
-            iq_from_strangers: config.delivery.iq_from_strangers.into(),
-            presence_observers: config.gateway.presence_observers(),
-            archive: config.archive.policies(&config.domains).map_err(StartError::Failed)?,
-            push: config.push.settings().map_err(StartError::Failed)?,
-            data_policy: config.stated_data_policy().unwrap_or_default(),
-            token_lifetime: config.auth.token_lifetime,
-            registration: config.auth.registration,
-            federation: config.federation.enabled,
-            registration_keys: config.registration.settings(),
-            external_services: config.external_services.settings().map_err(StartError::Failed)?,
-            access_lists: shard::AccessLists::default(),
-            contact_addresses: config.contact.addresses(),
-            things: config.things.settings(),
-            upload: config.upload_service(&routing.upload_key),
             started: routing.clock.wall(),
-            version: env!("CARGO_PKG_VERSION"),
-            features: extensions::FEATURES,
+            ..config.shard_config(&routing.upload_key).map_err(StartError::Failed)?
         });
         let mut names = shard_config.components.iter().map(|component| &component.domain);
         if let Some(name) = names.find(|name| !shard_config.is_foreign(&(*name).into())) {
@@ -79,7 +52,7 @@ impl CorePart {
             Arc::clone(&routing.router),
             Arc::clone(&routing.statuses),
             routing.clock,
-            config.limits.inbox_limits(),
+            (&config.limits.shard).into(),
         );
         let shards = threads
             .run(starting)

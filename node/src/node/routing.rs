@@ -34,7 +34,7 @@ impl Routing {
     pub(super) fn new(config: &Config, own: EdgeId, clock: Clock, threads: Run, traces: Traces) -> Self {
         let shards = config.limits.group_options().shards;
         let map = ShardMap::even(shards);
-        let inboxes = Arc::new(Inboxes::new(shards, &config.limits.inbox_limits()));
+        let inboxes = Arc::new(Inboxes::new(shards, &(&config.limits.shard).into()));
         let outboxes = Arc::new(Outboxes::default());
         let registry = ConnectionRegistry::new(own, map.clone(), Arc::clone(&inboxes), Arc::clone(&outboxes), traces);
         let registry = Arc::new(registry);

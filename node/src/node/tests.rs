@@ -642,7 +642,7 @@ async fn a_leadership_that_is_lost_and_regained_in_its_term_begins_another_round
 async fn an_edge_closes_the_sockets_of_shards_that_nobody_leads() {
     let impatient = |config: &mut Config| {
         config.limits.edge.orphan_timeout = Duration::from_secs(1);
-        config.limits.shard.resume_timeout_max = Duration::from_secs(4);
+        config.limits.shard.resume_timeout_max = 4;
     };
     let pair = Pair::start_with(impatient).await;
     let (juliet, mut romeo) = pair.devices().await;

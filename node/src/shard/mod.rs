@@ -41,16 +41,23 @@ pub(crate) struct ShardLimits {
     pub(crate) entity_linger: Duration,
 }
 
+impl From<&heronry_broker::shard::Limits> for ShardLimits {
+    fn from(section: &heronry_broker::shard::Limits) -> Self {
+        Self {
+            inbox_messages_max: section.inbox_messages_max,
+            inbox_bytes_max: section.inbox_bytes_max,
+            unproposed_bytes_max: section.unproposed_bytes_max,
+            entry_bytes_target: 256 << 10,
+            entries_in_flight_max: section.entries_in_flight_max,
+            entities_active_max: section.entities_active_max,
+            entity_linger: section.entity_linger,
+        }
+    }
+}
+
+#[cfg(test)]
 impl Default for ShardLimits {
     fn default() -> Self {
-        Self {
-            inbox_messages_max: 4096,
-            inbox_bytes_max: 4 << 20,
-            unproposed_bytes_max: 1 << 20,
-            entry_bytes_target: 256 << 10,
-            entries_in_flight_max: 4,
-            entities_active_max: 256,
-            entity_linger: Duration::from_secs(2),
-        }
+        Self::from(&heronry_broker::shard::Limits::default())
     }
 }

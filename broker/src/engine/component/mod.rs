@@ -16,8 +16,11 @@ pub use privilege::Privileges;
 use std::collections::{BTreeMap, HashMap};
 
 use crate::engine::Config;
+use heronry_units as units;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::secret::SecretText;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// A component as it is configured.
 #[derive(Clone, Debug)]
@@ -68,17 +71,33 @@ pub enum Balance {
     Standby,
 }
 
-/// Bounds for components, in place of those for a device.
-#[derive(Clone, Debug)]
+/// `[limits.component]`: bounds for components, in place of those for a device. Their traffic counts against no rate of devices.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Component")]
 pub struct Limits {
-    /// Connections of one component. Beyond: the stream error `resource-constraint`.
+    /// Connections of one component in the whole cluster. The next gets the stream error `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub connections_max: usize,
-    /// Bytes under way to one connection, one stanza more or less. Beyond: its session queues in rows.
+    /// Bytes under way to one connection. More is queued on disk.
+    #[serde(with = "units::Bytes")]
     pub credit_bytes: usize,
-    /// Bytes queued in rows for one connection. Beyond: senders get `resource-constraint`, and the connection stays.
+    /// Bytes queued for one connection. Beyond them senders get `resource-constraint`, and the connection stays.
+    /// Follows `limits.payload_bytes_max`: two of the largest stanzas.
+    #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,
-    /// Unanswered requests whose connection a shard remembers. Beyond: responses to the older half go to all connections.
+    /// Bytes of a connection's stanzas that are not accepted yet. Beyond them it is not read.
+    #[serde(with = "units::Bytes")]
+    pub frames_bytes_max: usize,
+    /// Unanswered iq requests of components whose connection a shard remembers. The response to one that is forgotten goes to all connections.
+    #[serde(with = "units::U32")]
     pub open_requests_max: usize,
+    /// Stanzas of one connection in a minute, while `limits.rate.enabled`. Beyond them it is read more slowly, and never ended.
+    pub stanzas_per_minute: u32,
+    /// Bytes of one connection in a minute, likewise.
+    #[serde(with = "units::Bytes")]
+    pub bytes_per_minute: usize,
 }
 
 impl Default for Limits {
@@ -88,6 +107,9 @@ impl Default for Limits {
             credit_bytes: 128 << 10,
             queue_bytes_max: 2 << 20,
             open_requests_max: 65_536,
+            frames_bytes_max: 256 << 10,
+            stanzas_per_minute: 6_000_000,
+            bytes_per_minute: 8 << 30,
         }
     }
 }

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use crate::engine::Config;
 use crate::engine::account::chat_state;
+use heronry_units as units;
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 use heronry_xmpp::xep::{hints::Hints, mam};
 use heronry_xmpp::xml::{CLIENT, Element};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// Namespaces of what is part of a conversation without a body: XEP-0184, 0333, 0380, 0424, 0444, 0353, 0249, 0447, 0452.
 const CONVERSATION: [&str; 9] = [
@@ -37,9 +40,11 @@ pub enum Class {
 }
 
 /// Which accounts have an archive.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(inline)]
 pub enum Accounts {
-    /// Those of which a client has sent the archive a request.
+    /// Those that use it.
     #[default]
     OnUse,
     /// All.
@@ -72,16 +77,23 @@ pub struct Policies {
     pub domains: BTreeMap<Box<str>, Policy>,
 }
 
-/// Bounds of archives.
-#[derive(Clone, Debug)]
+/// `[limits.archive]`: the message archives of accounts and rooms.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Archive")]
 pub struct Limits {
-    /// Bytes of one class of messages in one archive. Beyond: the oldest eighth is deleted.
+    /// Size of the messages of one kind (`chat`, `groupchat`, `headline`, `data`) in one archive; beyond it the oldest eighth is deleted.
+    #[serde(with = "units::Bytes")]
     pub bytes_max: usize,
-    /// Messages in a page. Beyond: the page ends and is not complete.
+    /// Messages in a page of results; the client asks for the next page.
+    #[serde(with = "units::U32")]
     pub page_messages_max: usize,
-    /// Bytes of a page, which has one message at least. Beyond: the same.
+    /// Size of a page of results, which has one message at least. No more than `limits.stanza_bytes_max` counts.
+    #[serde(with = "units::Bytes")]
     pub page_bytes_max: usize,
-    /// Addresses in the preferences of an account. Beyond: `resource-constraint`.
+    /// Addresses in the archiving preferences of an account (XEP-0441); beyond it the request gets `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub preferences_max: usize,
 }
 

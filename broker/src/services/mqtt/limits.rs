@@ -1,24 +1,39 @@
 //! Limits of MQTT sessions and topics, each with what happens when it is reached.
 
-/// Bounds on what shards keep for MQTT.
-#[derive(Clone, Debug)]
+use heronry_units as units;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `[limits.mqtt]`: what cores keep for MQTT clients.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "MqttLimits")]
 pub struct Limits {
-    /// Bytes of a message's payload. Beyond: *Quota exceeded*.
-    pub payload_bytes_max: usize,
-    /// Sessions of one account, connected or not. Beyond: CONNECT gets *Quota exceeded*.
+    /// Client identifiers of one account that have a session, connected or not; beyond it CONNECT gets *Quota exceeded*.
+    #[serde(with = "units::U32")]
     pub sessions_per_account_max: usize,
-    /// Subscriptions of one session. Beyond: the filter gets *Quota exceeded*.
+    /// Subscriptions of one session; beyond it a filter gets *Quota exceeded*.
     pub subscriptions_max: u32,
-    /// Seconds that a session outlives its connection at most. A client that asks for more is granted this.
+    /// How long a session outlives its connection at most; also the lifetime of a persistent session of MQTT 3.1.1.
+    #[serde(with = "units::Seconds")]
     pub session_expiry_max: u32,
-    /// Bytes of messages that wait for one session. Beyond: new ones are dropped and counted.
+    /// Messages with QoS 1 and 2 that wait on disk for one session; beyond it new ones are dropped and counted as `mqtt-queue-full`.
+    /// Follows `limits.payload_bytes_max`, if 16 payloads are more.
+    #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,
-    /// Unacknowledged deliveries to one client, unless its Receive Maximum is lower. Beyond: they wait in its queue.
+    /// Unacknowledged deliveries to one client, unless its Receive Maximum is lower; the others wait in its queue.
     pub in_flight_max: u16,
-    /// Bytes of messages with QoS 0 under way from one shard to another or to an edge. Beyond: they are dropped and counted.
+    /// Messages with QoS 0 under way from one shard to another or to an edge; beyond it they are dropped and counted as `mqtt-behind`.
+    /// Follows `limits.payload_bytes_max`, if 16 payloads are more.
+    #[serde(with = "units::Bytes")]
     pub qos0_bytes_max: usize,
-    /// Bytes that one shard caches of topics: their rights and their last value with QoS 0. Beyond: others are evicted.
+    /// Memory of each shard for the rights and the last QoS 0 value of topics; beyond it topics are evicted.
+    #[serde(with = "units::Bytes")]
     pub topic_cache_bytes: usize,
+    /// Bytes of a message's payload: `limits.payload_bytes_max`. Beyond: *Quota exceeded*.
+    #[serde(skip)]
+    pub payload_bytes_max: usize,
 }
 
 impl Default for Limits {

@@ -33,7 +33,7 @@ mod sweep;
 
 pub use crate::link::rooms as dispatch;
 pub(crate) use disco::SPECS;
-pub use settings::{Limits, Settings};
+pub use settings::{Limits, Section, Settings};
 pub(crate) use shard::{RoomService, Rooms};
 
 use heronry_xmpp::stanza::StanzaError;

@@ -1,6 +1,10 @@
 //! Settings and limits of room services: what the operator decides. What a room's owner decides is in [`super::config`].
 
-use crate::pubsub::Creators;
+use crate::engine::Creators;
+use heronry_units as units;
+use heronry_xmpp::jid::BareJid;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// The room services of a cluster.
 #[derive(Clone, Debug)]
@@ -16,44 +20,105 @@ pub struct Settings {
 impl Settings {
     /// The defaults for a broker that serves `domain`.
     pub fn of_domain(domain: &str) -> Self {
+        Section::default().settings(&[domain.to_owned()], &[])
+    }
+}
+
+/// `[muc]`: rooms (XEP-0045).
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Muc")]
+pub struct Section {
+    /// The label of each domain's room service: `conference.example.org` is that of `example.org`. When empty there are no rooms. A
+    /// domain has none either if that name is one of `domains` or its pubsub service.
+    pub service: String,
+    /// Who may create rooms: `everybody`, accounts of the service's own `domain`, or `admins` alone. Accounts in `auth.admins` always
+    /// may, anonymous ones never.
+    pub create: Creators,
+    /// Whether a new room admits only its creator until that has configured it, as XEP-0045 requires. Switch it off for clients that
+    /// enter a room and never configure it.
+    pub lock_new_rooms: bool,
+}
+
+impl Default for Section {
+    fn default() -> Self {
         Self {
-            services: vec![format!("conference.{domain}").into()],
-            creators: Creators::Domain,
+            service: "conference".to_owned(),
+            create: Creators::Domain,
             lock_new_rooms: true,
         }
     }
 }
 
-/// Bounds of rooms, each with what happens when it is reached.
-#[derive(Clone, Debug)]
+impl Section {
+    /// The room services of the served `domains`, without those whose name is a domain or is `taken` by a service.
+    pub fn settings(&self, domains: &[String], taken: &[Box<str>]) -> Settings {
+        let label = &self.service;
+        let services = domains
+            .iter()
+            .filter(|_| !label.is_empty())
+            .map(|domain| format!("{label}.{domain}"));
+        let services = services.filter(|service| !domains.contains(service)).map(Box::from);
+        Settings {
+            services: services.filter(|service| !taken.contains(service)).collect(),
+            creators: self.create,
+            lock_new_rooms: self.lock_new_rooms,
+        }
+    }
+
+    /// The key whose value cannot be used for the [`settings`](Self::settings) of these arguments, and why.
+    pub fn problem(&self, domains: &[String], taken: &[Box<str>]) -> Option<(&'static str, String)> {
+        let (label, services) = (&self.service, self.settings(domains, taken).services);
+        let is_prepared = |service: &str| BareJid::new(None, service).is_ok_and(|jid| jid.domain() == service);
+        // An IP address has no subdomains, whatever the label.
+        if *label == Self::default().service || services.iter().all(|service| is_prepared(service)) {
+            return None;
+        }
+        Some((
+            "muc.service",
+            format!("is `{label}`, which is no label of a domain in lower case"),
+        ))
+    }
+}
+
+/// `[limits.muc]`: what rooms keep and do.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Muc")]
 pub struct Limits {
-    /// Occupants of one room. Beyond: `service-unavailable`, except for a few admins and owners.
+    /// Occupants of one room; beyond it: `service-unavailable`, except for a few admins and owners.
     pub occupants_max: u32,
-    /// Occupants of one room whose presence is broadcast. Beyond: only that of moderators is.
+    /// Occupants of one room whose presence is broadcast; beyond it: only that of moderators is.
     pub shown_occupants_max: u32,
-    /// Affiliations of one room. Beyond: `policy-violation`.
+    /// Affiliations of one room; beyond it: `policy-violation`.
     pub affiliations_max: u32,
-    /// Rooms in one shard that one account has created. Beyond: `not-allowed`.
+    /// Rooms in one shard that one account has created; beyond it: `not-allowed`.
     pub rooms_per_creator_max: usize,
-    /// Rooms that one session is in. Beyond: `policy-violation`.
+    /// Rooms that one session is in; beyond it: `policy-violation`.
     pub rooms_per_session_max: usize,
     /// Messages that an entering occupant gets. Older ones are in the archive.
     pub history_messages_max: u32,
-    /// Bytes of a message or iq for occupants; what the room adds has to fit into their limit for stanzas. Beyond: `not-acceptable`.
+    /// Bytes of a message or iq for occupants, below `limits.stanza_bytes_max` because the room adds to it; beyond it: `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub message_bytes_max: usize,
-    /// Bytes of an occupant's presence, and of a message that sets the subject. Beyond: `not-acceptable`.
+    /// Bytes of an occupant's presence, and of a message that sets the subject; beyond it: `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub presence_bytes_max: usize,
-    /// Bytes of a room's description and password, and of a reason. Beyond: `not-acceptable`.
+    /// Bytes of a room's description and password, and of a reason; beyond it: `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub text_bytes_max: usize,
-    /// Bytes of a nickname, a room's name, and a hat's title and URI. Beyond: `not-acceptable`.
+    /// Bytes of a nickname, a room's name, and a hat's title and URI; beyond it: `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub name_bytes_max: usize,
-    /// Hats of one room. Beyond: `policy-violation`.
+    /// Hats of one room; beyond it: `policy-violation`.
     pub hats_max: usize,
     /// Items of one request or one page of a list, wearers of hats, and members that are notified of one message.
     pub items_max: usize,
-    /// Searches for rooms that one shard has under way. Beyond: `resource-constraint`.
+    /// Searches for rooms that one shard has under way; beyond it: `resource-constraint`.
     pub searches_max: usize,
-    /// Dispatches that wait for one shard of occupants. Beyond: messages and presence for their rooms get `resource-constraint`.
+    /// Messages and changes of rooms that wait for one shard of occupants; beyond it: messages and presence for their rooms get `resource-constraint`.
     pub backlog_max: usize,
 }
 

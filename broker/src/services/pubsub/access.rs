@@ -5,23 +5,12 @@ use super::config::{AccessModel, Config, PublishModel};
 use super::errors;
 use super::evaluation::{Evaluation, Node, Refusal};
 use super::rows::{Affiliation, SubscriptionRow, subscriber_of, subscription_key, subscriptions_prefix};
+use crate::engine::Creators;
 use crate::engine::account::roster::relation::RosterRelation;
 use crate::rows::decode;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
-
-/// Who may make nodes of a service. Administrators may in any case.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Creators {
-    /// Accounts and components of this broker.
-    #[default]
-    Everybody,
-    /// Accounts of the domain that the service is of.
-    Domain,
-    /// Nobody else.
-    Admins,
-}
 
 /// What comes of a wish to subscribe.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,61 +3,92 @@
 use std::time::Duration;
 
 use crate::sizes::{self, Bound};
+use heronry_units as units;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-/// Bounds on what pubsub nodes keep and do.
-#[derive(Clone, Debug)]
+/// `[limits.pubsub]`: what pubsub nodes keep and do.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Pubsub")]
 pub struct Limits {
-    /// Nodes of one service in one shard. Beyond: `resource-constraint`.
+    /// Nodes of one service in one shard; beyond it nobody creates one there: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub nodes_per_shard_max: u64,
-    /// Nodes of one account (XEP-0163). Beyond: `resource-constraint`.
+    /// Nodes of one account; beyond it the account creates none: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub nodes_per_account_max: u64,
-    /// Items of one node, whatever its configuration says. Beyond: as the node's `pubsub#publish_node_full` says.
+    /// Items of one node, whatever its configuration says; beyond it happens what its `pubsub#publish_node_full` says.
     pub items_per_node_max: u32,
     /// How many items a node keeps that nobody configures.
     pub default_items: u32,
-    /// Items of one request to publish or retract. Beyond: `not-allowed` with `max-items-exceeded` (XEP-0060 §12.11).
+    /// Items of one request to publish or retract; beyond it the request gets `not-allowed` with `max-items-exceeded`.
+    #[serde(with = "units::U16")]
     pub batch_items_max: usize,
-    /// Bytes of one payload, whatever the node's configuration says. Beyond: `not-acceptable` with `payload-too-big`.
+    /// Largest payload, whatever the node's configuration says; beyond it the request gets `not-acceptable` with
+    /// `payload-too-big`.
+    /// Follows `limits.payload_bytes_max`: twice that, because it counts the XML.
+    #[serde(with = "units::Bytes")]
     pub payload_bytes_max: usize,
-    /// The same below [`crate::levels::SIZES`], if it is less.
-    pub former_payload_bytes_max: usize,
-    /// Subscriptions to one node. Beyond: `policy-violation` with `too-many-subscriptions`.
+    /// Subscriptions to one node; beyond it the request gets `policy-violation` with `too-many-subscriptions`.
+    #[serde(with = "units::U32")]
     pub subscriptions_per_node_max: u64,
-    /// Subscriptions of one address to one node, each with options of its own. Beyond: likewise.
+    /// Subscriptions of one address to one node, each with options of its own; beyond it likewise.
+    #[serde(with = "units::U16")]
     pub subscriptions_per_jid_max: usize,
-    /// Subscriptions to one node that wait for approval. Beyond: likewise.
+    /// Subscriptions to one node that wait for approval; beyond it likewise.
+    #[serde(with = "units::U32")]
     pub pending_per_node_max: u64,
-    /// Errors of a kind that may pass with which a subscriber answers a node's notifications, each within a day of the last. With that many its
-    /// subscription ends (XEP-0060 §12.4).
+    /// Errors of a kind that may pass with which a subscriber answers the notifications of one node, each within a day of the last; with that many
+    /// its subscription ends.
     pub bounces_max: u32,
-    /// Entities affiliated with one node. Beyond: `resource-constraint`.
+    /// Entities affiliated with one node; beyond it an owner gets `not-acceptable`.
+    #[serde(with = "units::U32")]
     pub affiliations_per_node_max: u64,
-    /// Owners of one node: each is asked when somebody wants to subscribe. Beyond: `resource-constraint`.
+    /// Owners of one node; beyond it an owner gets `not-acceptable`.
+    #[serde(with = "units::U16")]
     pub owners_per_node_max: usize,
-    /// Children of one collection. Beyond: `not-allowed` with `max-nodes-exceeded` (XEP-0248 §7.2.3.3).
+    /// Children of one collection node; beyond it nobody adds one: `not-allowed` with `max-nodes-exceeded`.
+    #[serde(with = "units::U32")]
     pub children_per_node_max: u64,
-    /// Groups that one aggregator has open. Beyond: samples of other groups count in the group `#other`.
+    /// Groups that one aggregator has open; beyond it samples of other groups count in the group `#other`.
+    #[serde(with = "units::U32")]
     pub aggregates_per_node_max: u64,
-    /// Entries of one page: items, nodes, subscriptions, affiliations. What is left is on the next page (XEP-0059).
+    /// Entries of one page of items, nodes, subscriptions or affiliations; what is left is on the next page.
+    #[serde(with = "units::U16")]
     pub page_entries_max: usize,
-    /// Bytes of the items of one page, one item more or less. What is left is on the next page.
+    /// Bytes of the items of one page, one item more or less; what is left is on the next page. With it and `payload_bytes_max`, a
+    /// page must fit a stanza.
+    #[serde(with = "units::Bytes")]
     pub page_bytes_max: usize,
-    /// Rows that are removed at once of what a deleted or purged node leaves.
+    /// Rows that are removed at once of what a deleted or purged node leaves, before other work has its turn.
+    #[serde(with = "units::U32")]
     pub leftover_rows: usize,
-    /// Followers that are read at once to be notified.
+    /// Subscribers that are notified at once, before other work has its turn.
+    #[serde(with = "units::U32")]
     pub follower_rows: usize,
+    /// Notifications that wait for their turn in one shard of subscribers; beyond it the shards of pubsub nodes keep what is for it until there is
+    /// room.
+    #[serde(with = "units::U32")]
+    pub notifications_max: usize,
+    /// Notifications and other effects that one shard keeps for one other; beyond it pubsub nodes with subscribers there take no
+    /// items: the publisher gets `resource-constraint`, to try again.
+    #[serde(with = "units::U32")]
+    pub outbox_max: u64,
+    /// How long a search waits for partners. Then its result names those that have not answered.
+    #[serde(with = "units::Time")]
+    pub partner_timeout: Duration,
+    /// Requests of one shard's devices that ask all shards and have not been answered; the next gets `resource-constraint`.
+    #[serde(with = "units::U32")]
+    pub gatherings_max: usize,
+    /// The largest payload below [`crate::levels::SIZES`], if it is less than `payload_bytes_max`.
+    #[serde(skip)]
+    pub former_payload_bytes_max: usize,
     /// As many followers of a node are read on the shard's own thread; where there are more, all are read beside it. Less than
     /// [`follower_rows`](Self::follower_rows).
+    #[serde(skip)]
     pub followers_at_once: usize,
-    /// Notifications that wait for their turn in one shard of subscribers. Beyond: it takes no more of other shards than is under way, and
-    /// theirs wait in their outboxes.
-    pub notifications_max: usize,
-    /// Effects that wait in one shard for one other. Beyond: nodes with subscribers there take no publishes: `resource-constraint`.
-    pub outbox_max: u64,
-    /// Requests to all shards that wait for their answers, in one shard. Beyond: `resource-constraint`.
-    pub gatherings_max: usize,
-    /// How long a search waits for partners. Then its result names those that have not answered.
-    pub partner_timeout: Duration,
 }
 
 impl Limits {

@@ -63,9 +63,9 @@ mod void;
 
 pub(crate) use shard::{Pubsub, PubsubService};
 
+pub use crate::engine::Creators;
 pub use crate::engine::account::roster::relation::RosterRelation;
 pub use crate::link::address;
-pub use access::Creators;
 pub use limits::Limits;
 
 pub(crate) use access::Found;

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use heronry_units as units;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::iot::Generation;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// What the service offers.
 #[derive(Clone, Debug)]
@@ -26,46 +29,68 @@ impl Default for Settings {
     }
 }
 
-/// Bounds of the service, each with what happens when it is reached.
-#[derive(Clone, Debug)]
+/// `[limits.things]`: what the things service keeps and does.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "ThingLimits")]
 pub struct Limits {
     /// Bytes of a request. Beyond: `policy-violation`. Sensor data and answers of things may be as large as any stanza.
+    #[serde(with = "units::Bytes")]
     pub request_bytes_max: usize,
     /// Bytes of one stored object, such as all rules of a thing or the twin of a node. Beyond: `resource-constraint`.
+    #[serde(with = "units::Bytes")]
     pub row_bytes_max: usize,
     /// Registered nodes, twins and data sheets of one account, each. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub nodes_max: usize,
     /// Nodes in one query, and in one read or update of a twin. Beyond: `policy-violation`.
+    #[serde(with = "units::U32")]
     pub nodes_per_request_max: usize,
     /// Tags of a thing, and conditions of a search. Beyond: `policy-violation`.
+    #[serde(with = "units::U32")]
     pub tags_max: usize,
     /// Results in one page. Beyond: the page says that there are more.
+    #[serde(with = "units::U32")]
     pub page_max: usize,
     /// Rows that one search examines in one shard. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub search_rows_max: usize,
     /// Searches and claims under way from the sessions of one shard, and distributed searches of one sender. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub searches_max: usize,
     /// Rules of one thing. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub rules_max: usize,
     /// Open questions about one thing. Beyond: callers are denied without a question.
+    #[serde(with = "units::U32")]
     pub questions_max: usize,
     /// Tokens of one account, and in one request. Beyond: `resource-constraint` and `policy-violation`.
+    #[serde(with = "units::U32")]
     pub tokens_max: usize,
     /// Bridged reads, subscriptions and waiting control requests of one thing, each. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub calls_max: usize,
     /// Fields in the twin of one node. Beyond: the one that was reported longest ago is dropped.
+    #[serde(with = "units::U32")]
     pub twin_fields_max: usize,
     /// How long the service waits for the answer of a thing, and for the proof of a token.
+    #[serde(with = "units::Time")]
     pub answer_timeout: Duration,
     /// How long a bridged read waits for its next part. Then the reader gets a failure.
+    #[serde(with = "units::Time")]
     pub readout_timeout: Duration,
     /// The longest life of waiting control, of subscriptions to twins and to areas, and of positions. Longer ones are shortened.
+    #[serde(with = "units::Time")]
     pub lifetime_max: Duration,
     /// Software packages of one service, and subscriptions of one account to them. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub packages_max: usize,
     /// Subscribers that hear of one software package in a second; the others hear later.
+    #[serde(with = "units::U32")]
     pub package_notifications_per_second: usize,
     /// Positions, subscriptions to areas and undelivered changes of one account, each. Beyond: `resource-constraint`.
+    #[serde(with = "units::U32")]
     pub geo_items_max: usize,
 }
 

@@ -29,19 +29,16 @@ pub struct Mqtt {
     pub listen_websocket_tls: Vec<SocketAddr>,
     /// How much may wait for the socket of one slow client. Beyond it messages with QoS 0 are dropped.
     /// Follows `limits.payload_bytes_max`, if four payloads are more.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub backlog_bytes_max: usize,
     /// Topic aliases of a connection, in each direction. A client that uses a higher one is disconnected.
     pub topic_aliases_max: u16,
     /// The keep-alive of MQTT 5 clients that ask for a longer one or for none, rounded up to seconds, 18 hours at most. `0s`: clients choose.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub keep_alive_max: Duration,
     /// How long a will waits when the broker ends a connection: an edge stops, is drained, dies or loses the cluster. A client that is back by then
     /// causes no will. Rounded up to seconds; read by cores.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub will_grace: Duration,
 }
 

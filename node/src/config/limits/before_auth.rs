@@ -14,8 +14,7 @@ use super::super::units;
 #[serde(default, deny_unknown_fields)]
 pub struct BeforeAuth {
     /// Largest top-level element of a stream before authentication (RFC 6120 §13.12 asks for at least 10 000 bytes).
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub stanza_bytes_max: usize,
     /// Deepest nesting of elements before authentication.
     pub depth_max: u16,
@@ -37,38 +36,30 @@ pub struct BeforeAuth {
     pub elements_max: u16,
     /// Most bytes of one negotiation, TLS not counted. More ends the stream with `policy-violation`. The default holds
     /// an MQTT CONNECT with the largest will.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bytes_max: usize,
     /// How long a connection may take until it has a session, all in all. Then it gets `connection-timeout`. This time and those
     /// that follow are up to an eighth longer, for each connection differently: those that came together are not all ended together.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub negotiation_timeout: Duration,
     /// How long a client may take to send a stream header, also after TLS and after authentication.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub header_timeout: Duration,
     /// How long a TLS handshake may take. Then the connection is closed without a word.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub tls_timeout: Duration,
     /// How long a client may take from the features to the beginning of TLS or of an authentication.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub auth_timeout: Duration,
     /// How long a client may take for each answer in an authentication: a small one derives its keys in that time.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub auth_step_timeout: Duration,
     /// How long a client may take from its authentication to a request for a session.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub bind_timeout: Duration,
     /// How long connections may have to wait for their turn while the edge has more to do than it can, as when all devices come back at
     /// once. Beyond it those that connect are told when to come again, until it has caught up. `0s`: it takes them whatever happens.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     #[serde(rename = "scheduling_delay_max", alias = "behind_max")]
     pub behind_max: Duration,
     /// Most connections that have no session yet, or one of an anonymous account; the next is closed at once.

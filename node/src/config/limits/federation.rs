@@ -18,42 +18,33 @@ const TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 pub struct Federation {
     /// Largest stanza to another server; a larger one gets `policy-violation`. The default is what most servers take:
     /// they end the stream over more. Raise it where all partners take larger ones.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub stanza_bytes_max: usize,
     /// Stanzas that wait for one remote domain; further ones get `resource-constraint`.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,
     /// The same for all remote domains of one shard. A domain that has a stream may always fill its window.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub shard_queue_bytes_max: usize,
     /// Domain pairs of one shard; stanzas for further ones get `resource-constraint`.
     pub shard_pairs_max: u32,
     /// Stanzas on one stream that the remote server has not acknowledged; further ones wait.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub window_bytes: usize,
     /// How long a stanza may wait for the remote server; then its sender gets `remote-server-timeout`.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub queue_timeout: Duration,
     /// The longest pause between two attempts to reach a domain.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub retry_max: Duration,
     /// How long a TCP connection or a POSH check may take.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub connect_timeout: Duration,
     /// How long an outgoing stream may take to authenticate; then the next server is tried. An incoming one has twice as long.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub negotiation_timeout: Duration,
     /// How long a stream may carry no stanza; then it is closed.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub idle_timeout: Duration,
     /// Outgoing streams and attempts of one edge; stanzas for further pairs wait.
     pub outgoing_streams_max: u16,
@@ -66,14 +57,13 @@ pub struct Federation {
     /// Stanzas that one remote domain may send to one edge in a minute, over all its streams; beyond it they are read later. Needs `limits.rate.enabled`.
     pub domain_stanzas_per_minute: u32,
     /// The same in bytes.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub domain_bytes_per_minute: usize,
 }
 
 impl Federation {
     /// The bounds of a shard's queues.
-    pub(super) fn queue_limits(&self) -> QueueLimits {
+    pub(in crate::config) fn queue_limits(&self) -> QueueLimits {
         QueueLimits {
             stanza_bytes_max: self.stanza_bytes_max,
             domain_bytes_max: self.queue_bytes_max,

@@ -15,29 +15,23 @@ pub struct Group {
     /// How many shards a cluster is founded with. Fixed from then on, and the same at every node.
     pub shards: u16,
     /// What one shard may have proposed and not yet applied; beyond it stanzas that write get an error of type `wait`.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub in_flight_bytes_max: usize,
     /// A shard's log that is larger loses its older half, as far as that is applied.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub log_bytes_max: usize,
     /// As `log_bytes_max`, while a snapshot of the shard is on its way to another replica, which will want what is written meanwhile. One that
     /// falls behind even so begins anew.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub log_held_bytes_max: usize,
     /// Applied entries that a shard keeps in memory for replicas that are a little behind.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub tail_bytes_max: usize,
     /// A write to the disk that takes longer is a stall: stanzas that write get an error of type `wait` until it ends.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub stall_after: Duration,
     /// How long a shutdown waits for proposals that are under way.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub shutdown_timeout: Duration,
 }
 

@@ -13,29 +13,23 @@ use super::super::units;
 #[serde(default, deny_unknown_fields)]
 pub struct Http {
     /// Largest request line with headers, at least `8 KiB`. More gets status 431.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub head_bytes_max: usize,
     /// How long a connection stays open between two requests. The first must arrive within `limits.before_auth.header_timeout`.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub idle_timeout: Duration,
     /// Largest BOSH request after login; before it, `limits.before_auth.bytes_max` applies. More gets `policy-violation`.
     /// Follows `limits.payload_bytes_max`: the largest stanza and 768 KiB.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bosh_bytes_max: usize,
     /// How long a BOSH request is held at most. Then it gets an empty response. Keep it below the timeout of proxies in front.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub bosh_wait_max: Duration,
     /// How long a BOSH client may have no request open. Then its connection counts as lost.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub bosh_inactivity: Duration,
     /// Longest pause that a BOSH client is granted in place of `bosh_inactivity`.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub bosh_pause_max: Duration,
 }
 

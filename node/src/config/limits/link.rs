@@ -15,25 +15,21 @@ use super::{Limits, count, number};
 pub struct Link {
     /// Largest request, answer, or header of a transfer between cluster nodes; the same on all of them. More than
     /// `entry_bytes_max`: 7 MiB more, unless it is set.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub call_bytes_max: usize,
     /// What may wait for one cluster node on the connection for stanzas. Full: that connection ends and what waits is lost, to be
     /// sent again by who still needs it.
     /// Follows `limits.payload_bytes_max`: 256 payloads, at most 1 GiB.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,
     /// Requests and answers that may wait for one cluster node. Full: further requests fail as busy; an answer ends the connection.
     /// Unless it is set: 24 MiB more than `call_bytes_max`.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub call_queue_bytes_max: usize,
     /// Most requests of one cluster node, and to one, that are not answered; further ones fail as busy.
     pub calls_in_flight_max: u32,
     /// Bytes per second of all snapshots that this node sends.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bulk_bytes_per_second: usize,
     /// Most transfers of one cluster node, and to one, at a time; further ones fail as busy.
     pub transfers_max: u32,
@@ -46,36 +42,28 @@ pub struct Link {
     /// Most requests of nodes that are no members (yet) at a time; further ones fail as busy.
     pub asks_max: u32,
     /// How long such a request may take.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub ask_timeout_max: Duration,
     /// How long a connection between nodes may take until both have said who they are.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub handshake_timeout: Duration,
     /// By how much the clocks of two nodes may differ; beyond it they do not talk with each other.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub clock_skew_max: Duration,
     /// A node that has said nothing for so long is asked whether it is there.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub keep_alive_interval: Duration,
     /// How long it may take to answer; then its connections end.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub keep_alive_timeout: Duration,
     /// Wait before the second attempt to connect; the first is at once. It doubles with each attempt.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub reconnect_min: Duration,
     /// Longest wait between attempts to connect.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub reconnect_max: Duration,
     /// How long a shutdown waits for the connections' tasks.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub shutdown_timeout: Duration,
 }
 

@@ -30,20 +30,17 @@ pub struct Rate {
     /// Stanzas that one connection may send in a minute; beyond it, as beyond the next ones, it is read more slowly.
     pub stanzas_per_connection_per_minute: u32,
     /// Bytes of stanzas that one connection may send in a minute.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bytes_per_connection_per_minute: usize,
     /// Stanzas that all connections of one account may send to this node in a minute.
     pub stanzas_per_account_per_minute: u32,
     /// Bytes of stanzas that all connections of one account may send to this node in a minute.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bytes_per_account_per_minute: usize,
     /// Stanzas that all connections of one address may send to this node in a minute.
     pub stanzas_per_address_per_minute: u32,
     /// Bytes of stanzas that all connections of one address may send to this node in a minute.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub bytes_per_address_per_minute: usize,
     /// Stanzas that all connections may send to this node in a minute. When not set: as many as it can take.
     pub stanzas_per_minute: Option<u32>,
@@ -51,8 +48,7 @@ pub struct Rate {
     /// read until some of that time has passed.
     pub faults_per_account_per_minute: u32,
     /// How long a connection may go on sending more than it may. Then its stream ends with `policy-violation`. `0s`: for ever.
-    #[serde(with = "units::duration")]
-    #[schemars(with = "units::Time")]
+    #[serde(with = "units::Time")]
     pub over_rate_timeout: Duration,
 }
 

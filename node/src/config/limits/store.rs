@@ -11,31 +11,25 @@ use super::Limits;
 #[serde(default, deny_unknown_fields)]
 pub struct Store {
     /// Memory for blocks read from disk. It is given back when nothing has been written for ten seconds.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub block_cache_bytes_max: usize,
     /// Memory for what is not in sorted files yet.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub write_buffer_bytes_max: usize,
     /// Larger write-ahead logs are written to sorted files; this bounds the time a start after a crash takes.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub wal_bytes_max: usize,
     /// Files the store keeps open; sockets need the rest of what the process may open.
     pub open_files_max: u32,
     /// With less room than this on the disk a node gives its leaderships away and accepts nothing that writes, so that what is under way still
     /// fits; it goes on when there is room again. At most a sixteenth of the disk.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub disk_reserve_bytes: usize,
     /// What may wait for the log writer; beyond it stanzas that write get an error of type `wait`.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,
     /// The most that one write to the write-ahead log carries; more pending work is a further write.
-    #[serde(with = "units::bytes")]
-    #[schemars(with = "units::Bytes")]
+    #[serde(with = "units::Bytes")]
     pub commit_bytes_max: usize,
 }
 

@@ -11,7 +11,10 @@ mod waking;
 
 use std::time::Duration;
 
+use heronry_units as units;
 use prost::Message;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use self::rows::{RegistrationRow, RegistrationsRow, registrations_key};
 use crate::engine::{Config, Engine};
@@ -37,20 +40,27 @@ pub struct Settings {
     pub placeholder: Option<String>,
 }
 
-/// Bounds of push notifications.
-#[derive(Clone, Debug)]
+/// `[limits.push]`: registrations for push notifications, and retries.
+///
+/// The comments of its keys are the text of `docs/configuration.md`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename = "Push")]
 pub struct Limits {
-    /// Registrations of one account. Beyond: the one that was enabled longest ago is removed.
+    /// Registrations of one account; beyond it the one that was enabled longest ago is removed.
+    #[serde(with = "units::U32")]
     pub registrations_max: usize,
-    /// Bytes of one registration. Beyond: `not-acceptable`.
+    /// Size of one registration with its publish options; beyond it the request gets `not-acceptable`.
+    #[serde(with = "units::Bytes")]
     pub registration_bytes_max: usize,
-    /// Bytes of a body in a summary. Beyond: it is cut.
+    /// Size of a message's body in a summary; the rest is left out.
+    #[serde(with = "units::Bytes")]
     pub body_bytes_max: usize,
-    /// How long the first attempt to publish a notification waits for its result; each further one waits twice as long.
+    /// How long a notification waits for the app server's result before it is repeated. Each repeat waits twice as long.
+    #[serde(with = "units::Time")]
     pub retry_after: Duration,
-    /// Attempts for one notification. Beyond: it has failed.
+    /// How often one notification is sent at most; then it has failed.
     pub attempts_max: u32,
-    /// Failed notifications in a row with which a registration is removed (§7.1).
+    /// Failed notifications in a row with which a registration is removed.
     pub failures_max: u32,
 }
 

@@ -12,6 +12,8 @@ use std::fmt;
 use std::time::Duration;
 
 use prost::Message as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 pub use self::effect::RegistrationEffect;
@@ -43,7 +45,9 @@ pub struct Settings {
 }
 
 /// Which accounts may invite.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+#[serde(rename_all = "lowercase")]
 pub enum Inviters {
     /// There are no invitations.
     #[default]
