@@ -3,25 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::archive;
+use heronry_units as units;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use crate::component::{self, Component};
 use crate::engine::account::commands::administration::access_lists::AccessLists;
-use crate::engine::account::external_services;
-use crate::engine::account::push;
 use crate::engine::account::registration::keys;
+use crate::engine::account::{external_services, push};
 use crate::feature::Feature;
 use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};
-use crate::muc;
 use crate::upload::UploadConfig;
-use crate::{extensions, pubsub};
-use heronry_rows::Timestamp;
-use heronry_units as units;
+use crate::{archive, extensions, muc, pubsub};
+use heronry_rows::{Rows, RowsError, Timestamp};
 use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 use heronry_xmpp::xep::data_policy::DataPolicy;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
 /// What is done about two clients that want one resource (RFC 6120 §7.7.2.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -228,6 +226,18 @@ impl ShardMap {
             .map(|shard| shard.0)
             .max()
             .map_or(0, |last| last.saturating_add(1))
+    }
+
+    /// The slots of a shard that have a row, found by one scan each.
+    pub(crate) fn slots_with_rows(&self, shard: ShardId, rows: &dyn Rows) -> Result<Vec<u16>, RowsError> {
+        let mut slots = Vec::new();
+        for slot in self.slots_of(shard) {
+            let prefix = slot.to_be_bytes();
+            if !rows.scan(&prefix, &prefix, 1)?.is_empty() {
+                slots.push(slot);
+            }
+        }
+        Ok(slots)
     }
 
     /// The slots of a shard.

@@ -117,11 +117,12 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.engine.restoring = self.read_restoring(io)?;
         self.engine.read_federation_queues(io)?;
-        self.clients().load(io)?;
+        let slots = self.engine.config.map.slots_with_rows(self.engine.id, io.rows)?;
+        self.clients().load(&slots, io)?;
         let mut rows = BTreeMap::new();
         let mut queued = BTreeSet::new();
         let mut unavailables = Vec::new();
-        for slot in self.engine.config.map.slots_of(self.engine.id) {
+        for slot in slots {
             for_each_session(io.rows, slot, |session, found| {
                 rows.insert(session, found);
             })?;

@@ -143,11 +143,11 @@ pub(crate) struct Notified {
 
 /// MQTT clients, which are resources of accounts without being sessions of the engine.
 pub(crate) trait Clients {
-    /// Reads the sessions of clients at the start of a term, before edges attach.
+    /// Reads the sessions in these slots at the start of a term, before edges attach.
     ///
     /// # Errors
     /// When the rows cannot be read.
-    fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError>;
+    fn load(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError>;
 
     /// Takes a request of a client's connection.
     fn request(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>);

@@ -19,11 +19,9 @@ pub(crate) fn is_session_row(key: &[u8]) -> bool {
 
 impl MqttService<'_> {
     /// A term begins.
-    pub(crate) fn load_mqtt(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+    pub(crate) fn load_mqtt(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
         self.topics().load_routes(io)?;
-        let map = self.engine.config().map.clone();
-        map.slots_of(self.engine.id())
-            .try_for_each(|slot| self.load_sessions(slot, io.rows))
+        slots.iter().try_for_each(|slot| self.load_sessions(*slot, io.rows))
     }
 
     fn load_sessions(&mut self, slot: u16, rows: &dyn Rows) -> Result<(), RowsError> {

@@ -12,8 +12,8 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
 impl Clients for MqttService<'_> {
-    fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        self.load_mqtt(io)
+    fn load(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
+        self.load_mqtt(slots, io)
     }
 
     fn request(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>) {
