@@ -112,8 +112,8 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn begin(&mut self, term: Term, io: &mut Io<'_>) -> Result<(), RowsError> {
         self.forget();
         self.engine.overload = super::Overload::after_failover(io.elapsed);
-        if self.engine.kept.is_succeeded(self.engine.term) {
-            self.engine.kept.forget_sessions();
+        if self.engine.carried_over.is_succeeded(self.engine.term) {
+            self.engine.carried_over.forget_sessions();
         }
         self.engine.restoring = self.read_restoring(io)?;
         self.engine.read_federation_queues(io)?;
@@ -338,7 +338,11 @@ impl<H: Hooks> Router<'_, H> {
             };
             if session.is_resumable() {
                 let (id, edge, conn) = (session.id, session.edge, session.conn);
-                let here = self.engine.kept.attachment(id, edge).filter(|known| known.conn == conn);
+                let here = self
+                    .engine
+                    .carried_over
+                    .attachment(id, edge)
+                    .filter(|known| known.conn == conn);
                 if let Some(attachment) = here.or_else(|| former_leaders.attachment(id, conn)) {
                     self.recover(place, attachment, io);
                     continue;
@@ -360,21 +364,21 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.keep_until_committed();
         for replica in former {
-            self.say_safe(replica, io);
+            self.report_safe(replica, io);
         }
         for (account, session) in unavailables {
             self.repeat_unavailable(&account, session, io);
         }
         self.engine.capabilities.begin(io.elapsed);
-        self.engine.go_on_forgetting(io);
+        self.engine.load_departing(io);
         self.services().begin_term(&asking, io);
-        self.go_on_ending(io);
+        self.continue_endings(io);
         self.send_outboxes(io);
-        self.go_on_draining(io);
+        self.resume_drains(io);
     }
 
     /// Drains again what a former leader was draining.
-    fn go_on_draining(&mut self, io: &mut Io<'_>) {
+    fn resume_drains(&mut self, io: &mut Io<'_>) {
         let places: Vec<_> = self
             .engine
             .sessions

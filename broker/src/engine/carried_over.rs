@@ -130,43 +130,54 @@ fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Deli
 
 impl<H: Hooks> Router<'_, H> {
     /// The session's edge is gone: what was under way to it in an earlier round is so again, and ends with it.
-    pub(super) fn restore_kept(&mut self, place: SessionIndex) {
+    pub(super) fn restore_carried_over(&mut self, place: SessionIndex) {
         let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };
-        for delivery in self.engine.kept.under_way.get(&session.id).into_iter().flatten() {
+        for delivery in self
+            .engine
+            .carried_over
+            .under_way
+            .get(&session.id)
+            .into_iter()
+            .flatten()
+        {
             session.outbound.restore(delivery.clone());
         }
         if !self.engine.alone {
-            self.engine.kept.lost.insert(session.id, session.full.clone());
+            self.engine.carried_over.lost.insert(session.id, session.full.clone());
         }
     }
 
     /// Every session without an edge has been dealt with: when that is committed, nothing needs to be kept.
     pub(super) fn keep_until_committed(&mut self) {
         let until = self.engine.pipeline.waits_for(None);
-        self.engine.kept.until = Some(until);
+        self.engine.carried_over.until = Some(until);
         if self.engine.pipeline.is_committed(until) {
-            self.engine.kept.committed(until);
+            self.engine.carried_over.committed(until);
         }
     }
 
     /// Another replica begins to lead in `term`.
     pub(super) fn succeeded_by(&mut self, replica: EdgeId, term: Term, io: &mut Io<'_>) {
-        if term > self.engine.term && self.engine.kept.successor.is_none_or(|(_, known)| known < term) {
-            let former = self.engine.kept.successor.replace((replica, term));
+        if term > self.engine.term && self.engine.carried_over.successor.is_none_or(|(_, known)| known < term) {
+            let former = self.engine.carried_over.successor.replace((replica, term));
             if former.is_some_and(|(_, former)| former > self.engine.term && former.term < term.term) {
                 // That one may have led, and knows better.
-                self.engine.kept.forget_sessions();
+                self.engine.carried_over.forget_sessions();
             }
-            self.tell_successor(io);
+            self.report_to_successor(io);
         }
     }
 
     /// Tells whoever leads next what was under way here, once it is over here.
-    pub(super) fn tell_successor(&mut self, io: &mut Io<'_>) {
-        let successor = self.engine.kept.successor.filter(|(_, term)| *term > self.engine.term);
-        let has_kept = !self.engine.kept.under_way.is_empty() || self.engine.kept.sessions.len() > 0;
+    pub(super) fn report_to_successor(&mut self, io: &mut Io<'_>) {
+        let successor = self
+            .engine
+            .carried_over
+            .successor
+            .filter(|(_, term)| *term > self.engine.term);
+        let has_kept = !self.engine.carried_over.under_way.is_empty() || self.engine.carried_over.sessions.len() > 0;
         let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_kept) else {
             return;
         };
@@ -178,7 +189,7 @@ impl<H: Hooks> Router<'_, H> {
             });
         };
         let (mut part, mut bytes) = (Vec::new(), 0);
-        for (session, deliveries) in &self.engine.kept.under_way {
+        for (session, deliveries) in &self.engine.carried_over.under_way {
             bytes += deliveries.iter().map(|delivery| delivery.stanza.size()).sum::<usize>();
             part.push(UnderWay {
                 session: *session,
@@ -200,7 +211,7 @@ impl<H: Hooks> Router<'_, H> {
             Role::CatchingUp(catching_up) => {
                 sessions
                     .into_iter()
-                    .for_each(|under_way| self.engine.kept.add(under_way));
+                    .for_each(|under_way| self.engine.carried_over.add(under_way));
                 if last {
                     catching_up.told_by(former);
                 }
@@ -210,7 +221,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         for UnderWay { session, deliveries } in sessions {
             self.end_now(&Subject::Session(session), io);
-            let Some(full) = self.engine.kept.lost.remove(&session) else {
+            let Some(full) = self.engine.carried_over.lost.remove(&session) else {
                 continue;
             };
             match self.engine.sessions.find(session) {
@@ -223,12 +234,12 @@ impl<H: Hooks> Router<'_, H> {
             }
         }
         if last {
-            self.say_safe(former, io);
+            self.report_safe(former, io);
         }
     }
 
     /// Lets a former leader forget what it had under way, once everything that came of it is committed.
-    pub(super) fn say_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
+    pub(super) fn report_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         transaction.effects.push(Effect::Safe(former));
         self.finish(transaction, io);
@@ -294,7 +305,7 @@ mod tests {
             counter: 1,
             shard: 0,
         };
-        shard.engine.kept.add(UnderWay {
+        shard.engine.carried_over.add(UnderWay {
             session,
             deliveries: vec![delivery],
         });

@@ -43,7 +43,7 @@ impl<H: Hooks> Router<'_, H> {
                     self.show_clients(transaction, account, PresenceType::Available, &to, io);
                     for (_, presence) in self.engine.shown_by(account) {
                         self.engine
-                            .tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
+                            .send_presence(transaction, presence, vec![to.clone()], Vec::new(), None, io);
                     }
                     if self.engine.reaches(&to) {
                         transaction
@@ -57,13 +57,16 @@ impl<H: Hooks> Router<'_, H> {
                 Consequence::Probe(contact) => {
                     for (_, presence) in self.engine.shown_by(account) {
                         self.engine
-                            .tell(transaction, presence, Vec::new(), vec![contact.clone()], None, io);
+                            .send_presence(transaction, presence, Vec::new(), vec![contact.clone()], None, io);
                     }
                 }
                 Consequence::RelationChanged(..) | Consequence::Blocked(..) => {
                     self.nodes().access_changed(transaction, account, &consequence, io);
                 }
-                Consequence::Sees(contact) => self.engine.sees_from_now_on(transaction, account, &contact, io),
+                Consequence::Sees(contact) => {
+                    self.engine
+                        .request_last_items_of_contact(transaction, account, &contact, io)
+                }
                 // Taken out by whoever can answer later.
                 Consequence::Gather(_)
                 | Consequence::PublishAvatar(_)

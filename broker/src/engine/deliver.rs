@@ -94,7 +94,7 @@ impl Engine {
     }
 
     /// Whether the session has been given a stanza that its sender says it may have sent before. Then `owed` hears that it is safe, or will.
-    pub(crate) fn comes_again(
+    pub(crate) fn absorb_repeat(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,

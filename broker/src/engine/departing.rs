@@ -51,7 +51,7 @@ impl Engine {
     }
 
     /// A term begins: who was being forgotten is forgotten on.
-    pub(crate) fn go_on_forgetting(&mut self, io: &Io<'_>) {
+    pub(crate) fn load_departing(&mut self, io: &Io<'_>) {
         let prefix = shard_key(Table::PubsubDeparting, self.id.0, &[]);
         match self.overlay.over(io.rows).scan(&prefix, &prefix, ACCOUNTS) {
             Ok(rows) => {

@@ -102,7 +102,7 @@ impl<H: Hooks> Router<'_, H> {
             return self.lose(place, io);
         }
         let mut transaction = Transaction::of(&session.full.bare());
-        self.restore_kept(place);
+        self.restore_carried_over(place);
         self.engine.end(&mut transaction, place, "edge-lost", io);
         self.finish(transaction, io);
     }

@@ -216,7 +216,7 @@ impl Engine {
         let is_unwanted = stage != Stage::UnderWay
             && (self.is_of_blocked(&account, &item.stanza, io)
                 || message_has_expired(&item.stanza, io.now.0.saturating_sub(item.at.0))
-                || self.comes_too_late(transaction, &item.stanza, io));
+                || self.is_expired_by_rule(transaction, &item.stanza, io));
         if is_unwanted {
             return self.remove_keys(transaction, &account, &[key], io);
         }

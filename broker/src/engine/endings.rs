@@ -102,13 +102,13 @@ impl<H: Hooks> Router<'_, H> {
     /// Carries out endings in their turn.
     pub(crate) fn end_in_turn(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
         self.engine.queue_endings(endings);
-        self.go_on_ending(io);
+        self.continue_endings(io);
     }
 
     /// Ends the many clients of these accounts in slices, and takes up the request again afterwards.
     pub(super) fn end_clients_first(&mut self, request: Ending, accounts: &[&str], cause: Cause, io: &mut Io<'_>) {
         self.clients().end_before(request, accounts, cause);
-        self.go_on_ending(io);
+        self.continue_endings(io);
     }
 
     /// Carries out at once what waits for a subject.
@@ -151,7 +151,7 @@ impl<H: Hooks> Router<'_, H> {
             return;
         };
         let id = session.id;
-        if self.engine.kept.has_under_way(id) {
+        if self.engine.carried_over.has_under_way(id) {
             // Former leaders are about to hear that this is safe.
             return self.carry_out_ending(Ending::Unattached(id), io);
         }
@@ -164,7 +164,7 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.pipeline.is_committed(self.engine.endings.batch)
             && std::mem::take(&mut self.engine.endings.work) >= SLICE
         {
-            self.go_on_ending(io);
+            self.continue_endings(io);
         }
     }
 
@@ -174,11 +174,11 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.endings.work = 0;
         }
         self.engine.endings.may_be_overdue = true;
-        self.go_on_ending(io);
+        self.continue_endings(io);
     }
 
     /// Does a slice. Within an effect the work of an ending would be done later and not be counted: it waits for the tick.
-    pub(super) fn go_on_ending(&mut self, io: &mut Io<'_>) {
+    pub(super) fn continue_endings(&mut self, io: &mut Io<'_>) {
         self.perform_ready(io);
         while !self.engine.performing && !self.engine.endings.is_full() {
             let (rows, outputs) = (Counted::new(io.rows), io.out.len());

@@ -74,7 +74,7 @@ impl<H: Hooks> Router<'_, H> {
         let former = former.clone();
         let mut missing: BTreeMap<EdgeId, Vec<SessionId>> = BTreeMap::new();
         for (edge, session) in catching_up.missing() {
-            if self.engine.kept.attachment(session, edge).is_none() {
+            if self.engine.carried_over.attachment(session, edge).is_none() {
                 missing.entry(edge).or_default().push(session);
             }
         }
@@ -122,7 +122,7 @@ impl<H: Hooks> Router<'_, H> {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for attachment in missing
             .iter()
-            .filter_map(|session| self.engine.kept.attachment(*session, edge))
+            .filter_map(|session| self.engine.carried_over.attachment(*session, edge))
         {
             let under_way = attachment.unreleased.iter().map(|delivery| delivery.stanza.size());
             bytes += under_way.sum::<usize>();

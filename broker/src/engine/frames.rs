@@ -120,7 +120,7 @@ impl<H: Hooks> Router<'_, H> {
                     .send::<H::Archives>(place, frame, repeat, &account, stanza, io),
             },
             Route::Service => self.services().sent(place, frame, repeat, stanza, io),
-            Route::Remote => self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io),
+            Route::Remote => self.refuse_unroutable(place, frame, &stanza, &StanzaError::remote_server_not_found(), io),
         }
     }
 
@@ -169,7 +169,7 @@ impl<H: Hooks> Router<'_, H> {
         match stanza.kind {
             Kind::Iq(_) => self.own_iq(place, frame, repeat, target, stanza, io),
             // RFC 6120 §10.5.1: the domain itself has no use for messages, and for presence none that anybody hears of.
-            Kind::Message(_) => self.goes_nowhere(place, frame, stanza, &StanzaError::service_unavailable(), io),
+            Kind::Message(_) => self.refuse_unroutable(place, frame, stanza, &StanzaError::service_unavailable(), io),
             Kind::Presence(_) => self.engine.settle(place, frame, None, io),
         }
     }
@@ -217,8 +217,8 @@ impl<H: Hooks> Router<'_, H> {
         {
             // Whoever led before may not have heard that all nodes know of it.
             let mut transaction = Transaction::of(&account);
-            let (answer, late) = (Effect::Answer(receipt, replies), nodes_not_told(receipt, stanza));
-            self.engine.answer_when_all_is_heard(&mut transaction, answer, late, io);
+            let (answer, late) = (Effect::Answer(receipt, replies), revocation_timed_out(receipt, stanza));
+            self.engine.answer_after_all_effects(&mut transaction, answer, late, io);
             return self.finish(transaction, io);
         }
         if repeat && self.engine.answer_again(place, frame, &account, io) {
@@ -261,8 +261,11 @@ impl<H: Hooks> Router<'_, H> {
         }
         if self.nodes().lose_access(&account, &consequences, io) {
             self.carry_out(&mut transaction, &account, Some(place), consequences, io);
-            let (answer, late) = (Effect::Answer(receipt, vec![reply]), nodes_not_told(receipt, stanza));
-            self.engine.answer_when_heard(&mut transaction, answer, late);
+            let (answer, late) = (
+                Effect::Answer(receipt, vec![reply]),
+                revocation_timed_out(receipt, stanza),
+            );
+            self.engine.answer_after_revocation(&mut transaction, answer, late);
             return self.finish(transaction, io);
         }
         replies.push(reply);
@@ -380,7 +383,7 @@ impl Engine {
             },
         ));
         if shows_itself {
-            self.want_last_items_of_new(&mut transaction, place, account.clone(), io);
+            self.request_last_items_of_recipient(&mut transaction, place, account.clone(), io);
         }
         self.finish(transaction, io);
     }
@@ -506,7 +509,7 @@ impl Engine {
 }
 
 /// What is answered to a change of the roster that some pubsub nodes have not heard of in good time.
-fn nodes_not_told(receipt: Receipt, request: &Stanza) -> Effect {
+fn revocation_timed_out(receipt: Receipt, request: &Stanza) -> Effect {
     let text = "it is done, but not all pubsub nodes know yet whom they let in no more";
     let error = request.error(&StanzaError::recipient_unavailable().with_text(text));
     Effect::Answer(receipt, error.map(Arc::new).into_iter().collect())

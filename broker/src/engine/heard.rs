@@ -50,7 +50,7 @@ impl Heard {
 
 impl Engine {
     /// A pubsub node of that shard is told that a roster knows somebody, and may let it in.
-    pub(crate) fn note_asked(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
+    pub(crate) fn note_query(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
         let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
         while self.heard.asked.pop_front_if(|asked| asked.at < forgotten).is_some() {}
         if self.heard.asked.len() >= self.config.limits.forwards_max {
@@ -67,7 +67,7 @@ impl Engine {
     }
 
     /// The shards whose nodes may just be letting in somebody upon what the account's roster said before.
-    pub(crate) fn lately_asked(
+    pub(crate) fn shards_that_queried(
         &self,
         account: &BareJid,
         about: &BareJid,
@@ -87,7 +87,7 @@ impl Engine {
     }
 
     /// Answers when all nodes that this turn tells of a roster have heard of it.
-    pub(crate) fn answer_when_heard(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
+    pub(crate) fn answer_after_revocation(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
         let told = transaction.effects.iter().filter_map(|effect| match effect {
             Effect::Durable { to, number, effect } if effect.is_about_roster() => Some((*to, *number)),
             _ => None,
@@ -99,7 +99,7 @@ impl Engine {
     }
 
     /// Answers when everything that is owed to any shard now is done.
-    pub(crate) fn answer_when_all_is_heard(
+    pub(crate) fn answer_after_all_effects(
         &self,
         transaction: &mut Transaction,
         answer: Effect,
@@ -116,7 +116,7 @@ impl Engine {
 
 impl<H: Hooks> Router<'_, H> {
     /// That is committed.
-    pub(super) fn wait_until_heard(
+    pub(super) fn hold_answer(
         &mut self,
         after: BTreeMap<ShardId, u64>,
         (answer, late): (Effect, Effect),
@@ -129,11 +129,11 @@ impl<H: Hooks> Router<'_, H> {
             answer,
             late,
         });
-        self.answer_what_is_heard(io);
+        self.release_answers(io);
     }
 
     /// Some shard has done something.
-    pub(super) fn answer_what_is_heard(&mut self, io: &mut Io<'_>) {
+    pub(super) fn release_answers(&mut self, io: &mut Io<'_>) {
         if self.engine.heard.waiting.is_empty() {
             return;
         }
@@ -161,7 +161,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// A shard may have no leader for long.
-    pub(super) fn answer_late(&mut self, io: &mut Io<'_>) {
+    pub(super) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
         while let Some(waiting) = self.engine.heard.waiting.pop_front_if(|waiting| waiting.since < oldest) {
             io.count_refusal(RefusalReason::NodesNotTold);

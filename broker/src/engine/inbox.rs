@@ -56,7 +56,7 @@ impl<H: Hooks> Router<'_, H> {
             && self.engine.blocks(&account, from, io)
             && !gateway_store::is_request(&self.engine.config, &forward.stanza)
         {
-            let replies = self.to_unwelcome(&mut transaction, from, &to, &forward.stanza, io);
+            let replies = self.answer_blocked(&mut transaction, from, &to, &forward.stanza, io);
             transaction.answer(receipt, replies);
             return self.finish(transaction, io);
         }
@@ -142,7 +142,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// What somebody hears whom the account blocks: what he would hear if there were no such account, or, when he has a subscription, if
     /// nobody were here. XEP-0191 §3.3 would have him hear nothing at all when he asks for presence, which nobody else does.
-    fn to_unwelcome(
+    fn answer_blocked(
         &mut self,
         transaction: &mut Transaction,
         from: &Jid,
@@ -156,8 +156,9 @@ impl<H: Hooks> Router<'_, H> {
                 let of_nodes = self
                     .engine
                     .is_for_nodes::<H>(stanza)
-                    .then(|| disco::answer_of_nobody(stanza));
-                let answer = of_nodes.unwrap_or_else(|| Some(self.answer_of_nobody(from, &to.to_bare(), stanza, io)));
+                    .then(|| disco::answer_for_unknown_account(stanza));
+                let answer =
+                    of_nodes.unwrap_or_else(|| Some(self.answer_for_unknown_account(from, &to.to_bare(), stanza, io)));
                 answer.map(Arc::new).into_iter().collect()
             }
             Kind::Iq(_) if stanza.kind.is_request() => error(stanza, &self.absence(to, stanza, io)),
@@ -184,7 +185,7 @@ impl<H: Hooks> Router<'_, H> {
             session: forward.session,
             frame: forward.frame,
         };
-        if !(forward.repeat && self.engine.comes_again(transaction, place, origin, owed, io)) {
+        if !(forward.repeat && self.engine.absorb_repeat(transaction, place, origin, owed, io)) {
             self.engine
                 .enqueue(transaction, place, origin, Arc::clone(&forward.stanza), owed, io);
         }
@@ -225,7 +226,7 @@ impl<H: Hooks> Router<'_, H> {
             self.nodes()
                 .presence_arrives(transaction, &to.to_bare(), from, kind, io);
             if kind == PresenceType::Unavailable {
-                self.engine.forget_who_leaves(to, from, io);
+                self.engine.forget_directed_to(to, from, io);
             }
         }
         if let Some(from) = foreign {
@@ -316,7 +317,7 @@ impl<H: Hooks> Router<'_, H> {
             return transaction.answer(receipt, Vec::new());
         };
         if self.engine.resources(account).is_empty() && !self.engine.account_exists(account, io) {
-            let refused = self.answer_of_nobody(&sender, account, &forward.stanza, io);
+            let refused = self.answer_for_unknown_account(&sender, account, &forward.stanza, io);
             return transaction.answer(receipt, vec![Arc::new(refused)]);
         }
         // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
@@ -343,7 +344,13 @@ impl<H: Hooks> Router<'_, H> {
 
     /// What an account that is not there, or does not want to be, answers to a request (RFC 6121 §8.5.1): as one that has nothing for
     /// strangers.
-    fn answer_of_nobody(&mut self, sender: &Jid, account: &BareJid, request: &Stanza, io: &mut Io<'_>) -> Stanza {
+    fn answer_for_unknown_account(
+        &mut self,
+        sender: &Jid,
+        account: &BareJid,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) -> Stanza {
         let (reply, ..) = self.engine.evaluate(sender, account, Target::Other, request, io);
         refusal(request, reply)
     }

@@ -26,7 +26,7 @@ pub(super) struct Resumption {
 impl<H: Hooks> Router<'_, H> {
     /// Nobody knows how far a session had come that could be resumed.
     pub(super) fn lose(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        self.restore_kept(place);
+        self.restore_carried_over(place);
         let Some(session) = self.engine.sessions.get_mut(place) else {
             return;
         };

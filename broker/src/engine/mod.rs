@@ -151,7 +151,7 @@ pub(crate) struct Engine {
     sessions_bound: u32,
     peers: Peers,
     /// What waits until presence has been told.
-    telling: HashMap<PendingBroadcast, usize>,
+    pending_broadcasts: HashMap<PendingBroadcast, usize>,
     /// Farewells that some shard had no leader for.
     late_unavailable: BTreeSet<(BareJid, SessionId)>,
     /// Stanzas for other servers.
@@ -186,7 +186,7 @@ pub(crate) struct Engine {
     scans: Scans,
     notices: Notices,
     /// What was under way when the last round ended.
-    kept: CarriedOver,
+    carried_over: CarriedOver,
     /// The cluster's feature level: what is written and said that older programs do not know.
     feature_level: u32,
 }
@@ -200,7 +200,7 @@ impl Engine {
             config,
             alone,
             restoring: false,
-            telling: HashMap::new(),
+            pending_broadcasts: HashMap::new(),
             late_unavailable: BTreeSet::new(),
             federation: Queues::default(),
             endings: Endings::default(),
@@ -229,7 +229,7 @@ impl Engine {
             paused: BTreeSet::new(),
             scans: Scans::default(),
             notices: Notices::default(),
-            kept: CarriedOver::default(),
+            carried_over: CarriedOver::default(),
             feature_level,
         }
     }

@@ -197,7 +197,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Presence for accounts of another shard. When too much waits for others it is dropped: presence is what may be.
-    pub(super) fn tell_peer(
+    pub(super) fn forward_broadcast(
         &mut self,
         to: ShardId,
         tell: PresenceBroadcast,
@@ -224,7 +224,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Last items of accounts of another shard. When too much waits for others there are none: the next ones come when something
     /// is published.
-    pub(super) fn want_of_peer(&mut self, to: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
+    pub(super) fn forward_last_items_request(&mut self, to: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
         if self.engine.peers.forwards() >= self.engine.config.limits.forwards_max {
             return io.count_refusal(RefusalReason::ForwardsFull);
         }
@@ -296,7 +296,7 @@ impl<H: Hooks> Router<'_, H> {
                 Ephemeral::Forward(forward) => forward,
                 Ephemeral::PresenceBroadcast(_, broadcast) => {
                     if let Some(broadcast) = broadcast {
-                        self.engine.tells_in_vain(broadcast, io);
+                        self.engine.broadcast_expired(broadcast, io);
                     }
                     continue;
                 }

@@ -111,16 +111,16 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Foreign(outgoing) => self.engine.send_foreign_now(*outgoing, io),
             Effect::WelcomeForeign(account, contact) => self.welcome_foreign(&account, &contact.into(), io),
             Effect::PresenceBroadcast(to, tell, broadcast) if to == self.engine.id => {
-                self.tell_arrives(to, tell, io);
+                self.broadcast_arrives(to, tell, io);
                 if let Some(broadcast) = broadcast {
                     self.engine.broadcast_done(broadcast, io);
                 }
             }
-            Effect::PresenceBroadcast(to, tell, broadcast) => self.tell_peer(to, tell, broadcast, io),
+            Effect::PresenceBroadcast(to, tell, broadcast) => self.forward_broadcast(to, tell, broadcast, io),
             Effect::LastItemsRequest(to, want) if to == self.engine.id => {
                 self.peer_message(to, ToPeer::LastItemsRequest(Box::new(want)), io)
             }
-            Effect::LastItemsRequest(to, want) => self.want_of_peer(to, want, io),
+            Effect::LastItemsRequest(to, want) => self.forward_last_items_request(to, want, io),
 
             Effect::Answer(receipt, mut replies) if receipt.session == operator::SESSION => {
                 let (ticket, result) = (
@@ -145,7 +145,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Effect::Done(session, frame) => self.engine.frame_done(session, frame),
             Effect::Durable { to, number, effect } => self.send_durable(to, number, effect, io),
-            Effect::SayDone(to, number) => self.engine.say_done(to, number),
+            Effect::SayDone(to, number) => self.engine.note_done(to, number),
 
             Effect::Scan(asked) => self.engine.scan_begins(*asked, io),
             Effect::Service(task) => self.services().perform(task, io),
@@ -163,7 +163,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Effect::RelationQuery(to, ask) => self.ask(to, ask, io),
 
-            Effect::WhenHeard(after, answers) => self.wait_until_heard(after, *answers, io),
+            Effect::WhenHeard(after, answers) => self.hold_answer(after, *answers, io),
             Effect::BringStored(session) => self.engine.bring_stored(session, io),
             Effect::RemoteReady(pair, at) => self.engine.remote_ready(&pair, at, io),
             Effect::RowWaits(session) => self.engine.row_waits(session, io),

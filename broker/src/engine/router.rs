@@ -82,7 +82,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See [`Shard::follow`](crate::shard::Shard::follow).
     pub(crate) fn follow(&mut self, io: &mut Io<'_>) {
         self.forget();
-        self.tell_successor(io);
+        self.report_to_successor(io);
     }
 
     /// See [`Shard::from_edge`](crate::shard::Shard::from_edge).
@@ -250,7 +250,7 @@ impl<H: Hooks> Router<'_, H> {
                 frame,
                 replies,
             } => self.peer_answers(peer, session, frame, replies, io),
-            ToPeer::PresenceBroadcast(tell) => self.tell_arrives(peer, tell, io),
+            ToPeer::PresenceBroadcast(tell) => self.broadcast_arrives(peer, tell, io),
 
             ToPeer::LastItem(item) => self.engine.last_item_arrives(item, io),
             ToPeer::Acknowledged { number } => {
@@ -275,7 +275,9 @@ impl<H: Hooks> Router<'_, H> {
                 self.inherit(replica, sessions, last, io)
             }
             // Of a leader before this one was, it is about something else.
-            ToReplica::Safe if self.engine.is_following() && term > self.engine.term => self.engine.kept.forget(),
+            ToReplica::Safe if self.engine.is_following() && term > self.engine.term => {
+                self.engine.carried_over.forget()
+            }
             ToReplica::Missing { edge, sessions, last } if self.engine.is_following() && term > self.engine.term => {
                 self.attach_for_edge(replica, term, edge, &sessions, last, io);
             }
@@ -292,7 +294,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn committed(&mut self, no: BatchNo, io: &mut Io<'_>) {
         self.engine.overlay.settle(no.0);
         let released = self.engine.pipeline.committed(no);
-        self.engine.kept.committed(no);
+        self.engine.carried_over.committed(no);
         self.engine
             .overload
             .committed(no, &self.engine.config.limits, io.elapsed);
@@ -361,7 +363,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 self.tick_endings(io);
                 self.administration().tick_commands(io);
-                self.answer_late(io);
+                self.expire_held_answers(io);
                 self.engine.write_losses(io);
                 self.engine.overload.tick(io.elapsed);
             }
@@ -370,7 +372,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See [`Shard::flush`](crate::shard::Shard::flush).
     pub(crate) fn flush(&mut self, io: &mut Io<'_>) {
-        self.say_all_done(io);
+        self.report_done(io);
         self.perform_ready(io);
         if self.engine.accepted.is_empty() {
             return;
@@ -408,7 +410,7 @@ impl<H: Hooks> Router<'_, H> {
                 Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
                 _ => None,
             });
-            self.engine.kept.keep(sessions, led, uncommitted);
+            self.engine.carried_over.keep(sessions, led, uncommitted);
         }
         self.engine.role = Role::Following;
         self.engine.overlay.clear();
@@ -416,7 +418,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.ready.clear();
         self.engine.sessions = Sessions::default();
         self.engine.peers.forget();
-        self.engine.telling.clear();
+        self.engine.pending_broadcasts.clear();
         self.engine.late_unavailable.clear();
         self.engine.federation = Queues::default();
         self.engine.endings = Endings::default();

@@ -121,7 +121,7 @@ impl Capabilities {
 impl<H: Hooks> Router<'_, H> {
     /// A resource has said that it is available; `before` is what it said last, while it was. One that says nothing of its capabilities
     /// now has those that it had (XEP-0115 §8.4).
-    pub(super) fn capabilities_said(
+    pub(super) fn capabilities_announced(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,
@@ -141,7 +141,7 @@ impl<H: Hooks> Router<'_, H> {
         let known = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         match known.filter(|_| repeat) {
             // A former leader has heard this very presence, and may have had no time for the rest.
-            Some(interests) => self.engine.want_last_items(transaction, place, &interests.nodes, io),
+            Some(interests) => self.engine.request_last_items(transaction, place, &interests.nodes, io),
             None => self.look_up(transaction, place, caps, io),
         }
     }
@@ -237,7 +237,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.remember(transaction, place, |flags| {
             flags.interests = Some(Interests { nodes, since });
         });
-        self.engine.want_last_items(transaction, place, &new, io);
+        self.engine.request_last_items(transaction, place, &new, io);
     }
 
     /// Time has passed: devices that have not answered will not, and a slice of those that wait is looked at.

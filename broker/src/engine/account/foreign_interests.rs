@@ -129,7 +129,7 @@ impl<H: Hooks> Router<'_, H> {
             .as_ref()
             .and_then(|proof| self.engine.capabilities.nodes(proof))
         {
-            return self.keep_interests(transaction, account, from, row, &nodes, io);
+            return self.put_interests(transaction, account, from, row, &nodes, io);
         }
         transaction.put(key(account, from), &row);
         let question = Stanza::iq(IqType::Get, row.question_id(), Some(&caps.question()));
@@ -157,7 +157,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some((_, row)) = asked else { return };
         let query = answer.payload_element().ok().filter(|_| !answer.kind.is_error());
         let Some((caps, query)) = row.caps().zip(query) else {
-            return self.keep_interests(transaction, account, from, row, &[], io);
+            return self.put_interests(transaction, account, from, row, &[], io);
         };
         let (interests, proven) = caps.answered(&query);
         let nodes = self.engine.bounded(interests);
@@ -166,11 +166,11 @@ impl<H: Hooks> Router<'_, H> {
                 .capabilities
                 .learn(proof, Arc::clone(&nodes), self.engine.config.limits.capabilities_max);
         }
-        self.keep_interests(transaction, account, from, row, &nodes, io);
+        self.put_interests(transaction, account, from, row, &nodes, io);
     }
 
     /// Stores what a resource wants, and sends it the last items of the nodes that are new to it (§4.3.4).
-    fn keep_interests(
+    fn put_interests(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,

@@ -26,7 +26,7 @@ impl Engine {
     /// no such account.
     pub(crate) fn refused(&self, request: &Stanza, error: &StanzaError, io: &Io<'_>) -> Option<Stanza> {
         if self.is_stranger(request, io) {
-            disco::answer_of_nobody(request)
+            disco::answer_for_unknown_account(request)
         } else {
             request.error(error)
         }
@@ -46,7 +46,7 @@ impl Engine {
 
     /// A resource has become available, or its interests are known: it gets the last items of those nodes of its account and of
     /// everybody whose presence it sees (§4.3.4).
-    pub(crate) fn want_last_items(
+    pub(crate) fn request_last_items(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,
@@ -65,11 +65,11 @@ impl Engine {
         let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
         accounts.extend(flags.iter().flat_map(|flags| flags.directed.iter().map(Jid::to_bare)));
         let accounts = accounts.into_iter().collect();
-        self.want_last_items_of(transaction, place, accounts, nodes, io);
+        self.request_last_items_from(transaction, place, accounts, nodes, io);
     }
 
     /// A device has shown itself to somebody for the first time: it gets the last items that it is interested in.
-    pub(crate) fn want_last_items_of_new(
+    pub(crate) fn request_last_items_of_recipient(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,
@@ -78,12 +78,12 @@ impl Engine {
     ) {
         let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
         if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-            self.want_last_items_of(transaction, place, vec![account], &interests.nodes, io);
+            self.request_last_items_from(transaction, place, vec![account], &interests.nodes, io);
         }
     }
 
     /// An account sees somebody's presence from now on: its resources get the last items that they are interested in (XEP-0060 §12.2).
-    pub(crate) fn sees_from_now_on(
+    pub(crate) fn request_last_items_of_contact(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
@@ -93,13 +93,13 @@ impl Engine {
         for (place, _) in self.shown_by(account) {
             let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
             if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-                self.want_last_items_of(transaction, place, vec![contact.clone()], &interests.nodes, io);
+                self.request_last_items_from(transaction, place, vec![contact.clone()], &interests.nodes, io);
             }
         }
     }
 
     /// Likewise, of these accounts.
-    pub(crate) fn want_last_items_of(
+    pub(crate) fn request_last_items_from(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,
@@ -158,7 +158,7 @@ impl<H: Hooks> Router<'_, H> {
             return self.nodes().forwarded(receipt, forward, io);
         }
         let mut transaction = Transaction::of_shard();
-        let answer = disco::answer_of_nobody(&forward.stanza);
+        let answer = disco::answer_for_unknown_account(&forward.stanza);
         transaction.answer(receipt, answer.map(Arc::new).into_iter().collect());
         self.finish(transaction, io);
     }

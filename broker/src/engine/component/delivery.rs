@@ -68,7 +68,7 @@ impl Engine {
         if repeat
             && connections
                 .iter()
-                .any(|place| self.comes_again(transaction, *place, origin, owed, io))
+                .any(|place| self.absorb_repeat(transaction, *place, origin, owed, io))
         {
             return;
         }

@@ -46,7 +46,7 @@ impl Engine {
             && !self.blocks(account, from, io)
         {
             let mut transaction = Transaction::of(account);
-            self.tell(&mut transaction, Arc::clone(presence), watchers, Vec::new(), None, io);
+            self.send_presence(&mut transaction, Arc::clone(presence), watchers, Vec::new(), None, io);
             self.finish(transaction, io);
         }
     }
@@ -68,7 +68,7 @@ impl Engine {
                 .collect();
             for (account, presence) in available {
                 let mut transaction = Transaction::of(&account);
-                self.tell(
+                self.send_presence(
                     &mut transaction,
                     presence,
                     vec![Jid::from(&domain)],

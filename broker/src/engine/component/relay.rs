@@ -28,7 +28,7 @@ const SIGNATURE_BYTES: usize = 16;
 const ID_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Ticket {
+struct RelayId {
     /// The component whose secret signs it.
     #[prost(string, tag = "1")]
     component: String,
@@ -40,7 +40,7 @@ struct Ticket {
     inner_id: Option<String>,
 }
 
-impl Ticket {
+impl RelayId {
     /// The ticket in a stanza's id, if its signature is good.
     fn of(config: &Config, stanza: &Stanza) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD
@@ -77,7 +77,7 @@ pub(super) fn id(component: &Component, request: &Stanza, inner_id: Option<&str>
     let mut head = Stanza::new(request.kind, []);
     (head.from, head.to, head.id) = (request.from.clone(), request.to.clone(), request.id.clone());
     head.id.take_if(|id| id.len() > ID_BYTES_MAX);
-    let ticket = Ticket {
+    let ticket = RelayId {
         component: component.domain.to_string(),
         request: head.encode(),
         inner_id: inner_id.map(str::to_owned),
@@ -89,7 +89,7 @@ pub(super) fn id(component: &Component, request: &Stanza, inner_id: Option<&str>
 
 /// Whether a request is relayed for this component.
 pub(super) fn is_for(config: &Config, component: &Component, request: &Stanza) -> bool {
-    Ticket::of(config, request).is_some_and(|ticket| ticket.component == component.domain.as_str())
+    RelayId::of(config, request).is_some_and(|ticket| ticket.component == component.domain.as_str())
 }
 
 /// What a response to a relayed request stands for; `None` for any other stanza.
@@ -97,7 +97,7 @@ pub(crate) fn resolve(config: &Config, response: &Stanza) -> Option<Arc<Stanza>>
     if config.components.is_empty() || !response.kind.is_iq() || response.kind.is_request() {
         return None;
     }
-    let ticket = Ticket::of(config, response)?;
+    let ticket = RelayId::of(config, response)?;
     let request = Stanza::decode(ticket.request).ok()?;
     let awaited = match ticket.inner_id {
         Some(id) => privilege::response(&request, &response.clone().with_id(id)),

@@ -36,7 +36,7 @@ impl Engine {
         }
         self.finish(transaction, io);
         if component.privileges.sees(PresenceAccess::ManagedEntity) {
-            self.tell_all_shards(&component, Stanza::presence(PresenceType::Probe, []), io);
+            self.send_to_all_shards(&component, Stanza::presence(PresenceType::Probe, []), io);
         }
     }
 
@@ -55,15 +55,15 @@ impl Engine {
             && stanza.to == Some((&component.host).into())
             && delegation::nodes(component).any(|node| stanza.id.as_deref() == Some(&node))
         {
-            self.tell_all_shards(component, Stanza::clone(&stanza), io);
+            self.send_to_all_shards(component, Stanza::clone(&stanza), io);
         }
         let unwrapped = privilege::unwrap(component, &stanza);
         let inner = unwrapped.inspect_err(|_| io.count_refusal(RefusalReason::ComponentForbidden))?;
         Ok(inner.map_or(stanza, Arc::new))
     }
 
-    /// Brings a stanza from a component to its host in every shard: [`Self::component_tells_host`].
-    fn tell_all_shards(&mut self, component: &Component, stanza: Stanza, io: &mut Io<'_>) {
+    /// Brings a stanza from a component to its host in every shard: [`Self::take_from_component`].
+    fn send_to_all_shards(&mut self, component: &Component, stanza: Stanza, io: &mut Io<'_>) {
         let stanza = Arc::new(stanza.with_from(&component.domain).with_to(&component.host));
         let row = stanza.encode();
         for shard in (0..self.config.map.shards()).map(ShardId) {
@@ -80,7 +80,7 @@ impl Engine {
     }
 
     /// Takes a durable stanza if it is from a component to its host: a probe for everybody's presence, or disco#info to nest. Says whether it is.
-    pub(crate) fn component_tells_host(&mut self, transaction: &mut Transaction, stanza: &Stanza) -> bool {
+    pub(crate) fn take_from_component(&mut self, transaction: &mut Transaction, stanza: &Stanza) -> bool {
         let component = stanza
             .from
             .as_ref()

@@ -117,7 +117,7 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
 
-        if self.engine.component_tells_host(transaction, &stanza) {
+        if self.engine.take_from_component(transaction, &stanza) {
             return;
         }
         let Some(to) = &stanza.to.clone() else { return };
@@ -169,7 +169,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Other shards hear of what was done meanwhile, if there is room for more.
-    pub(in super::super) fn say_all_done(&mut self, io: &mut Io<'_>) {
+    pub(in super::super) fn report_done(&mut self, io: &mut Io<'_>) {
         if self.engine.peers.unsaid.is_empty() || self.hooks.logs(self.engine).any(|log| log.is_full) {
             return;
         }
@@ -232,7 +232,7 @@ impl Engine {
 
     /// What that shard, or this one, has had done up to `number` is committed. It hears of it with the next [`flush`](Shard::flush), unless there
     /// is too much to do here: until then it sends no more than a window.
-    pub(in super::super) fn say_done(&mut self, to: ShardId, number: u64) {
+    pub(in super::super) fn note_done(&mut self, to: ShardId, number: u64) {
         let unsaid = self.peers.unsaid.entry(to).or_default();
         *unsaid = number.max(*unsaid);
     }

@@ -122,7 +122,7 @@ impl Engine {
     /// The number of the last effect for that shard, in flight or not.
     pub(crate) fn last_durable(&self, to: ShardId, io: &Io<'_>) -> u64 {
         let known = self.peers.known.get(&to).and_then(|peer| peer.outbox.last);
-        known.unwrap_or_else(|| self.last_owed(to, io))
+        known.unwrap_or_else(|| self.last_in_outbox(to, io))
     }
 
     /// The outbox for that shard, as far as its rows are there.
@@ -144,7 +144,7 @@ impl Engine {
     }
 
     /// The number of the last effect for that shard: of its row, unless that is removed, which is noted.
-    fn last_owed(&self, to: ShardId, io: &Io<'_>) -> u64 {
+    fn last_in_outbox(&self, to: ShardId, io: &Io<'_>) -> u64 {
         let (prefix, end) = (outbox_prefix(self.id, to), outbox_key(self.id, to, u64::MAX));
         let newest = self.overlay.over(io.rows).scan_back(&prefix, &end, 1);
         let newest = newest.ok().and_then(|rows| rows.first().map(|(key, _)| number_of(key)));
@@ -255,7 +255,7 @@ impl<H: Hooks> Router<'_, H> {
         if known.unsent && known.done + window / 2 >= known.sent {
             self.send_rest(peer, io);
         }
-        self.answer_what_is_heard(io);
+        self.release_answers(io);
         self.clients().effects_done();
     }
 

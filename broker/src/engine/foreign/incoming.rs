@@ -125,7 +125,7 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.forward_to_address(place, frame, repeat, stanza, io);
         } else {
             // Nothing is relayed from one remote domain to another.
-            self.goes_nowhere(place, frame, &stanza, &StanzaError::remote_server_not_found(), io);
+            self.refuse_unroutable(place, frame, &stanza, &StanzaError::remote_server_not_found(), io);
         }
     }
 

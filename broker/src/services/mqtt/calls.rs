@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::MqttService;
-use super::session::Ticket;
+use super::session::FrameRef;
 use crate::engine::{Io, RefusalReason};
 use crate::link::ShardId;
 use crate::pubsub::topic::peer::{PeerBody, Reply};
@@ -33,7 +33,7 @@ pub(super) struct Call {
     pub(super) to: ShardId,
     /// `None` only waits for routes.
     pub(super) query: Option<PeerBody>,
-    pub(super) ticket: Ticket,
+    pub(super) frame_ref: FrameRef,
     /// Which filter of the frame it is about, or the packet identifier of a publish.
     pub(super) part: u32,
 }
@@ -121,7 +121,7 @@ impl MqttService<'_> {
             }
             match &mut call.query {
                 Some(PeerBody::Publish(publish))
-                    if publish.message.is_volatile() || self.mqtt.sessions.holder(&call.ticket).is_none() =>
+                    if publish.message.is_volatile() || self.mqtt.sessions.holder(&call.frame_ref).is_none() =>
                 {
                     call.query = None;
                 }
@@ -141,11 +141,11 @@ impl MqttService<'_> {
         };
         match call.query {
             Some(PeerBody::Publish(publish)) if publish.message.qos == 2 && !reply.reason().is_error() => {
-                self.accept_exactly_once(call.ticket, call.part, Some(publish), io);
+                self.accept_exactly_once(call.frame_ref, call.part, Some(publish), io);
             }
-            Some(PeerBody::Publish(_)) => self.frame_step(&call.ticket, 0, reply.reason(), io),
-            Some(PeerBody::Retained(read)) => self.retained_page_arrives(&call.ticket, call.to, read, reply, io),
-            _ => self.frame_step(&call.ticket, call.part as usize, reply.reason(), io),
+            Some(PeerBody::Publish(_)) => self.frame_step(&call.frame_ref, 0, reply.reason(), io),
+            Some(PeerBody::Retained(read)) => self.retained_page_arrives(&call.frame_ref, call.to, read, reply, io),
+            _ => self.frame_step(&call.frame_ref, call.part as usize, reply.reason(), io),
         }
     }
 

@@ -29,7 +29,7 @@ use crate::engine::hooks::Cause;
 use crate::pubsub::topic::peer::Deliver;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::BareJid;
-use session::{Queued, Ticket};
+use session::{FrameRef, Queued};
 
 /// What a leader keeps in memory for MQTT. The next leader reads it from rows, or is asked again.
 #[derive(Debug, Default)]
@@ -42,9 +42,9 @@ pub(crate) struct Mqtt {
 #[derive(Debug)]
 pub(crate) enum Task {
     /// A connection's session is committed.
-    Connected(Ticket, link::Connected),
+    Connected(FrameRef, link::Connected),
     /// Something that a frame waits for has ended, for this reason.
-    Step(Ticket, Reason),
+    Step(FrameRef, Reason),
     /// A row of a session's queue is committed.
     Queued(Box<Queued>),
     /// The queue of this client goes on.

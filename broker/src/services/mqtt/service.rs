@@ -49,8 +49,8 @@ impl Service for MqttService<'_> {
 
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
         match task {
-            Task::Connected(ticket, connected) => self.client_connected(&ticket, connected, io),
-            Task::Step(ticket, reason) => self.frame_step(&ticket, 0, reason, io),
+            Task::Connected(frame_ref, connected) => self.client_connected(&frame_ref, connected, io),
+            Task::Step(frame_ref, reason) => self.frame_step(&frame_ref, 0, reason, io),
             Task::Queued(queued) => self.queue_row_committed(*queued, io),
             Task::SendQueue(client) => self.send_queue(&client, io),
             Task::DeliverOnce(deliver) => self.deliver_at_most_once(&deliver, io),
@@ -73,7 +73,7 @@ impl Service for MqttService<'_> {
             return Some(effect);
         };
         match effect.body? {
-            EffectBody::Route(route) => self.topics().keep_route(transaction, route),
+            EffectBody::Route(route) => self.topics().set_route(transaction, route),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, &publish, io),
             EffectBody::Deliver(deliver) => self.durable_delivery_arrives(transaction, source, deliver, io),
         }

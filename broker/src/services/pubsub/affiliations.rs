@@ -95,9 +95,9 @@ impl Evaluation<'_> {
             }
         }
         if node.row.owners != owners {
-            self.keep_node(&node);
+            self.put_node(&node);
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         if undone.is_empty() {
             return Ok(None);
         }

@@ -61,7 +61,7 @@ impl Evaluation<'_> {
         } else {
             self.deny(&mut node, &found)?;
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(None)
     }
 

@@ -33,7 +33,7 @@ impl Evaluation<'_> {
                 self.count_bounce(&mut node, found)?;
             }
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(())
     }
 
@@ -46,7 +46,7 @@ impl Evaluation<'_> {
         if row.bounces >= self.limits().bounces_max {
             return self.deny(node, &found);
         }
-        self.keep_subscription(node, &found);
+        self.put_subscription(node, &found);
         Ok(())
     }
 }

@@ -168,7 +168,7 @@ impl Evaluation<'_> {
             self.ask_remote(chain, "subscribe", &chain.request, chain.collection.then(all_items));
         }
         node.row.chain = chain;
-        self.keep_node(&node);
+        self.put_node(&node);
         Ok(Some(commands::answer(COMMAND, SESSION, Status::Completed)))
     }
 
@@ -241,7 +241,7 @@ impl Evaluation<'_> {
         else {
             return;
         };
-        self.keep_node(node);
+        self.put_node(node);
         let text = format!("{} does not repeat {remote} of {service}: {reason}", self.address.node);
         let message = Stanza::message(MessageType::Normal, [&Element::new("body", CLIENT).with_text(text)]);
         for owner in node.row.owners.iter().filter_map(|owner| Jid::parse(owner).ok()) {
@@ -278,7 +278,7 @@ impl Evaluation<'_> {
             }
             _ => return Ok(None),
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(None)
     }
 
@@ -335,7 +335,7 @@ impl Evaluation<'_> {
                 retracted.push(id);
             }
         }
-        self.tell_retracted(node, &retracted);
+        self.notify_retracted(node, &retracted);
         if !published.is_empty() {
             self.fits(node, &published)?;
             self.put_items(node, Affiliation::Publisher, &published)?;

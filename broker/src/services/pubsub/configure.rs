@@ -30,11 +30,11 @@ impl Evaluation<'_> {
         let parents = node.row.parents.clone();
         self.relate(&mut node, &Kinship::of(form)?, false)?;
         if node.config == before && node.row.parents == parents {
-            self.keep_state(&node);
+            self.put_state(&node);
             self.has_surplus = self.surplus(&node) > 0;
             return Ok(None);
         }
-        self.keep_node(&node);
+        self.put_node(&node);
         self.list(&node)?;
         self.after_change(&mut node, &before)?;
         if node.config.notify_config && node.config.deliver_notifications {
@@ -45,7 +45,7 @@ impl Evaluation<'_> {
             let message = self.numbered(&mut node, content);
             self.notify(&node, message, false);
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         self.has_surplus = self.surplus(&node) > 0;
         Ok(None)
     }
@@ -63,7 +63,7 @@ impl Evaluation<'_> {
             self.models_changed(node);
         }
         self.look_at_subscribers(node, before)?;
-        self.tell_those_let_in(node, before)
+        self.notify_admitted(node, before)
     }
 
     /// §8.3.

@@ -41,10 +41,10 @@ impl Evaluation<'_> {
         }
         let mut node = self.new_node(config)?;
         self.relate(&mut node, &kinship, true)?;
-        self.tell_root_of_new(&node);
+        self.notify_root_of_new(&node);
         self.list(&node)?;
-        self.keep_node(&node);
-        self.keep_state(&node);
+        self.put_node(&node);
+        self.put_state(&node);
         let created = Element::new("create", NS).with_attr("node", self.address.node.as_str());
         Ok((!named).then(|| Element::new("pubsub", NS).with_child(created)))
     }
@@ -159,20 +159,20 @@ impl Evaluation<'_> {
     /// Has the node listed and found as it is now.
     pub(crate) fn list(&mut self, node: &Node) -> Result<(), StanzaError> {
         let row = NodeOfShardRow::of(&node.row, &node.config);
-        self.keep_terms(&row.terms)?;
+        self.put_terms(&row.terms)?;
         self.rows.put(node_of_shard_key(self.shard(), self.address), &row);
         Ok(())
     }
 
     /// Has it neither listed nor found any more.
     pub(crate) fn unlist(&mut self) -> Result<(), StanzaError> {
-        self.keep_terms(&[])?;
+        self.put_terms(&[])?;
         self.rows.delete(node_of_shard_key(self.shard(), self.address));
         Ok(())
     }
 
     /// The node is found by these terms and no others.
-    fn keep_terms(&mut self, terms: &[String]) -> Result<(), StanzaError> {
+    fn put_terms(&mut self, terms: &[String]) -> Result<(), StanzaError> {
         let (shard, address) = (self.shard(), self.address);
         let former: NodeOfShardRow = self.rows.read(&node_of_shard_key(shard, address))?.unwrap_or_default();
         for lost in former.terms.iter().filter(|term| !terms.contains(term)) {

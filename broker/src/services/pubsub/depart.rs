@@ -23,10 +23,10 @@ impl Evaluation<'_> {
             let was_owner = affiliation == Affiliation::Owner;
             self.affiliate(&mut node, account, affiliation, Affiliation::None)?;
             if was_owner {
-                self.keep_node(&node);
+                self.put_node(&node);
             }
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         self.forget_entity(&node, &Jid::from(account))
     }
 }

@@ -27,13 +27,13 @@ impl Evaluation<'_> {
         }
         node.state.next_deadline = 0;
         // Where rows have come from a backup, nobody knows it.
-        self.tell_whether_rooted(&node);
+        self.announce_rooted(&node);
         self.end_items(&mut node)?;
         self.end_leases(&mut node)?;
         self.close_windows(&mut node)?;
         self.evict(&mut node, 0)?;
         self.expire_later(&mut node)?;
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(())
     }
 
@@ -51,7 +51,7 @@ impl Evaluation<'_> {
             ended.push(id);
         }
         if node.config.notify_retract {
-            self.tell_retracted(node, &ended);
+            self.notify_retracted(node, &ended);
         }
         Ok(())
     }
@@ -131,7 +131,7 @@ impl Evaluation<'_> {
                 {
                     self.end_subscription(&mut node, &found)?;
                 }
-                self.keep_state(&node);
+                self.put_state(&node);
             }
             Finding::Available { since } => match since {
                 _ if node.config.send_last_published_item() != SendLast::OnSubAndPresence => {}
@@ -171,7 +171,7 @@ impl Evaluation<'_> {
         for found in self.subscriptions_of(&node, contact)? {
             self.deny(&mut node, &found)?;
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(())
     }
 }

@@ -289,12 +289,12 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Keeps what has changed of the node's state.
-    pub(crate) fn keep_state(&mut self, node: &Node) {
+    pub(crate) fn put_state(&mut self, node: &Node) {
         self.rows.put(state_key(self.address), &node.state);
     }
 
     /// Keeps what has changed of the node itself.
-    pub(crate) fn keep_node(&mut self, node: &Node) {
+    pub(crate) fn put_node(&mut self, node: &Node) {
         let row = node.row.with_config(&node.config, self.limits(), self.feature_level);
         self.rows.put(node_key(self.address), &row);
     }
@@ -314,7 +314,7 @@ impl<'a> Evaluation<'a> {
     /// Notifies everybody who is subscribed, to the node and to the collections it is in, and of an account's node the contacts who are
     /// interested.
     pub(crate) fn notify(&mut self, node: &Node, message: Stanza, ends: bool) {
-        self.tell_collections(node, &message, &Way::default());
+        self.notify_collections(node, &message, &Way::default());
         self.notify_by(node, message, ends, Way::default());
     }
 
@@ -325,7 +325,7 @@ impl<'a> Evaluation<'a> {
                 silent: true,
                 ..self.notification(node, message, true, Way::default())
             };
-            self.notify_followers(node, notify);
+            self.notify_subscribers(node, notify);
         }
     }
 
@@ -343,7 +343,7 @@ impl<'a> Evaluation<'a> {
             }
         }
         if has_followers {
-            self.notify_followers(node, notify);
+            self.notify_subscribers(node, notify);
         }
     }
 
@@ -368,7 +368,7 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    fn notify_followers(&mut self, node: &Node, notify: Notify) {
+    fn notify_subscribers(&mut self, node: &Node, notify: Notify) {
         let shards = node.state.followers.iter().map(|at| ShardId(at.shard as u16));
         self.effects.push(NodeEffect::Notify(notify, shards.collect()));
     }

@@ -43,7 +43,7 @@ impl Evaluation<'_> {
     }
 
     /// Sends somebody the last item (§6.1.7).
-    pub(crate) fn tell_last_item(&mut self, node: &Node, to: &Jid, id: &str, item: &ItemRow) {
+    pub(crate) fn send_last_item_of_node(&mut self, node: &Node, to: &Jid, id: &str, item: &ItemRow) {
         let mut message = self.last_item_message(node, id, item);
         if self.wants_body(node, to)
             && let Some(body) = body::of_notification(&message)
@@ -77,7 +77,7 @@ impl Evaluation<'_> {
     }
 
     /// Tells somebody what has become of a subscription (§12.14).
-    pub(crate) fn tell_subscription(&mut self, to: &Jid, subscriber: &Jid, subid: &str, state: SubscriptionState) {
+    pub(crate) fn notify_subscription(&mut self, to: &Jid, subscriber: &Jid, subid: &str, state: SubscriptionState) {
         let subscription = Element::new("subscription", NS_EVENT)
             .with_attr("node", self.address.node.as_str())
             .with_attr("jid", subscriber.as_str())
@@ -88,13 +88,13 @@ impl Evaluation<'_> {
     }
 
     /// Tells the owners what has become of a subscription, if they want to hear of it.
-    pub(crate) fn tell_owners(&mut self, node: &Node, subscriber: &Jid, subid: &str, state: SubscriptionState) {
+    pub(crate) fn notify_owners(&mut self, node: &Node, subscriber: &Jid, subid: &str, state: SubscriptionState) {
         if !node.config.notify_sub {
             return;
         }
         for owner in node.row.owners.iter().filter_map(|owner| Jid::parse(owner).ok()) {
             if owner.as_str() != subscriber.bare_str() {
-                self.tell_subscription(&owner, subscriber, subid, state);
+                self.notify_subscription(&owner, subscriber, subid, state);
             }
         }
     }

@@ -69,7 +69,7 @@ impl Evaluation<'_> {
         if node.config.purge_offline && node.state.items > 0 {
             self.purge_node(&mut node)?;
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(())
     }
 }

@@ -53,7 +53,7 @@ impl Evaluation<'_> {
             }
         }
         let published = self.put_items(&mut node, affiliation, items)?;
-        self.keep_state(&node);
+        self.put_state(&node);
         let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
         // §7.1.2 wants them of items that came without one; there are clients that look for them always.
         let ids = published
@@ -101,14 +101,14 @@ impl Evaluation<'_> {
                 None => self.unused_id(node, position)?,
             };
             if items.len() - position <= kept {
-                self.keep_item(node, affiliation, &id, &row)?;
+                self.put_item(node, affiliation, &id, &row)?;
             }
             published.push((id, row));
         }
         let retracted = self.make_room(node, &published)?;
         self.await_end_of_publisher(node)?;
-        self.tell_published(node, &published);
-        self.tell_retracted(node, &retracted);
+        self.notify_published(node, &published);
+        self.notify_retracted(node, &retracted);
         // Earlier items end earlier, but a subscription may be what the node is looked at for, in a year.
         let next = node.state.next_deadline;
         if end_of_item(&node.config, self.now.0).is_some_and(|end| next == 0 || end < next) {
@@ -174,9 +174,9 @@ impl Evaluation<'_> {
         }
         let mut node = self.new_node(config)?;
         self.relate(&mut node, &kinship, true)?;
-        self.tell_root_of_new(&node);
+        self.notify_root_of_new(&node);
         self.list(&node)?;
-        self.keep_node(&node);
+        self.put_node(&node);
         Ok((node, Affiliation::Owner))
     }
 
@@ -231,14 +231,14 @@ impl Evaluation<'_> {
             at: self.now.0,
             place: place(node.state.sequence + 1, 0),
         };
-        self.keep_item(node, Affiliation::Owner, id, &row)?;
+        self.put_item(node, Affiliation::Owner, id, &row)?;
         self.evict(node, 1)?;
-        self.tell_published(node, &[(id.to_owned(), row)]);
+        self.notify_published(node, &[(id.to_owned(), row)]);
         Ok(())
     }
 
     /// Keeps an item, in place of one with its id. What somebody else has published only owners and publishers replace.
-    fn keep_item(
+    fn put_item(
         &mut self,
         node: &mut Node,
         affiliation: Affiliation,
@@ -300,7 +300,7 @@ impl Evaluation<'_> {
         };
         let evicted = self.evict(&mut node, SURPLUS_MAX)?;
         self.expire_later(&mut node)?;
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(!evicted.is_empty() && self.surplus(&node) > 0)
     }
 
@@ -346,7 +346,7 @@ impl Evaluation<'_> {
     }
 
     /// §7.1.2.1, §7.1.2.2: everybody is notified of the items, a batch at once.
-    fn tell_published(&mut self, node: &mut Node, published: &[(String, ItemRow)]) {
+    fn notify_published(&mut self, node: &mut Node, published: &[(String, ItemRow)]) {
         self.topic_published(node, published);
         if node.config.topic && self.can_be_topic() && node.state.followers.is_empty() && node.row.parents.is_empty() {
             // Nobody would get the notification.
@@ -365,7 +365,7 @@ impl Evaluation<'_> {
     }
 
     /// §7.2.2.1: everybody is notified that items are gone.
-    pub(crate) fn tell_retracted(&mut self, node: &mut Node, ids: &[String]) {
+    pub(crate) fn notify_retracted(&mut self, node: &mut Node, ids: &[String]) {
         let ids: BTreeSet<&String> = ids.iter().collect();
         if ids.is_empty() || !node.config.deliver_notifications {
             return;

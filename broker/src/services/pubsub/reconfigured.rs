@@ -29,7 +29,7 @@ impl Evaluation<'_> {
         let all = subscriptions_prefix(self.address, node.incarnation());
         let mut rest = None;
         if recheck {
-            rest = self.end_those_shut_out(node, &all)?;
+            rest = self.end_excluded(node, &all)?;
             self.is_closing = rest.is_some();
         }
         if rest.is_none() && !follow && !admit {
@@ -66,19 +66,19 @@ impl Evaluation<'_> {
         if node.incarnation() != incarnation || node.config.lets_anybody_in() {
             return Ok(None);
         }
-        let next = self.end_those_shut_out(&mut node, from)?;
-        self.keep_state(&node);
+        let next = self.end_excluded(&mut node, from)?;
+        self.put_state(&node);
         Ok(next)
     }
 
     /// Does so with a slice of them; the node's state is the caller's to keep.
-    fn end_those_shut_out(&mut self, node: &mut Node, from: &Key) -> Result<Option<Key>, StanzaError> {
+    fn end_excluded(&mut self, node: &mut Node, from: &Key) -> Result<Option<Key>, StanzaError> {
         let (found, next) = self.slice_of_subscriptions(node, from)?;
         for found in found {
             let subscriber = found.jid.to_bare();
             if self.affiliation(node, &subscriber)? == Affiliation::None && !self.is_let_in_here(node, &subscriber)? {
                 self.end_subscription(node, &found)?;
-                self.tell_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
+                self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
             }
         }
         Ok(next)
@@ -124,7 +124,7 @@ impl Evaluation<'_> {
         for found in waiting {
             self.approve(&mut node, found)?;
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(more)
     }
 

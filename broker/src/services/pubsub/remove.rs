@@ -45,9 +45,9 @@ impl Evaluation<'_> {
             }
         }
         if notify || node.config.notify_retract {
-            self.tell_retracted(&mut node, ids);
+            self.notify_retracted(&mut node, ids);
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(None)
     }
 
@@ -67,7 +67,7 @@ impl Evaluation<'_> {
             return Err(errors::unsupported("persistent-items").into());
         }
         self.purge_node(&mut node)?;
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(None)
     }
 

@@ -45,7 +45,7 @@ impl Evaluation<'_> {
     pub(crate) fn send_missed_items(&mut self, node: &Node, to: &Jid, since: Timestamp) -> Result<(), StanzaError> {
         for (id, item) in self.newest_items(node, ITEMS_MAX)? {
             if item.at >= since.0 && !self.is_void(&item) {
-                self.tell_last_item(node, to, &id, &item);
+                self.send_last_item_of_node(node, to, &id, &item);
             }
         }
         Ok(())

@@ -27,7 +27,7 @@ impl Evaluation<'_> {
         let mut node = self.node()?;
         let entry = self.may_subscribe(&node)?;
         if self.address.node.is_root() && node.state == StateRow::default() {
-            self.keep_node(&node);
+            self.put_node(&node);
         }
         let mut options = Options::by_default();
         if let Some(form) = form {
@@ -91,7 +91,7 @@ impl Evaluation<'_> {
         );
         if pending {
             self.begin_waiting(&mut node, &found);
-            self.keep_subscription(&node, &found);
+            self.put_subscription(&node, &found);
             for owner in node.row.owners.clone() {
                 let owner = Jid::parse(&owner).map_err(|_| StanzaError::internal_server_error())?;
                 self.ask_owner(&owner, jid, &found.subid);
@@ -105,7 +105,7 @@ impl Evaluation<'_> {
         if options.expire > 0 {
             self.expire_later(&mut node)?;
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(Some(subscribed(&node, self.address, &found, form.map(|_| &options))))
     }
 
@@ -132,7 +132,7 @@ impl Evaluation<'_> {
         if let Entry::Granted(owner, roster_relation) = entry {
             self.granted(&node, owner, found.jid.to_bare(), roster_relation);
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         let subscription =
             subscription_element(Some(self.address.node.as_str()), &found, SubscriptionState::Subscribed);
         Ok(Some(Element::new("pubsub", NS).with_child(subscription)))
@@ -155,11 +155,11 @@ impl Evaluation<'_> {
     pub(crate) fn begin_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
         node.state.follow(self.config.shard_of_jid(&found.jid).0);
         if node.state.subscriptions == 1 {
-            self.tell_whether_rooted(node);
+            self.announce_rooted(node);
         }
-        self.keep_subscription(node, found);
+        self.put_subscription(node, found);
         self.follow(node, found)?;
-        self.tell_owners(node, &found.jid, &found.subid, SubscriptionState::Subscribed);
+        self.notify_owners(node, &found.jid, &found.subid, SubscriptionState::Subscribed);
         if node.config.send_last_published_item() != SendLast::Never {
             self.send_last_item(node, &found.jid)?;
         }
@@ -169,7 +169,7 @@ impl Evaluation<'_> {
     /// Sends the last item, if there is one.
     pub(crate) fn send_last_item(&mut self, node: &Node, to: &Jid) -> Result<(), StanzaError> {
         if let Some((id, item)) = self.latest_item(node)? {
-            self.tell_last_item(node, to, &id, &item);
+            self.send_last_item_of_node(node, to, &id, &item);
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ impl Evaluation<'_> {
     }
 
     /// Keeps a subscription's row, and when it ends.
-    pub(super) fn keep_subscription(&mut self, node: &Node, found: &Found) {
+    pub(super) fn put_subscription(&mut self, node: &Node, found: &Found) {
         let key = subscription_key(self.address, node.incarnation(), found.jid.as_str(), &found.subid);
         self.rows.put(key, &found.row);
         let end = found.row.options.unwrap_or_default().expire;
@@ -222,7 +222,7 @@ impl Evaluation<'_> {
             let shard = self.config.shard_of_jid(&found.jid);
             node.state.unfollow(shard.0);
             if node.state.subscriptions == 0 {
-                self.tell_whether_rooted(node);
+                self.announce_rooted(node);
             }
             let unfollow = PubsubEffect::Unfollow {
                 address: self.address.clone(),
@@ -231,7 +231,7 @@ impl Evaluation<'_> {
                 subid: found.subid.clone(),
             };
             self.effects.push(NodeEffect::Durable(shard, unfollow));
-            self.tell_owners(node, &found.jid, &found.subid, SubscriptionState::None);
+            self.notify_owners(node, &found.jid, &found.subid, SubscriptionState::None);
         }
         self.forget_entity(node, &found.jid)
     }
@@ -266,7 +266,7 @@ impl Evaluation<'_> {
         self.own(jid)?;
         let found = self.subscription(&node, jid, subid, errors::not_subscribed)?;
         self.end_subscription(&mut node, &found)?;
-        self.keep_state(&node);
+        self.put_state(&node);
         let element = subscription_element(Some(self.address.node.as_str()), &found, SubscriptionState::None);
         Ok(Some(Element::new("pubsub", NS).with_child(element)))
     }
@@ -302,12 +302,12 @@ impl Evaluation<'_> {
         options.temporary |= node.config.tempsub;
         self.end_lease(&node, &found);
         found.row.options = Some(options);
-        self.keep_subscription(&node, &found);
+        self.put_subscription(&node, &found);
         if !found.row.pending {
             self.follow(&node, &found)?;
         }
         self.expire_later(&mut node)?;
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(None)
     }
 

@@ -137,7 +137,7 @@ impl Evaluation<'_> {
                 });
             }
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         if undone.is_empty() {
             return Ok(None);
         }
@@ -167,7 +167,7 @@ impl Evaluation<'_> {
             (SubscriptionState::None, None) => Ok(false),
             (SubscriptionState::None, Some(found)) => {
                 self.end_subscription(node, &found)?;
-                self.tell_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
+                self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
                 Ok(true)
             }
             (SubscriptionState::Subscribed, Some(found)) if found.row.pending => {
@@ -206,7 +206,7 @@ impl Evaluation<'_> {
             bytes::Bytes::new(),
         );
         self.begin_subscription(node, &found)?;
-        self.tell_subscription(jid, jid, &found.subid, SubscriptionState::Subscribed);
+        self.notify_subscription(jid, jid, &found.subid, SubscriptionState::Subscribed);
         Ok(true)
     }
 
@@ -215,14 +215,14 @@ impl Evaluation<'_> {
         self.end_waiting(node, &found);
         found.row.pending = false;
         found.row.since = node.state.sequence;
-        self.tell_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::Subscribed);
+        self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::Subscribed);
         self.begin_subscription(node, &found)
     }
 
     /// A subscription that waited is over, and its subscriber hears of it.
     pub(crate) fn deny(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
         self.end_subscription(node, found)?;
-        self.tell_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
+        self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::bridge::{control, read};
 use super::evaluation::{Evaluation, Reply};
-use super::index::Term;
+use super::index::IndexTerm;
 use super::provisioning::tokens::{self, Proofs};
 use super::route::Request;
 use super::row::{Quota, Row};
@@ -80,10 +80,10 @@ pub(super) struct CallRow {
 impl Row for CallRow {
     const TABLE: Table = Table::ThingCall;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
         vec![
-            Term::deadline(self.deadline),
-            Term::mention(self.caller.split('/').next().unwrap_or_default()),
+            IndexTerm::deadline(self.deadline),
+            IndexTerm::mention(self.caller.split('/').next().unwrap_or_default()),
         ]
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::index::Term;
+use super::index::IndexTerm;
 use super::provisioning::tokens::Proofs;
 use super::route::{Request, service_of};
 use super::row::Row;
@@ -118,7 +118,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Up to `limit` index entries that begin with a term, from the entry `from` on: each with the key of its row.
-    pub(super) fn find(&self, term: &Term, from: &[u8], limit: usize) -> Result<Vec<(Key, Key)>> {
+    pub(super) fn find(&self, term: &IndexTerm, from: &[u8], limit: usize) -> Result<Vec<(Key, Key)>> {
         self.scan(&term.prefix(self.engine.id()), from, limit)
     }
 
@@ -222,7 +222,7 @@ impl<'a> Evaluation<'a> {
         let [old, new] = [old, new].map(|row| {
             row.into_iter()
                 .flat_map(|row| row.terms(&self.home))
-                .collect::<BTreeSet<Term>>()
+                .collect::<BTreeSet<IndexTerm>>()
         });
         for term in old.difference(&new) {
             self.rows.delete(term.clone().entry(self.engine.id(), key));

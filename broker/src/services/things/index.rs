@@ -37,9 +37,9 @@ pub(super) enum By {
 
 /// A term, or the beginning of some. Terms sort as their parts do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Term(Vec<u8>);
+pub(super) struct IndexTerm(Vec<u8>);
 
-impl Term {
+impl IndexTerm {
     pub(super) fn new(by: By) -> Self {
         Self(vec![by as u8])
     }

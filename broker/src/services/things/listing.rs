@@ -14,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 
 use super::Result;
-use super::index::{Term, after};
+use super::index::{IndexTerm, after};
 use super::route::Request;
 use crate::engine::Config;
 use crate::link::ShardId;
@@ -51,7 +51,7 @@ pub(super) struct Query {
     /// The result without items.
     pub(super) root: Element,
     /// The most promising first. No row is twice in one source. Without any, nothing is found.
-    pub(super) sources: Vec<Vec<Range<Term>>>,
+    pub(super) sources: Vec<Vec<Range<IndexTerm>>>,
     pub(super) filter: Filter,
     /// Every row of the source matches, so an offset is counted without reading rows.
     pub(super) is_exact: bool,
@@ -92,8 +92,8 @@ impl Candidates {
         Some(self)
     }
 
-    fn plan(sources: &[Vec<Range<Term>>], shard: ShardId, position: Option<Key>, rows: &dyn Rows) -> Result<Self> {
-        let keys = |range: &Range<Term>| range.start.prefix(shard)..range.end.prefix(shard);
+    fn plan(sources: &[Vec<Range<IndexTerm>>], shard: ShardId, position: Option<Key>, rows: &dyn Rows) -> Result<Self> {
+        let keys = |range: &Range<IndexTerm>| range.start.prefix(shard)..range.end.prefix(shard);
         let unread = |source: &Vec<_>| Self {
             rows: VecDeque::new(),
             unread: source.iter().map(keys).collect(),

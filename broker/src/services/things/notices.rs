@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::Result;
 use super::evaluation::Evaluation;
-use super::index::Term;
+use super::index::IndexTerm;
 use super::row::{Row, node_key, stored_element, stored_generation};
 use crate::tables::Table;
 use heronry_xmpp::jid::BareJid;
@@ -36,8 +36,8 @@ impl Row for NoticeRow {
     const TABLE: Table = Table::ThingNotice;
 
     /// Things wake only in a shard that has an index.
-    fn terms(&self, home: &BareJid) -> Vec<Term> {
-        vec![Term::mention(home.as_str())]
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
+        vec![IndexTerm::mention(home.as_str())]
     }
 }
 

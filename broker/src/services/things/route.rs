@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::bridge::{self, control, read, sox, twin};
 use super::evaluation::{Evaluation, Reply, at_most};
-use super::index::Term;
+use super::index::IndexTerm;
 use super::listing::Lister;
 use super::provisioning::{self, questions, rules, tokens};
 use super::registry::{self, distributed, location, search, teds};
@@ -40,9 +40,9 @@ pub(super) enum Route {
     /// By shard after shard, until the page is full.
     List(Lister),
     /// By shard after shard, until a row with one of these terms gives a result.
-    LookUp(Vec<Term>, Finder),
+    LookUp(Vec<IndexTerm>, Finder),
     /// By all shards, for every row with this term.
-    Sweep(Term, Sweeper),
+    Sweep(IndexTerm, Sweeper),
 }
 
 /// A stanza for the service or a twin.

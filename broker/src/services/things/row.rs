@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::evaluation::{CountRow, Evaluation};
-use super::index::Term;
+use super::index::IndexTerm;
 use super::{Limits, Result, bridge, calls, device, geo, notices, provisioning, registry, updates};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
@@ -19,7 +19,7 @@ pub(super) trait Row: Message + Default {
     const TABLE: Table;
 
     /// What finds it. A function of the row alone, so that a restore makes the same index.
-    fn terms(&self, _home: &BareJid) -> Vec<Term> {
+    fn terms(&self, _home: &BareJid) -> Vec<IndexTerm> {
         Vec::new()
     }
 
@@ -28,12 +28,12 @@ pub(super) trait Row: Message + Default {
         None
     }
 
-    /// Its [deadline](Term::deadline) has come.
+    /// Its [deadline](IndexTerm::deadline) has come.
     fn expire(self, cx: &mut Evaluation<'_>, key: &Key) -> Result<()> {
         cx.delete::<Self>(key)
     }
 
-    /// An account that it [mentions](Term::mention) is removed. Afterwards it does not mention it.
+    /// An account that it [mentions](IndexTerm::mention) is removed. Afterwards it does not mention it.
     fn forget(self, cx: &mut Evaluation<'_>, key: &Key, _account: &BareJid) -> Result<()> {
         cx.delete::<Self>(key)
     }
@@ -61,7 +61,7 @@ impl Quota {
 /// The functions of a [`Row`], for callers that have only a key.
 pub(super) struct Kind {
     pub(super) table: Table,
-    pub(super) terms: fn(Value, &BareJid) -> Result<Vec<Term>>,
+    pub(super) terms: fn(Value, &BareJid) -> Result<Vec<IndexTerm>>,
     pub(super) expire: fn(&mut Evaluation<'_>, &Key) -> Result<()>,
     pub(super) forget: fn(&mut Evaluation<'_>, &Key, &BareJid) -> Result<()>,
 }

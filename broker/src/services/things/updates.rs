@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::evaluation::{Evaluation, Reply, at_most};
-use super::index::{Term, after};
+use super::index::{IndexTerm, after};
 use super::route::Request;
 use super::row::{Quota, Row, stored_generation};
 use super::{Limits, Result};
@@ -68,16 +68,16 @@ pub(super) struct SubscriberRow {
 impl Row for SubscriberRow {
     const TABLE: Table = Table::SoftwareSubscriber;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
-        vec![Term::mention(&self.account)]
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
+        vec![IndexTerm::mention(&self.account)]
     }
 }
 
 impl Row for PackageRow {
     const TABLE: Table = Table::SoftwarePackage;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
-        Vec::from_iter(self.deadline.map(Term::deadline))
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
+        Vec::from_iter(self.deadline.map(IndexTerm::deadline))
     }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {

@@ -65,7 +65,12 @@ impl Engine {
     }
 
     /// A message has waited and is about to be delivered. Says whether nobody wants it any more.
-    pub(crate) fn comes_too_late(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
+    pub(crate) fn is_expired_by_rule(
+        &mut self,
+        transaction: &mut Transaction,
+        stanza: &Stanza,
+        io: &mut Io<'_>,
+    ) -> bool {
         let Some(rules) = Rules::of(stanza) else { return false };
         rules.expired(io.now).is_some_and(|rule| {
             self.say(transaction, amp::reply(stanza, rule).map(Arc::new), io);
@@ -82,7 +87,7 @@ impl Engine {
 
 impl<H: Hooks> Router<'_, H> {
     /// A stanza that is for nobody here. The rules of a message may have it that its sender hears something else than the error.
-    pub(crate) fn goes_nowhere(
+    pub(crate) fn refuse_unroutable(
         &mut self,
         place: SessionIndex,
         frame: u64,

@@ -45,8 +45,8 @@ pub(crate) fn reply(stanza: &Stanza, rule: &Rule) -> Option<Stanza> {
 
 /// §9: rules that tell something are for those who may see the recipient's presence. Whether there is a recipient makes no difference.
 pub(crate) fn refusal_to_strangers(stanza: &Stanza, rules: &Rules) -> Option<Stanza> {
-    let mut telling = rules.telling().cloned().peekable();
-    telling.peek()?;
+    let mut telling = rules.pending_broadcasts().cloned().peekable();
+    pending_broadcasts.peek()?;
     let telling: Vec<Element> = telling.collect();
     let invalid = Element::new("invalid-rules", NS).with_children(telling.iter().cloned());
     let error = StanzaError::not_acceptable().with_application(invalid);

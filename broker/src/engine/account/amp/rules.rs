@@ -288,7 +288,7 @@ mod tests {
         assert_eq!(rules.met(moment).map(|rule| rule.action), Some(Action::Notify));
         assert_eq!(rules.expired(NOW).map(|rule| rule.action), Some(Action::Drop));
         assert!(rules.expired(Timestamp(NOW.0 - 1)).is_none());
-        assert_eq!(rules.telling().count(), 2);
+        assert_eq!(rules.pending_broadcasts().count(), 2);
     }
 
     /// §6.1.

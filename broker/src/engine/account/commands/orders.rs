@@ -253,7 +253,7 @@ impl<H: Hooks> Administration<'_, H> {
             // Pubsub nodes let in nobody any more because of the account's roster.
             let answer = || Effect::Answer(receipt, replies.clone());
             self.engine
-                .answer_when_all_is_heard(&mut transaction, answer(), answer(), io);
+                .answer_after_all_effects(&mut transaction, answer(), answer(), io);
         } else {
             transaction.answer(receipt, replies);
         }

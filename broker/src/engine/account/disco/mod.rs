@@ -92,7 +92,7 @@ impl Feature for Disco {
 
 /// What an account answers to who may not know whether it exists, and what is answered for one that does not: nothing is in it (§8), and
 /// nothing is offered (RFC 6121 §8.5.1). `None` when `request` is an answer itself.
-pub(crate) fn answer_of_nobody(request: &Stanza) -> Option<Stanza> {
+pub(crate) fn answer_for_unknown_account(request: &Stanza) -> Option<Stanza> {
     match no_items(request) {
         Some(none) => Some(request.result(Some(&none))),
         None => request.error(&StanzaError::service_unavailable()),

@@ -254,7 +254,7 @@ impl<H: Hooks> Router<'_, H> {
                 let result = self.administer_account(&mut transaction, request, io);
                 let late = Effect::Administered(ticket, Administered::Unavailable);
                 self.engine
-                    .answer_when_heard(&mut transaction, Effect::Administered(ticket, result), late);
+                    .answer_after_revocation(&mut transaction, Effect::Administered(ticket, result), late);
                 self.finish(transaction, io);
             }
         }

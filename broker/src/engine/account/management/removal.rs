@@ -47,7 +47,7 @@ impl<H: Hooks> Router<'_, H> {
                 rows.into_iter().for_each(|(key, _)| transaction.delete(key));
             }
         }
-        self.part_from_contacts(transaction, account, io);
+        self.cancel_subscriptions(transaction, account, io);
         self.engine.announce_removal(transaction, account, io);
         // What the ended sessions left to the store goes too.
         let stored = account_key(Table::Stored, account.as_str(), &[]);
@@ -57,7 +57,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Both subscriptions with every contact end (RFC 6121 §2.5.2), so that nobody waits for somebody who is gone.
-    fn part_from_contacts(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
+    fn cancel_subscriptions(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
         for (contact, row) in self.engine.contacts_of(account, io) {
             for verb in row.state().removal() {
                 let stanza = Stanza::presence(verb.presence_type(), [])

@@ -93,12 +93,12 @@ impl<H: Hooks> Router<'_, H> {
             transaction.effects.push(Effect::Done(id, frame));
         }
         if initial {
-            self.meet_the_others(&mut transaction, &account, place, io);
+            self.show_other_resources(&mut transaction, &account, place, io);
             self.deliver_requests(&mut transaction, &account, place, &contacts, io);
             self.nodes().session_available(&mut transaction, place, io);
             self.administration().greet(&mut transaction, place, io);
         }
-        self.capabilities_said(&mut transaction, place, former.as_deref(), repeat, io);
+        self.capabilities_announced(&mut transaction, place, former.as_deref(), repeat, io);
         let reads_store = self
             .engine
             .hand_over_unconfirmed(&mut transaction, &account, before, io);
@@ -127,7 +127,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
             return false;
         };
-        let to = self.engine.those_who_see(&account, contacts, io);
+        let to = self.engine.presence_subscribers(&account, contacts, io);
         let probes = contacts
             .iter()
             .filter(|(_, row)| initial && row.state().receives())
@@ -137,11 +137,11 @@ impl<H: Hooks> Router<'_, H> {
         self.engine
             .to_own_resources(transaction, &account, stanza, Some(place), io);
         self.engine
-            .tell(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
+            .send_presence(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
     }
 
     /// A new resource sees the account's other ones.
-    fn meet_the_others(
+    fn show_other_resources(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
@@ -182,7 +182,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// A presence for accounts of this shard.
-    pub(crate) fn tell_arrives(&mut self, from: ShardId, tell: PresenceBroadcast, io: &mut Io<'_>) {
+    pub(crate) fn broadcast_arrives(&mut self, from: ShardId, tell: PresenceBroadcast, io: &mut Io<'_>) {
         let PresenceBroadcast {
             number,
             presence,
@@ -205,7 +205,7 @@ impl<H: Hooks> Router<'_, H> {
                         .presence_arrives(&mut transaction, &account, &sender, PresenceType::Unavailable, io);
                     self.finish(transaction, io);
                 }
-                self.engine.forget_who_leaves(&to, &sender, io);
+                self.engine.forget_directed_to(&to, &sender, io);
             }
             let places = self.engine.shown_to(&to);
             // Most are for somebody who is away: no row is read for them.
@@ -247,7 +247,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.show_clients(transaction, account, PresenceType::Available, prober, io);
                 for (_, presence) in self.engine.shown_by(account) {
                     self.engine
-                        .tell(transaction, presence, vec![prober.clone()], Vec::new(), None, io);
+                        .send_presence(transaction, presence, vec![prober.clone()], Vec::new(), None, io);
                 }
             }
             Ok(_) => {
@@ -369,13 +369,13 @@ impl Engine {
         let Some(unavailable) = said.cloned().or_else(|| self.unavailable(place)) else {
             return false;
         };
-        let to = self.those_to_leave(&account, was_available, directed, io);
+        let to = self.unavailable_recipients(&account, was_available, directed, io);
         self.to_own_resources(transaction, &account, &unavailable, said.map(|_| place), io);
-        self.tell(transaction, unavailable, to, Vec::new(), broadcast, io)
+        self.send_presence(transaction, unavailable, to, Vec::new(), broadcast, io)
     }
 
     /// Who has seen a resource that leaves: those with a subscription, if it was available, and those it has shown itself to.
-    pub(super) fn those_to_leave(
+    pub(super) fn unavailable_recipients(
         &self,
         account: &BareJid,
         was_available: bool,
@@ -388,7 +388,7 @@ impl Engine {
             Vec::new()
         };
         let mut to = if was_available {
-            self.those_who_see(account, &contacts, io)
+            self.presence_subscribers(account, &contacts, io)
         } else {
             Vec::new()
         };
@@ -401,7 +401,7 @@ impl Engine {
     }
 
     /// The contacts with a subscription to the account, and the components that need none (XEP-0356 §7.1).
-    fn those_who_see(&self, account: &BareJid, contacts: &[(Jid, ContactRow)], io: &Io<'_>) -> Vec<Jid> {
+    fn presence_subscribers(&self, account: &BareJid, contacts: &[(Jid, ContactRow)], io: &Io<'_>) -> Vec<Jid> {
         let sees = contacts
             .iter()
             .filter(|(_, row)| row.state().discloses())
@@ -447,7 +447,7 @@ impl Engine {
 
     /// Has a presence told to these addresses, and these accounts asked for theirs. Says whether there are any; then `teller` waits
     /// until they have been told.
-    pub(crate) fn tell(
+    pub(crate) fn send_presence(
         &mut self,
         transaction: &mut Transaction,
         presence: Arc<Stanza>,
@@ -470,7 +470,7 @@ impl Engine {
         }
         let shards = by_shard.len();
         if let Some(broadcast) = broadcast.filter(|_| shards > 0) {
-            *self.telling.entry(broadcast.clone()).or_default() += shards;
+            *self.pending_broadcasts.entry(broadcast.clone()).or_default() += shards;
         }
         for (shard, (to, probes)) in by_shard {
             let number = self.stamp(io).0;
@@ -540,7 +540,7 @@ impl<H: Hooks> Router<'_, H> {
     ) {
         for presence in self.hooks.client_index().presences(account.as_str(), type_) {
             self.engine
-                .tell(transaction, presence, vec![to.clone()], Vec::new(), None, io);
+                .send_presence(transaction, presence, vec![to.clone()], Vec::new(), None, io);
         }
     }
 }

@@ -69,7 +69,7 @@ impl Engine {
 
     /// §4.6.1: `who` leaves, and this account or one of its resources hears of it. Whoever has shown itself to `who` owes it no farewell any
     /// more. To a bare JID it still does: other resources may be there.
-    pub(crate) fn forget_who_leaves(&mut self, to: &Jid, who: &Jid, io: &mut Io<'_>) {
+    pub(crate) fn forget_directed_to(&mut self, to: &Jid, who: &Jid, io: &mut Io<'_>) {
         let places: Vec<SessionIndex> = match to.resource() {
             Some(resource) => self.sessions.of_resource(to.bare_str(), resource).into_iter().collect(),
             None => self.sessions.of_account(to.as_str()).to_vec(),
@@ -104,7 +104,7 @@ impl Engine {
 
     fn leave(&mut self, transaction: &mut Transaction, place: SessionIndex, to: Vec<Jid>, io: &mut Io<'_>) {
         if let Some(unavailable) = self.unavailable(place).filter(|_| !to.is_empty()) {
-            self.tell(transaction, unavailable, to, Vec::new(), None, io);
+            self.send_presence(transaction, unavailable, to, Vec::new(), None, io);
         }
     }
 

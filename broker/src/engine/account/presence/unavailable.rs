@@ -66,7 +66,7 @@ impl Engine {
         let account = full.bare();
         let type_ = ended.map_or(PresenceType::Available, |_| PresenceType::Unavailable);
         let presence = Arc::new(Stanza::presence(type_, []).with_from(full));
-        let mut to = self.those_to_leave(&account, true, Vec::new(), io);
+        let mut to = self.unavailable_recipients(&account, true, Vec::new(), io);
         to.extend(
             self.sessions
                 .of_account(account.as_str())
@@ -75,7 +75,7 @@ impl Engine {
         );
         let noted = ended.filter(|_| !self.alone);
         let broadcast = noted.map(|id| PendingBroadcast::Unavailable(account.clone(), id));
-        if self.tell(transaction, presence, to, Vec::new(), broadcast.as_ref(), io)
+        if self.send_presence(transaction, presence, to, Vec::new(), broadcast.as_ref(), io)
             && let Some(id) = noted
         {
             let row = UnavailableRow {
@@ -89,14 +89,14 @@ impl Engine {
 
     /// One of those that are told of a presence has been.
     pub(crate) fn broadcast_done(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
-        let Some(left) = self.telling.get_mut(&broadcast) else {
+        let Some(left) = self.pending_broadcasts.get_mut(&broadcast) else {
             return;
         };
         *left -= 1;
         if *left > 0 {
             return;
         }
-        self.telling.remove(&broadcast);
+        self.pending_broadcasts.remove(&broadcast);
         match broadcast {
             PendingBroadcast::Frame(session, frame) => {
                 // The account may have something in flight that the frame has caused.
@@ -123,7 +123,7 @@ impl Engine {
 
     /// A shard has had no leader for so long that it is not waited for. A frame is accepted all the same; a farewell is said again
     /// when there is one.
-    pub(crate) fn tells_in_vain(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
+    pub(crate) fn broadcast_expired(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
         if let PendingBroadcast::Unavailable(account, session) = &broadcast
             && self.late_unavailable.len() < self.config.limits.forwards_max
         {
@@ -152,12 +152,14 @@ impl<H: Hooks> Router<'_, H> {
             && self.available_clients(full.as_str()).is_empty()
         {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
-            let to = self.engine.those_to_leave(account, row.was_available, directed, io);
+            let to = self
+                .engine
+                .unavailable_recipients(account, row.was_available, directed, io);
             let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
             let broadcast = PendingBroadcast::Unavailable(account.clone(), session);
             told = self
                 .engine
-                .tell(&mut transaction, unavailable, to, Vec::new(), Some(&broadcast), io);
+                .send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&broadcast), io);
         }
         if !told {
             transaction.delete(key);

@@ -40,7 +40,7 @@ impl<H: Hooks> Router<'_, H> {
         if repeat && account != *other && self.engine.executed(&account, id, frame, io).is_some() {
             // Whoever led before may not have heard that all nodes know of it.
             self.engine
-                .answer_when_all_is_heard(&mut transaction, done(), done(), io);
+                .answer_after_all_effects(&mut transaction, done(), done(), io);
             return self.finish(transaction, io);
         }
         if account == *other {
@@ -61,7 +61,7 @@ impl<H: Hooks> Router<'_, H> {
                 let waits = self.nodes().lose_access(&account, &consequences, io);
                 self.carry_out(&mut transaction, &account, Some(place), consequences, io);
                 if waits {
-                    self.engine.answer_when_heard(&mut transaction, done(), done());
+                    self.engine.answer_after_revocation(&mut transaction, done(), done());
                 } else {
                     transaction.effects.push(Effect::Done(id, frame));
                 }

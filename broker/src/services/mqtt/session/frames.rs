@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::lifecycle::Ending;
 use super::subscribing::Granted;
-use super::{Ticket, notice_to, transaction_of};
+use super::{FrameRef, notice_to, transaction_of};
 use crate::engine::Io;
 use crate::link::mqtt::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
 use crate::link::{Conn, EdgeId, ShardId};
@@ -147,9 +147,9 @@ impl MqttService<'_> {
             (Action::Checked(()), _) => self.end_check(&name, false),
             (Action::Flushed(()), _) => self.retained_flushed(&name, io),
             (Action::Publish(publish), Some(client)) if frame == 0 && client.frames.is_none() => {
-                let ticket = client.ticket(name, 0);
+                let frame_ref = client.frame_ref(name, 0);
                 // QoS 0 has no answer that could carry a refusal.
-                self.client_publishes(ticket, false, publish, io).ok();
+                self.client_publishes(frame_ref, false, publish, io).ok();
             }
             (action, Some(client)) => {
                 let frames = client.frames.get_or_insert_default();
@@ -180,14 +180,14 @@ impl MqttService<'_> {
             .get_or_insert_default()
             .running
             .push_back((0, Lane::Last, running));
-        let ticket = client.ticket(name, 0);
+        let frame_ref = client.frame_ref(name, 0);
         for to in shards {
-            let (query, ticket, part) = (None, ticket.clone(), 0);
+            let (query, frame_ref, part) = (None, frame_ref.clone(), 0);
             self.call_topic_after_routes(
                 Call {
                     to,
                     query,
-                    ticket,
+                    frame_ref,
                     part,
                 },
                 io,
@@ -198,7 +198,7 @@ impl MqttService<'_> {
     /// A step of a frame has ended. A reason other than success is the answer for that `part`.
     pub(in crate::services::mqtt) fn frame_step(
         &mut self,
-        ticket: &Ticket,
+        frame_ref: &FrameRef,
         part: usize,
         reason: Reason,
         io: &mut Io<'_>,
@@ -206,10 +206,10 @@ impl MqttService<'_> {
         let frames = self
             .mqtt
             .sessions
-            .holder(ticket)
+            .holder(frame_ref)
             .and_then(|client| client.frames.as_mut());
         let mut running = frames.into_iter().flat_map(|frames| &mut frames.running);
-        let Some((.., running)) = running.find(|(frame, _, running)| *frame == ticket.frame && running.steps > 0)
+        let Some((.., running)) = running.find(|(frame, _, running)| *frame == frame_ref.frame && running.steps > 0)
         else {
             return;
         };
@@ -217,7 +217,7 @@ impl MqttService<'_> {
         if let Some(answer) = running.reasons.get_mut(part).filter(|_| reason != Reason::SUCCESS) {
             *answer = reason.0;
         }
-        self.advance_frames(&ticket.client, io);
+        self.advance_frames(&frame_ref.client, io);
     }
 
     /// Answers what is done, and begins what may.
@@ -231,8 +231,8 @@ impl MqttService<'_> {
                 self.engine.defer_all((frame != 0).then_some(answer));
                 self.subscriptions_answered(name, done, io);
             } else if let Some(next) = frames.next_to_begin() {
-                let ticket = client.ticket(name, next.frame);
-                self.begin_frame(name, ticket, next, io);
+                let frame_ref = client.frame_ref(name, next.frame);
+                self.begin_frame(name, frame_ref, next, io);
             } else {
                 client.frames.take_if(|frames| frames.running.is_empty());
                 return;
@@ -240,17 +240,17 @@ impl MqttService<'_> {
         }
     }
 
-    fn begin_frame(&mut self, name: &str, ticket: Ticket, next: Waiting, io: &mut Io<'_>) {
+    fn begin_frame(&mut self, name: &str, frame_ref: FrameRef, next: Waiting, io: &mut Io<'_>) {
         let Waiting { frame, repeat, action } = next;
         let lane = Lane::of(&action);
         let running = match action {
-            Action::Publish(publish) => Running::of(self.client_publishes(ticket, repeat, publish, io)),
+            Action::Publish(publish) => Running::of(self.client_publishes(frame_ref, repeat, publish, io)),
             Action::Release(id) => {
-                self.client_releases(ticket, repeat, id, io);
+                self.client_releases(frame_ref, repeat, id, io);
                 Running::of(Ok(()))
             }
-            Action::Subscribe(filters) => self.client_subscribes(ticket, filters.filters, io),
-            Action::Unsubscribe(filters) => self.client_unsubscribes(ticket, repeat, &filters.filters, io),
+            Action::Subscribe(filters) => self.client_subscribes(frame_ref, filters.filters, io),
+            Action::Unsubscribe(filters) => self.client_unsubscribes(frame_ref, repeat, &filters.filters, io),
             Action::Disconnect(wish) => {
                 let (reason, why) = (Reason::SUCCESS, if wish.discard_will { "closed" } else { "lost" });
                 return self.disconnect_client(name, Ending { wish, reason, why }, io);

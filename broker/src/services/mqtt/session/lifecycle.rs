@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::publishing::target_of;
 use super::resources::is_client_barred;
-use super::{State, Ticket, notice_to, transaction_of};
+use super::{FrameRef, State, notice_to, transaction_of};
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
 use crate::link::mqtt::{Connect, Connected, Disconnect, Notice};
@@ -86,7 +86,7 @@ impl MqttService<'_> {
         };
         transaction
             .effects
-            .push(Task::Connected(client.ticket(name, 0), connected).into());
+            .push(Task::Connected(client.frame_ref(name, 0), connected).into());
         self.note_arrival(name, &row);
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
@@ -184,20 +184,20 @@ impl MqttService<'_> {
 
     pub(in crate::services::mqtt) fn client_connected(
         &mut self,
-        ticket: &Ticket,
+        frame_ref: &FrameRef,
         connected: Connected,
         io: &mut Io<'_>,
     ) {
         if let Some(client) = self
             .mqtt
             .sessions
-            .holder(ticket)
+            .holder(frame_ref)
             .filter(|client| client.state == State::Connecting)
         {
             client.state = State::Connected;
             self.engine.defer(client.notice(Notice::Connected(connected)));
-            self.send_queue(&ticket.client, io);
-            self.restart_retrieval(&ticket.client, io);
+            self.send_queue(&frame_ref.client, io);
+            self.restart_retrieval(&frame_ref.client, io);
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use prost::Message as _;
 
-use super::Ticket;
+use super::FrameRef;
 use super::delivering::{BATCH_BYTES, Recipient, merged};
 use crate::engine::{Collector, Effect, Gathering, Io, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
@@ -94,22 +94,22 @@ impl MqttService<'_> {
     /// A client publishes to a JID. A numbered frame waits until the recipient's shard has accepted the message.
     pub(super) fn client_sends(
         &mut self,
-        ticket: Ticket,
+        frame_ref: FrameRef,
         repeat: bool,
         to: Jid,
         publish: &Publish,
         io: &Io<'_>,
     ) -> Result<(), Reason> {
-        let (shard, mut forward) = self.message_to_jid(&ticket.client, to, &publish.message, io)?;
-        if ticket.frame != 0 {
-            (forward.session, forward.frame) = (session_id(self.engine.id(), ticket.connection), ticket.frame);
-            (forward.settled, forward.repeat) = (ticket.frame.saturating_sub(FRAMES_MAX as u64), repeat);
+        let (shard, mut forward) = self.message_to_jid(&frame_ref.client, to, &publish.message, io)?;
+        if frame_ref.frame != 0 {
+            (forward.session, forward.frame) = (session_id(self.engine.id(), frame_ref.connection), frame_ref.frame);
+            (forward.settled, forward.repeat) = (frame_ref.frame.saturating_sub(FRAMES_MAX as u64), repeat);
             let id = (publish.message.qos == 2).then_some(publish.id);
             let account = forward.stanza.from.as_ref().ok_or(Reason::NOT_AUTHORIZED)?.to_bare();
             let gathering = Gathering {
                 kind: "mqtt",
                 account,
-                collector: Sent { ticket, id }.into(),
+                collector: Sent { frame_ref, id }.into(),
             };
             self.engine
                 .await_answers((forward.session, forward.frame), gathering, 1);
@@ -121,15 +121,15 @@ impl MqttService<'_> {
     /// A forwarded stanza is answered. Says whether it was a client's.
     pub(crate) fn mqtt_message_answered(
         &mut self,
-        Sent { ticket, id }: Sent,
+        Sent { frame_ref, id }: Sent,
         replies: &[Arc<Stanza>],
         io: &mut Io<'_>,
     ) {
         match (replies.iter().find_map(|reply| reply.stanza_error()), id) {
-            (None, Some(id)) => self.accept_exactly_once(ticket, id, None, io),
+            (None, Some(id)) => self.accept_exactly_once(frame_ref, id, None, io),
             (error, _) => self
                 .engine
-                .defer(Task::Step(ticket, error.as_ref().map_or(Reason::SUCCESS, reason_of))),
+                .defer(Task::Step(frame_ref, error.as_ref().map_or(Reason::SUCCESS, reason_of))),
         }
     }
 
@@ -148,7 +148,7 @@ impl MqttService<'_> {
             return false;
         };
         let sender = escaped(from);
-        let recipients = self.clients_hearing(to, &[FROM_JID, &sender].concat(), io);
+        let recipients = self.clients_subscribed(to, &[FROM_JID, &sender].concat(), io);
         let Some(message) = recipients.first().and_then(|_| message_of(stanza, &sender)) else {
             return false;
         };
@@ -168,7 +168,7 @@ impl MqttService<'_> {
         is_taken
     }
 
-    fn clients_hearing(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
+    fn clients_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
         let recipients = if to.is_bare() {
             merged(self.subscribers(&format!("{to}/{name}")))
         } else {
@@ -189,7 +189,7 @@ impl MqttService<'_> {
 /// A message to an XMPP address that waits for the answer of the recipient's account.
 #[derive(Debug)]
 pub(crate) struct Sent {
-    ticket: Ticket,
+    frame_ref: FrameRef,
     /// The packet identifier, with QoS 2.
     id: Option<u32>,
 }

@@ -97,7 +97,7 @@ enum State {
 
 /// Names a frame of a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct FrameRef {
     client: String,
     connection: u64,
     frame: u64,
@@ -116,8 +116,8 @@ impl Client {
         notice_to(self.edge, self.conn, notice)
     }
 
-    fn ticket(&self, name: impl Into<String>, frame: u64) -> Ticket {
-        Ticket {
+    fn frame_ref(&self, name: impl Into<String>, frame: u64) -> FrameRef {
+        FrameRef {
             client: name.into(),
             connection: self.connection,
             frame,
@@ -186,10 +186,10 @@ impl Sessions {
         clients.map(|(name, client)| (name, &**client))
     }
 
-    /// The client of a ticket, while that connection lasts.
-    pub(super) fn holder(&mut self, ticket: &Ticket) -> Option<&mut Client> {
-        let client = self.clients.get_mut(&*ticket.client)?;
-        (client.has_connection() && client.connection == ticket.connection).then_some(client)
+    /// The client of a frame_ref, while that connection lasts.
+    pub(super) fn holder(&mut self, frame_ref: &FrameRef) -> Option<&mut Client> {
+        let client = self.clients.get_mut(&*frame_ref.client)?;
+        (client.has_connection() && client.connection == frame_ref.connection).then_some(client)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::messages::TO_JID;
 use super::resources::is_client_barred;
-use super::{Ticket, qualified, transaction_of};
+use super::{FrameRef, qualified, transaction_of};
 use crate::engine::{Engine, Io, RefusalReason, Transaction};
 use crate::link::address::ID_BYTES_MAX;
 use crate::link::mqtt as link;
@@ -30,44 +30,44 @@ impl MqttService<'_> {
     /// PUBLISH. Unless it is refused or has no number, its frame waits for one step.
     pub(super) fn client_publishes(
         &mut self,
-        ticket: Ticket,
+        frame_ref: FrameRef,
         repeat: bool,
         publish: link::Publish,
         io: &mut Io<'_>,
     ) -> Result<(), Reason> {
         let id = publish.id;
         if publish.is_first {
-            self.release_restored(&ticket.client, id, io);
+            self.release_restored(&frame_ref.client, id, io);
         }
-        if publish.message.qos == 2 && self.has_received(&ticket.client, id, io) {
-            self.accept_exactly_once(ticket, id, None, io);
+        if publish.message.qos == 2 && self.has_received(&frame_ref.client, id, io) {
+            self.accept_exactly_once(frame_ref, id, None, io);
             return Ok(());
         }
-        let target = target_of(self.engine, &ticket.client, &publish.message);
+        let target = target_of(self.engine, &frame_ref.client, &publish.message);
         let topic = match target.inspect_err(|_| io.count_refusal(RefusalReason::MqttPublish))? {
             Target::Topic(topic) => topic,
-            Target::Jid(to) => return self.client_sends(ticket, repeat, to, &publish, io),
+            Target::Jid(to) => return self.client_sends(frame_ref, repeat, to, &publish, io),
         };
         let to = self.engine.config().shard_of(&topic);
-        if self.would_overtake_will(&ticket.client, to) {
+        if self.would_overtake_will(&frame_ref.client, to) {
             io.count_refusal(RefusalReason::ForwardTimeout);
             return Err(Reason::UNSPECIFIED_ERROR);
         }
-        let awaited = (ticket.frame != 0).then(|| ticket.clone());
+        let awaited = (frame_ref.frame != 0).then(|| frame_ref.clone());
         let query = PeerBody::Publish(Publish {
             topic,
-            publisher: ticket.client,
+            publisher: frame_ref.client,
             message: publish.message,
-            connection: ticket.connection,
-            frame: ticket.frame,
+            connection: frame_ref.connection,
+            frame: frame_ref.frame,
             repeat,
         });
         match awaited {
-            Some(ticket) => self.call_topic(
+            Some(frame_ref) => self.call_topic(
                 Call {
                     to,
                     query: Some(query),
-                    ticket,
+                    frame_ref,
                     part: id,
                 },
                 io,
@@ -94,47 +94,47 @@ impl MqttService<'_> {
     /// Notes a packet identifier, and has the message published unless the identifier was known.
     pub(in crate::services::mqtt) fn accept_exactly_once(
         &mut self,
-        ticket: Ticket,
+        frame_ref: FrameRef,
         id: u32,
         publish: Option<Publish>,
         io: &mut Io<'_>,
     ) {
-        let Some(client) = self.mqtt.sessions.holder(&ticket) else {
+        let Some(client) = self.mqtt.sessions.holder(&frame_ref) else {
             return;
         };
         client.has_received = true;
-        let mut transaction = transaction_of(&ticket.client);
-        if !self.has_received(&ticket.client, id, io) {
-            transaction.put(received_key(&ticket.client, id), &());
+        let mut transaction = transaction_of(&frame_ref.client);
+        if !self.has_received(&frame_ref.client, id, io) {
+            transaction.put(received_key(&frame_ref.client, id), &());
             if let Some(publish) = publish {
                 let to = self.engine.config().shard_of(&publish.topic);
                 self.engine
                     .enqueue_effect(&mut transaction, to, EffectBody::Publish(publish).into(), io);
             }
         }
-        self.finish_step(transaction, ticket, Reason::SUCCESS, io);
+        self.finish_step(transaction, frame_ref, Reason::SUCCESS, io);
     }
 
     /// PUBREL: the packet identifier is free again.
-    pub(super) fn client_releases(&mut self, ticket: Ticket, repeat: bool, id: u32, io: &mut Io<'_>) {
-        let (mut transaction, mut reason) = (transaction_of(&ticket.client), Reason::SUCCESS);
-        if self.has_received(&ticket.client, id, io) {
-            transaction.delete(received_key(&ticket.client, id));
+    pub(super) fn client_releases(&mut self, frame_ref: FrameRef, repeat: bool, id: u32, io: &mut Io<'_>) {
+        let (mut transaction, mut reason) = (transaction_of(&frame_ref.client), Reason::SUCCESS);
+        if self.has_received(&frame_ref.client, id, io) {
+            transaction.delete(received_key(&frame_ref.client, id));
         } else if !repeat {
             reason = Reason::PACKET_IDENTIFIER_NOT_FOUND;
         }
-        self.finish_step(transaction, ticket, reason, io);
+        self.finish_step(transaction, frame_ref, reason, io);
     }
 
     /// A step of a frame ends when this transaction, and those of its account before it, are committed.
     pub(super) fn finish_step(
         &mut self,
         mut transaction: Transaction,
-        ticket: Ticket,
+        frame_ref: FrameRef,
         reason: Reason,
         io: &mut Io<'_>,
     ) {
-        transaction.effects.push(Task::Step(ticket, reason).into());
+        transaction.effects.push(Task::Step(frame_ref, reason).into());
         self.engine.finish(transaction, io);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::delivering::Recipient;
 use super::subscribing::Scope;
-use super::{State, Ticket, transaction_of};
+use super::{FrameRef, State, transaction_of};
 use crate::engine::Io;
 use crate::link::ShardId;
 use crate::link::mqtt::{Notice, Options, RETAINED_PAGES as PAGES};
@@ -40,7 +40,7 @@ impl Retrieval {
 }
 
 impl MqttService<'_> {
-    pub(super) fn want_retained(&mut self, name: &str, filter: &str, options: Options) {
+    pub(super) fn request_retained(&mut self, name: &str, filter: &str, options: Options) {
         if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
             && let Ok(scope) = Scope::of(self.engine.config(), name, filter)
         {
@@ -63,7 +63,7 @@ impl MqttService<'_> {
             .and_then(|client| client.retrieval.take())
         {
             for (filter, options) in former.filters {
-                self.want_retained(name, unqualified(&filter), options);
+                self.request_retained(name, unqualified(&filter), options);
             }
             self.retrieve(name, io);
         }
@@ -103,7 +103,7 @@ impl MqttService<'_> {
                 .keys()
                 .for_each(|filter| self.note_retrieved(name, unqualified(filter), io));
         }
-        let ticket = client.ticket(name, 0);
+        let frame_ref = client.frame_ref(name, 0);
         let Some(retrieval) = &mut client.retrieval else { return };
         let count = retrieval.pages.len().min(PAGES - retrieval.asked);
         retrieval.asked += count;
@@ -117,7 +117,7 @@ impl MqttService<'_> {
                 Call {
                     to,
                     query,
-                    ticket: ticket.clone(),
+                    frame_ref: frame_ref.clone(),
                     part: 0,
                 },
                 io,
@@ -137,17 +137,17 @@ impl MqttService<'_> {
 
     pub(in crate::services::mqtt) fn retained_page_arrives(
         &mut self,
-        ticket: &Ticket,
+        frame_ref: &FrameRef,
         from: ShardId,
         read: Read,
         reply: Reply,
         io: &mut Io<'_>,
     ) {
-        let name = &ticket.client;
+        let name = &frame_ref.client;
         let Some(retrieval) = self
             .mqtt
             .sessions
-            .holder(ticket)
+            .holder(frame_ref)
             .and_then(|client| client.retrieval.as_mut())
         else {
             return;

@@ -6,7 +6,7 @@ use prost::Message;
 
 use super::frames::Running;
 use super::resources::is_client_barred;
-use super::{Ticket, qualified, transaction_of};
+use super::{FrameRef, qualified, transaction_of};
 use crate::engine::{Config, Io, RefusalReason, Transaction};
 use crate::link::ShardId;
 use crate::link::address::ID_BYTES_MAX;
@@ -67,13 +67,13 @@ impl<'f> Scope<'f> {
 
 impl MqttService<'_> {
     /// SUBSCRIBE. It is answered when the routes are in place: what is published after the SUBACK is delivered.
-    pub(super) fn client_subscribes(&mut self, ticket: Ticket, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
+    pub(super) fn client_subscribes(&mut self, frame_ref: FrameRef, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
         let (mut steps, mut reasons, mut granted) = (1, Vec::new(), Vec::new());
         for (part, Filter { filter, options }) in filters.into_iter().enumerate() {
-            match self.grant_subscription(&ticket.client, &filter, options, part, io) {
+            match self.grant_subscription(&frame_ref.client, &filter, options, part, io) {
                 Ok((scope, row)) => {
-                    let query = (!is_wild(&scope.filter)).then(|| PeerBody::MayRead(scope.read_by(&ticket.client)));
-                    steps += self.await_routes(&ticket, part, &scope, query.as_ref(), io);
+                    let query = (!is_wild(&scope.filter)).then(|| PeerBody::MayRead(scope.read_by(&frame_ref.client)));
+                    steps += self.await_routes(&frame_ref, part, &scope, query.as_ref(), io);
                     reasons.push(options.qos as u8);
                     granted.push(Granted { part, filter, row });
                 }
@@ -83,7 +83,7 @@ impl MqttService<'_> {
                 }
             }
         }
-        self.finish_step(transaction_of(&ticket.client), ticket, Reason::SUCCESS, io);
+        self.finish_step(transaction_of(&frame_ref.client), frame_ref, Reason::SUCCESS, io);
         Running {
             steps,
             reasons,
@@ -131,7 +131,7 @@ impl MqttService<'_> {
     /// Has a frame wait for the shards of a filter. Returns the number of steps.
     fn await_routes(
         &mut self,
-        ticket: &Ticket,
+        frame_ref: &FrameRef,
         part: usize,
         scope: &Scope<'_>,
         query: Option<&PeerBody>,
@@ -141,7 +141,7 @@ impl MqttService<'_> {
             let call = Call {
                 to,
                 query: query.cloned(),
-                ticket: ticket.clone(),
+                frame_ref: frame_ref.clone(),
                 part: part as u32,
             };
             self.call_topic_after_routes(call, io);
@@ -159,7 +159,7 @@ impl MqttService<'_> {
                 io.count_refusal(RefusalReason::MqttSubscribe);
                 self.set_subscription(name, &filter, None, io);
             } else if row.awaits_retained {
-                self.want_retained(name, &filter, row.options);
+                self.request_retained(name, &filter, row.options);
             }
         }
         self.retrieve(name, io);
@@ -168,14 +168,14 @@ impl MqttService<'_> {
     /// UNSUBSCRIBE.
     pub(super) fn client_unsubscribes(
         &mut self,
-        ticket: Ticket,
+        frame_ref: FrameRef,
         repeat: bool,
         filters: &[Filter],
         io: &mut Io<'_>,
     ) -> Running {
         let (mut steps, mut reasons) = (1, Vec::new());
         for Filter { filter, .. } in filters {
-            let existed = self.set_subscription(&ticket.client, filter, None, io);
+            let existed = self.set_subscription(&frame_ref.client, filter, None, io);
             reasons.push(if existed || repeat {
                 Reason::SUCCESS.0
             } else {
@@ -184,12 +184,12 @@ impl MqttService<'_> {
             // Members of a shared subscription are chosen by the topic's shard.
             if existed
                 && let Ok(scope @ Scope { group: Some(_), .. }) =
-                    Scope::of(self.engine.config(), &ticket.client, filter)
+                    Scope::of(self.engine.config(), &frame_ref.client, filter)
             {
-                steps += self.await_routes(&ticket, 0, &scope, None, io);
+                steps += self.await_routes(&frame_ref, 0, &scope, None, io);
             }
         }
-        self.finish_step(transaction_of(&ticket.client), ticket, Reason::SUCCESS, io);
+        self.finish_step(transaction_of(&frame_ref.client), frame_ref, Reason::SUCCESS, io);
         let granted = Vec::new();
         Running {
             steps,
@@ -259,7 +259,7 @@ impl MqttService<'_> {
             self.index_subscription(name, &scope, Some(row.options));
         }
         if row.awaits_retained {
-            self.want_retained(name, filter, row.options);
+            self.request_retained(name, filter, row.options);
         }
     }
 

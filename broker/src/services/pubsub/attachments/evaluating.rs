@@ -124,7 +124,7 @@ impl Evaluation<'_> {
             self.affiliate(&mut node, &owner, Affiliation::None, Affiliation::Owner)?;
         }
         self.list(&node)?;
-        self.keep_node(&node);
+        self.put_node(&node);
         Ok(node)
     }
 
@@ -154,7 +154,7 @@ impl Evaluation<'_> {
                 removed: before.reactions.difference(&after.reactions).cloned().collect(),
                 ..Attached::default()
             };
-            self.tell_summary(node, &target.node, attached);
+            self.send_summary(node, &target.node, attached);
         }
     }
 
@@ -166,25 +166,25 @@ impl Evaluation<'_> {
                 cleared: true,
                 ..Attached::default()
             };
-            self.tell_summary(node, &target.node, attached);
+            self.send_summary(node, &target.node, attached);
         }
     }
 
     /// A node's access or publish model has changed: so do those of what is attached to its items (§4.3).
     pub(crate) fn models_changed(&mut self, node: &Node) {
         if self.feature_level >= levels::ATTACHMENTS && !super::is_reserved(&self.address.node) {
-            self.tell_summary(node, &self.address.node.clone(), Attached::default());
+            self.send_summary(node, &self.address.node.clone(), Attached::default());
         }
     }
 
-    fn tell_summary(&mut self, node: &Node, target: &NodeId, attached: Attached) {
+    fn send_summary(&mut self, node: &Node, target: &NodeId, attached: Attached) {
         if let Some(summary) = summary_of(target) {
             let models = Some(Models::of(node));
-            self.tell_attached(&summary, Attached { models, ..attached });
+            self.send_attached(&summary, Attached { models, ..attached });
         }
     }
 
-    fn tell_attached(&mut self, whom: &NodeId, attached: Attached) {
+    fn send_attached(&mut self, whom: &NodeId, attached: Attached) {
         let address = NodeAddress::new(self.address.service.clone(), whom.clone());
         let shard = self.config.map.shard_of(address.slot());
         let effect = PubsubEffect::Attached { address, attached };
@@ -192,7 +192,7 @@ impl Evaluation<'_> {
     }
 
     /// A summary hears of attachments, or a node of other models.
-    pub(crate) fn hear_attached(&mut self, attached: &Attached) -> Result<(), StanzaError> {
+    pub(crate) fn take_attached(&mut self, attached: &Attached) -> Result<(), StanzaError> {
         let models = attached.models.clone().unwrap_or_default();
         let is_summary = is_summary(&self.address.node);
         if is_summary && !attached.item.is_empty() {
@@ -202,10 +202,10 @@ impl Evaluation<'_> {
             return Ok(());
         };
         if self.take_models(&mut node, &models, is_summary)? {
-            self.keep_state(&node);
+            self.put_state(&node);
         }
         if is_summary {
-            self.tell_next_attachments(&node, attached)?;
+            self.send_next_attachments(&node, attached)?;
         }
         Ok(())
     }
@@ -217,14 +217,14 @@ impl Evaluation<'_> {
         if node.config == before {
             return Ok(false);
         }
-        self.keep_node(node);
+        self.put_node(node);
         self.list(node)?;
         self.after_change(node, &before)?;
         Ok(true)
     }
 
     /// Other models are told to the nodes with attachments, a slice at a time.
-    fn tell_next_attachments(&mut self, node: &Node, attached: &Attached) -> Result<(), StanzaError> {
+    fn send_next_attachments(&mut self, node: &Node, attached: &Attached) -> Result<(), StanzaError> {
         let target = self
             .address
             .node
@@ -250,7 +250,7 @@ impl Evaluation<'_> {
             };
             if let Some(attachments) = target.attachments(&self.address.service) {
                 let models = attached.models.clone();
-                self.tell_attached(
+                self.send_attached(
                     &attachments,
                     Attached {
                         models,
@@ -264,7 +264,7 @@ impl Evaluation<'_> {
                 told,
                 ..attached.clone()
             };
-            self.tell_attached(&self.address.node.clone(), rest);
+            self.send_attached(&self.address.node.clone(), rest);
         }
         Ok(())
     }
@@ -296,9 +296,9 @@ impl Evaluation<'_> {
             self.put_own_item(&mut node, &attached.item, payload)?;
         } else if let Some(former) = former {
             self.drop_item(&mut node, &attached.item, &former);
-            self.tell_retracted(&mut node, std::slice::from_ref(&attached.item));
+            self.notify_retracted(&mut node, std::slice::from_ref(&attached.item));
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(())
     }
 }

@@ -138,11 +138,11 @@ impl Evaluation<'_> {
                 incarnation,
                 is_aggregator: relative.is_aggregator,
             });
-            self.tell_relative(node, collection, incarnation, News::Joined { created });
+            self.send_to_relative(node, collection, incarnation, News::Joined { created });
         }
         for parent in former {
             if let Some(id) = NodeId::new(&parent.node).filter(|id| !collections.contains(id)) {
-                self.tell_relative(node, &id, parent.incarnation, News::Left { deleted: false });
+                self.send_to_relative(node, &id, parent.incarnation, News::Left { deleted: false });
             }
         }
         Ok(())
@@ -152,7 +152,7 @@ impl Evaluation<'_> {
     pub(crate) fn leave_collections(&mut self, node: &Node) {
         for parent in &node.row.parents {
             if let Some(id) = NodeId::new(&parent.node) {
-                self.tell_relative(node, &id, parent.incarnation, News::Left { deleted: true });
+                self.send_to_relative(node, &id, parent.incarnation, News::Left { deleted: true });
             }
         }
     }
@@ -173,7 +173,7 @@ impl Evaluation<'_> {
                 false => return Err(StanzaError::bad_request().into()),
             }
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(None)
     }
 
@@ -196,15 +196,15 @@ impl Evaluation<'_> {
             return Err(errors::max_nodes_exceeded().into());
         }
         let by_aggregator = node.config.is_aggregator();
-        self.tell_relative(node, child, incarnation, News::Adopted { by_aggregator });
-        self.keep_child(
+        self.send_to_relative(node, child, incarnation, News::Adopted { by_aggregator });
+        self.put_child(
             node,
             &Source {
                 node: child.clone(),
                 incarnation,
             },
         )?;
-        self.tell_of_child(node, "associate", child);
+        self.notify_of_child(node, "associate", child);
         Ok(())
     }
 
@@ -213,9 +213,9 @@ impl Evaluation<'_> {
         let Some(row) = self.rows.read::<ChildRow>(&key)? else {
             return Ok(());
         };
-        self.tell_relative(node, child, row.incarnation, News::Disowned);
+        self.send_to_relative(node, child, row.incarnation, News::Disowned);
         self.forget_child(node, child)?;
-        self.tell_of_child(node, "dissociate", child);
+        self.notify_of_child(node, "dissociate", child);
         Ok(())
     }
 
@@ -252,7 +252,7 @@ impl Evaluation<'_> {
     }
 
     /// Tells another node of the service something that it hears exactly once.
-    pub(super) fn tell_relative(&mut self, node: &Node, whom: &NodeId, incarnation: u64, news: News) {
+    pub(super) fn send_to_relative(&mut self, node: &Node, whom: &NodeId, incarnation: u64, news: News) {
         let address = NodeAddress::new(self.address.service.clone(), whom.clone());
         let shard: ShardId = self.config.map.shard_of(address.slot());
         let kin = CollectionNotice {
@@ -279,7 +279,7 @@ impl Evaluation<'_> {
         Ok(row.is_some())
     }
 
-    pub(super) fn keep_child(&mut self, node: &mut Node, child: &Source) -> Result<(), StanzaError> {
+    pub(super) fn put_child(&mut self, node: &mut Node, child: &Source) -> Result<(), StanzaError> {
         if !self.is_child(node, &child.node)? {
             node.state.children += 1;
         }

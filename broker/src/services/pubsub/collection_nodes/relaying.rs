@@ -20,7 +20,7 @@ const NS_SHIM: &str = "http://jabber.org/protocol/shim";
 
 impl Evaluation<'_> {
     /// A relative has something to say.
-    pub(crate) fn hear_relative(&mut self, kin: &CollectionNotice) -> Result<(), StanzaError> {
+    pub(crate) fn take_collection_notice(&mut self, kin: &CollectionNotice) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.incarnation() != kin.incarnation {
             return Ok(());
@@ -30,14 +30,14 @@ impl Evaluation<'_> {
             News::Event(event) => self.relay(&mut node, from, event)?,
             News::Joined { created } => {
                 if !self.address.node.is_root() {
-                    self.keep_child(&mut node, from)?;
+                    self.put_child(&mut node, from)?;
                 }
-                self.tell_of_child(&mut node, if *created { "create" } else { "associate" }, &from.node);
+                self.notify_of_child(&mut node, if *created { "create" } else { "associate" }, &from.node);
             }
             News::Left { deleted } => {
                 self.forget_child(&mut node, &from.node)?;
                 if !deleted {
-                    self.tell_of_child(&mut node, "dissociate", &from.node);
+                    self.notify_of_child(&mut node, "dissociate", &from.node);
                 }
             }
             News::Adopted { .. } | News::Disowned => {
@@ -49,16 +49,16 @@ impl Evaluation<'_> {
                         is_aggregator: by_aggregator,
                     });
                 }
-                self.keep_node(&node);
+                self.put_node(&node);
                 self.list(&node)?;
             }
         }
-        self.keep_state(&node);
+        self.put_state(&node);
         Ok(())
     }
 
     /// §5.3.1.2, §5.3.2: subscribers of a collection hear that there is a node in it, or no more.
-    pub(super) fn tell_of_child(&mut self, node: &mut Node, what: &'static str, child: &NodeId) {
+    pub(super) fn notify_of_child(&mut self, node: &mut Node, what: &'static str, child: &NodeId) {
         if node.config.is_aggregator() {
             return;
         }
@@ -75,7 +75,7 @@ impl Evaluation<'_> {
             of_nodes: true,
             told: Vec::new(),
         };
-        self.tell_collections(node, &message, &way);
+        self.notify_collections(node, &message, &way);
         let message = match what {
             "create" => self.through_here(message),
             _ => message,
@@ -86,7 +86,7 @@ impl Evaluation<'_> {
     }
 
     /// The collections that this node is in hear what it tells its subscribers.
-    pub(crate) fn tell_collections(&mut self, node: &Node, message: &Stanza, way: &Way) {
+    pub(crate) fn notify_collections(&mut self, node: &Node, message: &Stanza, way: &Way) {
         if node.row.parents.is_empty() && self.root_above(node).is_none() {
             return;
         }
@@ -112,7 +112,7 @@ impl Evaluation<'_> {
         });
         event.way.depth += 1;
         for (id, incarnation) in self.collections_of(node) {
-            self.tell_relative(node, &id, incarnation, News::Event(event.clone()));
+            self.send_to_relative(node, &id, incarnation, News::Event(event.clone()));
             if node
                 .row
                 .parents

@@ -28,7 +28,7 @@ impl Evaluation<'_> {
     }
 
     /// All shards hear whether somebody is subscribed to the root.
-    pub(crate) fn tell_whether_rooted(&mut self, node: &Node) {
+    pub(crate) fn announce_rooted(&mut self, node: &Node) {
         if !self.address.node.is_root() {
             return;
         }
@@ -63,9 +63,9 @@ impl Evaluation<'_> {
     }
 
     /// The root hears of a new node.
-    pub(crate) fn tell_root_of_new(&mut self, node: &Node) {
+    pub(crate) fn notify_root_of_new(&mut self, node: &Node) {
         if let Some((root, incarnation)) = self.root_above(node) {
-            self.tell_relative(node, &root, incarnation, News::Joined { created: true });
+            self.send_to_relative(node, &root, incarnation, News::Joined { created: true });
         }
     }
 }

@@ -12,7 +12,7 @@ const SUBSCRIPTIONS: usize = 4096;
 
 impl Evaluation<'_> {
     /// The account blocks this address from now on, or does so no more.
-    pub(crate) fn hear_of_block(&mut self, address: &Jid, blocked: bool) -> Result<(), StanzaError> {
+    pub(crate) fn take_block(&mut self, address: &Jid, blocked: bool) -> Result<(), StanzaError> {
         let Some(node) = self.node_if_any()? else { return Ok(()) };
         let found = match address.local() {
             Some(_) => self.subscriptions_of(&node, &address.to_bare())?,

@@ -11,7 +11,7 @@ use heronry_xmpp::stanza::StanzaError;
 
 impl Evaluation<'_> {
     /// The node was configured like that before: whom it lets in now, and did not, has its last item.
-    pub(crate) fn tell_those_let_in(&mut self, node: &Node, before: &Config) -> Result<(), StanzaError> {
+    pub(crate) fn notify_admitted(&mut self, node: &Node, before: &Config) -> Result<(), StanzaError> {
         if !self.address.is_of_account() || !node.config.admits_others_than(before) {
             return Ok(());
         }
@@ -26,7 +26,7 @@ impl Evaluation<'_> {
     }
 
     /// The account has put a contact into other groups of its roster.
-    pub(crate) fn hear_of_groups(
+    pub(crate) fn take_groups(
         &mut self,
         contact: &BareJid,
         before: &RosterRelation,

@@ -35,7 +35,7 @@ impl PubsubService<'_> {
             return None;
         }
         let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation);
-        let few = self.few_followers(&prefix, io)?;
+        let few = self.few_subscribers(&prefix, io)?;
         let followers = Subscriber::read_all(few, prefix.len());
         let one_each = followers
             .windows(2)

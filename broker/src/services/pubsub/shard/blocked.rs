@@ -12,7 +12,7 @@ const NODES: usize = 4096;
 
 impl PubsubService<'_> {
     /// The account's nodes notify this address no more, or again.
-    pub(crate) fn tell_nodes_of_block(
+    pub(crate) fn apply_block(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
@@ -50,7 +50,7 @@ impl PubsubService<'_> {
                 &HashMap::new(),
                 io,
                 |evaluation| {
-                    evaluation.hear_of_block(address, blocked)?;
+                    evaluation.take_block(address, blocked)?;
                     Ok(None)
                 },
             );

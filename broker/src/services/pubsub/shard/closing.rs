@@ -83,7 +83,7 @@ impl PubsubService<'_> {
     }
 
     /// A slice has been committed: looks at the next one.
-    pub(crate) fn go_on_closing(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
+    pub(crate) fn continue_closing(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
         let Some(closing) = self.pubsub.closing.get(address) else {
             return;
         };
@@ -125,7 +125,7 @@ impl PubsubService<'_> {
     }
 
     /// A term begins: nodes that were being closed are closed on.
-    pub(super) fn know_closing(&mut self, io: &mut Io<'_>) {
+    pub(super) fn load_closing(&mut self, io: &mut Io<'_>) {
         let prefix = leftovers_prefix(self.engine.id());
         let mut from = prefix.clone();
         loop {

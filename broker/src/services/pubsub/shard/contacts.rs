@@ -16,7 +16,7 @@ use heronry_xmpp::stanza::Stanza;
 
 impl PubsubService<'_> {
     /// Has the shards of an account's contacts notify them, as far as the account does not block them (§4.3.3).
-    pub(super) fn tell_contacts(
+    pub(super) fn send_to_contacts(
         &mut self,
         transaction: &mut Transaction,
         notify: &Notify,
@@ -40,7 +40,7 @@ impl PubsubService<'_> {
                     .push(contact);
             }
         }
-        let event = (by_shard.len() > 1).then(|| self.keep_event(transaction, notify, io));
+        let event = (by_shard.len() > 1).then(|| self.put_event(transaction, notify, io));
         for (shard, contacts) in by_shard {
             let effect = PubsubEffect::NotifyContacts {
                 notify: notify.clone(),
@@ -74,7 +74,7 @@ impl PubsubService<'_> {
         let service = Jid::from(&notify.address.service);
         for contact in contacts {
             if self.engine.config().is_foreign(contact) {
-                if !(has_followers && self.is_follower(notify, contact, io)) {
+                if !(has_followers && self.has_subscription(notify, contact, io)) {
                     let stanza = Stanza::clone(&notify.stanza).with_to(contact.clone());
                     self.engine.send_foreign_now(Outgoing::replayed(stanza, stamp), io);
                 }
@@ -98,8 +98,8 @@ impl PubsubService<'_> {
                 continue;
             }
             for (place, full) in interested {
-                if !(has_followers && self.is_follower(notify, &full, io)) {
-                    self.give_notification(&mut transaction, &mut page, place, &full, None, io);
+                if !(has_followers && self.has_subscription(notify, &full, io)) {
+                    self.notify_session(&mut transaction, &mut page, place, &full, None, io);
                 }
             }
             self.finish_within(&mut page, transaction, io);
@@ -108,7 +108,7 @@ impl PubsubService<'_> {
     }
 
     /// Whether a resource or its account is subscribed to a node, and notified as such.
-    fn is_follower(&self, notify: &Notify, full: &Jid, io: &Io<'_>) -> bool {
+    fn has_subscription(&self, notify: &Notify, full: &Jid, io: &Io<'_>) -> bool {
         let rows = self.engine.rows(io);
         [full.clone(), Jid::from(full.to_bare())].iter().any(|jid| {
             let prefix = subscriber_key(self.engine.id(), &notify.address, notify.incarnation, jid, "");
@@ -117,7 +117,7 @@ impl PubsubService<'_> {
     }
 
     /// A resource wants last items of accounts of this shard. They leave no rows: when they may have got lost, they are wanted again.
-    pub(crate) fn want_arrives(&mut self, from: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
+    pub(crate) fn answer_last_items_request(&mut self, from: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
         let resource = Jid::from(&want.resource);
         // What is read may be in a batch of any of them.
         let mut transaction = Transaction::of_shard();

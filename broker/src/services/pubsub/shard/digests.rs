@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::fanout::Subscriber;
-use super::followers::follower_of;
+use super::followers::split_followed_key;
 use crate::archive::AccountArchives;
 use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::{Notify, SubscriberRow};
@@ -65,7 +65,7 @@ pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
         part if part == Part::Notification as u8 => rest.split_last_chunk::<8>()?.0.strip_suffix(&[0])?,
         _ => return None,
     };
-    follower_of(name).map(|(_, _, jid, _)| jid)
+    split_followed_key(name).map(|(_, _, jid, _)| jid)
 }
 
 impl PubsubService<'_> {
@@ -94,7 +94,7 @@ impl PubsubService<'_> {
     }
 
     /// A notification waits for the digest of a follower instead of being delivered; `stanza` is what that one is told.
-    pub(super) fn keep_for_digest(
+    pub(super) fn add_to_digest(
         &self,
         transaction: &mut Transaction,
         notify: &Notify,
@@ -153,7 +153,7 @@ impl PubsubService<'_> {
 
     /// Sends what waits for a follower, if anything does.
     fn send_digest(&mut self, name: &[u8], io: &mut Io<'_>) {
-        let Some((_, _, jid, _)) = follower_of(name) else {
+        let Some((_, _, jid, _)) = split_followed_key(name) else {
             return;
         };
         // Its account's: what its sessions hear leaves in the order in which it was numbered.

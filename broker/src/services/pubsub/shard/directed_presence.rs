@@ -35,7 +35,7 @@ impl PubsubService<'_> {
     ) {
         match kind {
             PresenceType::Unavailable => self.forget_directed_presence(transaction, account, device),
-            PresenceType::Available if self.is_worth_knowing(account, device, io) => {
+            PresenceType::Available if self.needs_directed_presence(account, device, io) => {
                 let known = self.pubsub.directed_presence.entry(account.clone()).or_default();
                 if known.len() < DIRECTED_PRESENCE_MAX && known.insert(device.clone()) {
                     let key = self.directed_presence_key(account, device.as_str());
@@ -47,7 +47,7 @@ impl PubsubService<'_> {
     }
 
     /// Whether an account has nodes, and notifies a device of them for no other reason.
-    fn is_worth_knowing(&self, account: &BareJid, device: &Jid, io: &Io<'_>) -> bool {
+    fn needs_directed_presence(&self, account: &BareJid, device: &Jid, io: &Io<'_>) -> bool {
         let has_nodes = || {
             let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
             matches!(nodes, Ok(Some(_)))

@@ -142,10 +142,10 @@ impl PubsubService<'_> {
         );
         let reply = match answer {
             Err(Refusal::Ask(account)) => {
-                return self.ask_about(receipt, forward, address, known, Whom::Account(account), io);
+                return self.query_relation(receipt, forward, address, known, Whom::Account(account), io);
             }
             Err(Refusal::AskNode(node, role)) => {
-                return self.ask_about(receipt, forward, address, known, Whom::Node(node, role), io);
+                return self.query_relation(receipt, forward, address, known, Whom::Node(node, role), io);
             }
             Err(Refusal::ReadOrder(order)) => {
                 return self.engine.scan(
@@ -247,7 +247,7 @@ impl PubsubService<'_> {
                     return self.enqueue_pubsub_effect(transaction, shard, effect, io);
                 }
                 let PubsubEffect::Notify(notify) = &effect else { return };
-                let stamp = self.keep_event(transaction, notify, io);
+                let stamp = self.put_event(transaction, notify, io);
                 let row = Durable::pubsub_bytes(&effect.encode_with_event(stamp));
                 let effect = Arc::new(effect);
                 for shard in shards {
@@ -261,13 +261,13 @@ impl PubsubService<'_> {
                 }
             }
             NodeEffect::NotifyContacts(notify, contacts, has_followers) => {
-                self.tell_contacts(transaction, &notify, contacts, has_followers, io);
+                self.send_to_contacts(transaction, &notify, contacts, has_followers, io);
             }
         }
     }
 
     /// One row holds the message of a notification for all outboxes; says under which stamp.
-    pub(super) fn keep_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
+    pub(super) fn put_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
         let stamp = self.engine.stamp(io).0;
         let row = Write::Put(event_key(self.engine.id(), stamp), notify.stanza.encode());
         transaction.writes.push(row);
@@ -309,7 +309,7 @@ impl PubsubService<'_> {
     ) {
         match &**effect {
             PubsubEffect::Notify(_) | PubsubEffect::NotifyContacts { .. } => {
-                let stamp = self.keep_notification(transaction, effect, io);
+                let stamp = self.log_notification(transaction, effect, io);
                 transaction
                     .effects
                     .push(PubsubTask::Notify(stamp, Arc::clone(effect)).into());
@@ -325,7 +325,7 @@ impl PubsubService<'_> {
                     let follower = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
                     self.end_digest(&follower, io);
                 }
-                self.keep_follower(transaction, address, *incarnation, jid, subid, row);
+                self.put_subscriber(transaction, address, *incarnation, jid, subid, row);
             }
             PubsubEffect::Unfollow {
                 address,
@@ -335,7 +335,7 @@ impl PubsubService<'_> {
             } => {
                 let follower = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
                 self.forget_digest(transaction, &follower, io);
-                self.drop_follower(transaction, address, *incarnation, jid, subid);
+                self.delete_subscriber(transaction, address, *incarnation, jid, subid);
             }
             PubsubEffect::Grant {
                 address,
@@ -343,7 +343,7 @@ impl PubsubService<'_> {
                 owner,
                 contact,
                 roster_relation,
-            } => self.keep_grant(transaction, address, *incarnation, owner, contact, roster_relation, io),
+            } => self.put_grant(transaction, address, *incarnation, owner, contact, roster_relation, io),
             PubsubEffect::RelationChanged {
                 address,
                 incarnation,
@@ -362,7 +362,7 @@ impl PubsubService<'_> {
             PubsubEffect::Attached { address, attached } => {
                 let origin = Jid::from(&address.service);
                 let heard = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.hear_attached(attached)?;
+                    evaluation.take_attached(attached)?;
                     Ok(None)
                 });
                 if let Err(refusal) = heard {
@@ -370,12 +370,12 @@ impl PubsubService<'_> {
                 }
             }
             PubsubEffect::Rooted { address, incarnation } => {
-                self.keep_rooted(transaction, &address.service, *incarnation);
+                self.set_rooted(transaction, &address.service, *incarnation);
             }
             PubsubEffect::CollectionNotice(kin) => {
                 let origin = Jid::from(&kin.address.service);
                 let heard = self.at_node(transaction, &kin.address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.hear_relative(kin)?;
+                    evaluation.take_collection_notice(kin)?;
                     Ok(None)
                 });
                 if let Err(refusal) = heard {

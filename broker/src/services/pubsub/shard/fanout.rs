@@ -85,7 +85,7 @@ impl<'a> Page<'a> {
 
 impl PubsubService<'_> {
     /// Notifies a page of followers. Returns where the next page begins, if there may be one.
-    pub(super) fn notify_followers(
+    pub(super) fn notify_subscribers(
         &mut self,
         notify: &Notify,
         stamp: u64,
@@ -121,7 +121,7 @@ impl PubsubService<'_> {
                     self.end_digest(&follower.key, io);
                     self.forget_digest(&mut transaction, &follower.key, io);
                 }
-                self.drop_follower(&mut transaction, &notify.address, notify.incarnation, jid, subid);
+                self.delete_subscriber(&mut transaction, &notify.address, notify.incarnation, jid, subid);
             }
             self.engine.finish(transaction, io);
         }
@@ -159,7 +159,7 @@ impl PubsubService<'_> {
             }
             wanting.push(follower);
         }
-        if (wanting.is_empty() && digesting.is_empty()) || self.is_told_elsewhere(notify, jid, io) {
+        if (wanting.is_empty() && digesting.is_empty()) || self.is_notified_elsewhere(notify, jid, io) {
             return;
         }
         // Whoever is told now is not told again in a digest.
@@ -168,7 +168,7 @@ impl PubsubService<'_> {
         let mut own = page.own(&wanting, subscriptions.len() > 1);
         if let Some(follower) = waits {
             let stanza = own.as_ref().unwrap_or(&notify.stanza);
-            return self.keep_for_digest(&mut page.digests, notify, page.stamp, follower, stanza, io);
+            return self.add_to_digest(&mut page.digests, notify, page.stamp, follower, stanza, io);
         }
         let mut transaction = Transaction::of(&jid.to_bare());
         if notify.ends {
@@ -189,7 +189,7 @@ impl PubsubService<'_> {
             places.sort_unstable();
             places.dedup();
             for place in places {
-                self.give_notification(&mut transaction, page, place, jid, own.as_ref(), io);
+                self.notify_session(&mut transaction, page, place, jid, own.as_ref(), io);
             }
         }
         self.finish_within(page, transaction, io);
@@ -252,7 +252,7 @@ impl PubsubService<'_> {
         match self.engine.dispose(kind, jid, &account, io) {
             Disposition::Deliver(places) => {
                 for place in places {
-                    self.give_notification(transaction, page, place, jid, own, io);
+                    self.notify_session(transaction, page, place, jid, own, io);
                 }
             }
             Disposition::Store if is_storable(stanza) => {
@@ -271,7 +271,7 @@ impl PubsubService<'_> {
     }
 
     /// Gives a session a notification: `own` when it is no other's, too.
-    pub(super) fn give_notification(
+    pub(super) fn notify_session(
         &mut self,
         transaction: &mut Transaction,
         page: &mut Page<'_>,
@@ -292,7 +292,7 @@ impl PubsubService<'_> {
                 .engine
                 .wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
         }
-        self.give_patiently(transaction, place, page.notify, origin, stanza, io);
+        self.enqueue_notification(transaction, place, page.notify, origin, stanza, io);
     }
 
     /// Has a session share in the page's message to its edge, if it can.

@@ -19,7 +19,7 @@ const SUBSCRIPTIONS_MAX: usize = 8;
 
 impl PubsubService<'_> {
     /// Notifies a subscription from now on.
-    pub(super) fn keep_follower(
+    pub(super) fn put_subscriber(
         &self,
         transaction: &mut Transaction,
         address: &NodeAddress,
@@ -38,7 +38,7 @@ impl PubsubService<'_> {
     }
 
     /// Notifies it no more.
-    pub(super) fn drop_follower(
+    pub(super) fn delete_subscriber(
         &self,
         transaction: &mut Transaction,
         address: &NodeAddress,
@@ -51,7 +51,7 @@ impl PubsubService<'_> {
     }
 
     /// Whether a subscriber of a collection has a notification already, being subscribed to a node that it has passed on its way.
-    pub(super) fn is_told_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
+    pub(super) fn is_notified_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
         notify.way.told.iter().any(|told| {
             let address = NodeAddress::new(notify.address.service.clone(), told.node.node.clone());
             let key = subscriber_key(self.engine.id(), &address, told.node.incarnation, jid, "");
@@ -95,7 +95,7 @@ impl PubsubService<'_> {
             Vec::new()
         });
         let read = |(key, row): (Key, heronry_rows::Value)| {
-            let (address, incarnation, jid, subid) = follower_of(key.get(prefix.len()..)?)?;
+            let (address, incarnation, jid, subid) = split_followed_key(key.get(prefix.len()..)?)?;
             let row = SubscriberRow::decode(row).ok()?;
             Some((address, incarnation, jid, subid, row))
         };
@@ -164,7 +164,7 @@ impl PubsubService<'_> {
 }
 
 /// Reads how rows about a follower name it: the node, its incarnation, the subscribed address and the SubID.
-pub(super) fn follower_of(name: &[u8]) -> Option<(NodeAddress, u64, Jid, String)> {
+pub(super) fn split_followed_key(name: &[u8]) -> Option<(NodeAddress, u64, Jid, String)> {
     let zero = name.iter().position(|byte| *byte == 0)?;
     let address = NodeAddress::of_entity(std::str::from_utf8(name.get(..zero)?).ok()?)?;
     let (incarnation, rest) = name.get(zero + 1..)?.split_first_chunk::<8>()?;

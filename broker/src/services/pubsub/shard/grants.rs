@@ -25,7 +25,7 @@ const NODES: usize = 4096;
 impl PubsubService<'_> {
     /// An account of this shard has let somebody in at a node. Part of the turn that notes it.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(super) fn keep_grant(
+    pub(super) fn put_grant(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
@@ -40,7 +40,7 @@ impl PubsubService<'_> {
         let roster_relation = self.relation_in_rows(owner, contact, io);
         if roster_relation != *said {
             // It has changed since.
-            self.tell_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
+            self.send_relation_to_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
         }
         if roster_relation.subscribed {
             transaction.writes.push(Write::Put(key.into(), bytes::Bytes::new()));
@@ -59,21 +59,21 @@ impl PubsubService<'_> {
         if self.relation_in_rows(account, contact, io).loses(roster_relation) {
             for shard in self
                 .engine
-                .lately_asked(account, contact, self.has_nodes(account, io), io)
+                .shards_that_queried(account, contact, self.has_nodes(account, io), io)
             {
                 // There is no such node: but its shard has nobody else to let in when it has done this.
                 let address = NodeAddress::new(account.clone(), NodeId::nobodys());
-                self.tell_node_in(shard, transaction, address, 0, contact, roster_relation, io);
+                self.send_relation_to_shard(shard, transaction, address, 0, contact, roster_relation, io);
             }
         }
-        self.tell_nodes(
+        self.send_relation_to_grants(
             transaction,
             &grants_prefix(account, contact),
             account,
             roster_relation,
             io,
         );
-        self.tell_own_nodes(transaction, account, contact, roster_relation, io);
+        self.apply_relation_to_own_nodes(transaction, account, contact, roster_relation, io);
     }
 
     /// Whether the roster takes from somebody what pubsub nodes may have let him in for.
@@ -87,7 +87,7 @@ impl PubsubService<'_> {
                 granted.is_ok_and(|granted| !granted.is_empty())
                     || !self
                         .engine
-                        .lately_asked(account, contact, self.has_nodes(account, io), io)
+                        .shards_that_queried(account, contact, self.has_nodes(account, io), io)
                         .is_empty()
             }
             _ => false,
@@ -96,7 +96,7 @@ impl PubsubService<'_> {
 
     /// A contact is in another group of the account's roster: it may gain access to nodes of the account, and is brought their last items
     /// (XEP-0060 §12.2, 6). The turn's own writes are not in the rows yet.
-    fn tell_own_nodes(
+    fn apply_relation_to_own_nodes(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
@@ -119,7 +119,7 @@ impl PubsubService<'_> {
             let address = NodeAddress::new(account.clone(), node);
             let origin = Jid::from(account);
             let told = self.at_node(transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                evaluation.hear_of_groups(contact, &before, roster_relation)?;
+                evaluation.take_groups(contact, &before, roster_relation)?;
                 Ok(None)
             });
             if let Err(refusal) = told {
@@ -145,10 +145,10 @@ impl PubsubService<'_> {
     /// An account is removed: whom it has let in nobody lets in any more.
     pub(crate) fn revoke_grants(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
         let prefix = account_key(Table::PubsubGrant, account.as_str(), &[]);
-        self.tell_nodes(transaction, &prefix, account, &RosterRelation::default(), io);
+        self.send_relation_to_grants(transaction, &prefix, account, &RosterRelation::default(), io);
     }
 
-    fn tell_nodes(
+    fn send_relation_to_grants(
         &mut self,
         transaction: &mut Transaction,
         prefix: &Key,
@@ -163,14 +163,14 @@ impl PubsubService<'_> {
             let Some((contact, address, incarnation)) = grant_of(&key, account) else {
                 continue;
             };
-            self.tell_node(transaction, address, incarnation, &contact, roster_relation, io);
+            self.send_relation_to_node(transaction, address, incarnation, &contact, roster_relation, io);
             if !roster_relation.subscribed {
                 transaction.delete(key);
             }
         }
     }
 
-    fn tell_node(
+    fn send_relation_to_node(
         &mut self,
         transaction: &mut Transaction,
         address: NodeAddress,
@@ -180,11 +180,11 @@ impl PubsubService<'_> {
         io: &mut Io<'_>,
     ) {
         let shard = self.engine.config().map.shard_of(address.slot());
-        self.tell_node_in(shard, transaction, address, incarnation, contact, roster_relation, io);
+        self.send_relation_to_shard(shard, transaction, address, incarnation, contact, roster_relation, io);
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    fn tell_node_in(
+    fn send_relation_to_shard(
         &mut self,
         shard: ShardId,
         transaction: &mut Transaction,

@@ -22,9 +22,7 @@ impl Nodes for PubsubService<'_> {
             Consequence::RelationChanged(contact, relation) => {
                 self.send_relation(transaction, account, contact, relation, io)
             }
-            Consequence::Blocked(address, blocked) => {
-                self.tell_nodes_of_block(transaction, account, address, *blocked, io)
-            }
+            Consequence::Blocked(address, blocked) => self.apply_block(transaction, account, address, *blocked, io),
             _ => {}
         }
     }
@@ -73,8 +71,8 @@ impl Nodes for PubsubService<'_> {
 
     fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>) {
         match message {
-            ToPeer::LastItemsRequest(request) => self.want_arrives(from, *request, io),
-            ToPeer::RelationQuery(query) => self.ask_arrives(from, &query, io),
+            ToPeer::LastItemsRequest(request) => self.answer_last_items_request(from, *request, io),
+            ToPeer::RelationQuery(query) => self.answer_relation_query(from, &query, io),
             ToPeer::RelationReply {
                 number,
                 roster_relation,
@@ -105,7 +103,7 @@ impl Nodes for PubsubService<'_> {
 
     fn keep_unconfirmed(&mut self, transaction: &mut Transaction, stamp: u64, effect: &Durable, io: &Io<'_>) {
         if let Durable::Pubsub(effect) = effect {
-            self.keep_delivered(transaction, stamp, effect, io);
+            self.log_delivered(transaction, stamp, effect, io);
         }
     }
 }

@@ -86,7 +86,7 @@ impl PubsubService<'_> {
     }
 
     /// Keeps a notification until it is delivered; says under which stamp.
-    pub(super) fn keep_notification(
+    pub(super) fn log_notification(
         &mut self,
         transaction: &mut Transaction,
         notification: &PubsubEffect,
@@ -103,7 +103,7 @@ impl PubsubService<'_> {
     }
 
     /// Keeps a notification that was delivered at once, so that the next leader delivers it again.
-    pub(crate) fn keep_delivered(
+    pub(crate) fn log_delivered(
         &mut self,
         transaction: &mut Transaction,
         stamp: u64,
@@ -147,13 +147,13 @@ impl PubsubService<'_> {
             notifying.current = Some((stamp, notification));
         }
         notifying.turns.add(address, stamp, deadline, io.now.0);
-        self.go_on_with_followers(io);
+        self.continue_notifying(io);
     }
 
     /// A term begins: what a former leader was delivering is delivered again.
-    pub(crate) fn go_on_notifying(&mut self, io: &mut Io<'_>) {
-        self.know_closing(io);
-        self.know_rooted(io);
+    pub(crate) fn resume_notifying(&mut self, io: &mut Io<'_>) {
+        self.load_closing(io);
+        self.load_rooted(io);
         self.load_directed_presence(io);
         let prefix = notifyings_prefix(self.engine.id());
         let mut from = prefix.clone();
@@ -181,7 +181,7 @@ impl PubsubService<'_> {
         if self.is_replaying() {
             self.engine.pause_queues();
         }
-        self.go_on_with_followers(io);
+        self.continue_notifying(io);
     }
 
     /// Later notifications of the same node that a former leader may have delivered. Whoever has had one of them and not this one was not
@@ -192,7 +192,7 @@ impl PubsubService<'_> {
     }
 
     /// Asks for the next page of followers, of the node whose turn it is.
-    fn go_on_with_followers(&mut self, io: &mut Io<'_>) {
+    fn continue_notifying(&mut self, io: &mut Io<'_>) {
         let mut at_once = 0;
         while self.pubsub.notifying.reading.is_none()
             && let Some(slice) = self.pubsub.notifying.turns.next()
@@ -209,12 +209,12 @@ impl PubsubService<'_> {
                     // They are in the row: no followers are read.
                     self.notify_contacts(notify, contacts, *has_followers, stamp, io);
                     self.delivered(notify, stamp, io);
-                    self.turn_is_over(slice, None, io);
+                    self.end_slice(slice, None, io);
                     continue;
                 }
                 _ => {
                     tracing::error!(stamp, "a notification cannot be read");
-                    self.turn_is_over(slice, None, io);
+                    self.end_slice(slice, None, io);
                     continue;
                 }
             };
@@ -222,13 +222,13 @@ impl PubsubService<'_> {
             if slice.from.is_none()
                 && at_once < AT_ONCE_MAX
                 && self.may_burst()
-                && let Some(few) = self.few_followers(&prefix, io)
+                && let Some(few) = self.few_subscribers(&prefix, io)
             {
                 at_once += 1;
                 self.pubsub.notifying.burst += notify.stanza.size();
-                self.notify_followers(notify, stamp, few, io);
+                self.notify_subscribers(notify, stamp, few, io);
                 self.delivered(notify, stamp, io);
-                self.turn_is_over(slice, None, io);
+                self.end_slice(slice, None, io);
                 continue;
             }
             self.pubsub.notifying.tickets += 1;
@@ -250,7 +250,7 @@ impl PubsubService<'_> {
     }
 
     /// The followers of a node, if they are so few that to read them here costs less than to have them read.
-    pub(super) fn few_followers(&mut self, prefix: &Key, io: &Io<'_>) -> Option<Vec<(Key, Value)>> {
+    pub(super) fn few_subscribers(&mut self, prefix: &Key, io: &Io<'_>) -> Option<Vec<(Key, Value)>> {
         let limits = &self.engine.config().limits.pubsub;
         let max = limits.followers_at_once.min(limits.follower_rows.saturating_sub(1));
         if max == 0 {
@@ -274,19 +274,19 @@ impl PubsubService<'_> {
     }
 
     /// A page of followers has been read.
-    pub(crate) fn followers_read(&mut self, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
+    pub(crate) fn subscribers_read(&mut self, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
         let reading = self.pubsub.notifying.reading.take_if(|(awaited, _)| *awaited == ticket);
         let Some((_, slice)) = reading else { return };
         let stamp = slice.stamp;
         let mut next = None;
         if let Some(PubsubEffect::Notify(notify)) = self.notification(stamp, io).as_deref() {
-            next = self.notify_followers(notify, stamp, rows, io);
+            next = self.notify_subscribers(notify, stamp, rows, io);
             if next.is_none() {
                 self.delivered(notify, stamp, io);
             }
         }
-        self.turn_is_over(slice, next, io);
-        self.go_on_with_followers(io);
+        self.end_slice(slice, next, io);
+        self.continue_notifying(io);
     }
 
     /// Everybody in this shard has it.
@@ -296,7 +296,7 @@ impl PubsubService<'_> {
     }
 
     /// The notification goes on with these followers when its turn comes again, or is over.
-    fn turn_is_over(&mut self, slice: Slice, next: Option<Key>, io: &mut Io<'_>) {
+    fn end_slice(&mut self, slice: Slice, next: Option<Key>, io: &mut Io<'_>) {
         let was_replaying = self.is_replaying();
         self.pubsub.notifying.turns.over(slice, next, io.now.0);
         if was_replaying && !self.is_replaying() {

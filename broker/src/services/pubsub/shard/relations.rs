@@ -48,7 +48,7 @@ pub(super) enum Whom {
 
 impl PubsubService<'_> {
     /// Asks somebody, and has the request evaluated again when it has answered.
-    pub(super) fn ask_about(
+    pub(super) fn query_relation(
         &mut self,
         receipt: Receipt,
         forward: Forward,
@@ -102,7 +102,7 @@ impl PubsubService<'_> {
     }
 
     /// An account or a node of this shard is asked.
-    pub(crate) fn ask_arrives(&mut self, from: ShardId, ask: &RelationQuery, io: &mut Io<'_>) {
+    pub(crate) fn answer_relation_query(&mut self, from: ShardId, ask: &RelationQuery, io: &mut Io<'_>) {
         let reply = |roster_relation, relative: Vec<u8>| {
             Effect::Peer(
                 from,
@@ -136,7 +136,7 @@ impl PubsubService<'_> {
         let contact = row.and_then(|row| ContactRow::decode(row).ok());
         let roster_relation = contact.map_or_else(RosterRelation::default, RosterRelation::of);
         if roster_relation.subscribed {
-            self.engine.note_asked(&ask.account, &ask.about, from, io);
+            self.engine.note_query(&ask.account, &ask.about, from, io);
         }
         let mut transaction = Transaction::of(&ask.account);
         transaction.effects.push(reply(roster_relation, Vec::new()));

@@ -157,7 +157,7 @@ impl PubsubService<'_> {
     ) {
         let shard = match &**effect {
             PubsubEffect::Rooted { address, incarnation } => {
-                return self.keep_rooted(transaction, &address.service, *incarnation);
+                return self.set_rooted(transaction, &address.service, *incarnation);
             }
             PubsubEffect::Grant { owner, .. } => self.engine.config().shard_of(owner.as_str()),
             effect => self.engine.config().map.shard_of(effect.address().slot()),

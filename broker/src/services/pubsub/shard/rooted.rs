@@ -13,7 +13,7 @@ const SERVICES_MAX: usize = 4096;
 
 impl PubsubService<'_> {
     /// Somebody is subscribed to a service's root; `incarnation` 0: nobody is any more.
-    pub(super) fn keep_rooted(&mut self, transaction: &mut Transaction, service: &BareJid, incarnation: u64) {
+    pub(super) fn set_rooted(&mut self, transaction: &mut Transaction, service: &BareJid, incarnation: u64) {
         let key = shard_key(Table::PubsubRooted, self.engine.id().0, service.as_str().as_bytes());
         if incarnation == 0 {
             self.pubsub.rooted.remove(service);
@@ -28,12 +28,12 @@ impl PubsubService<'_> {
     /// A backup says that somebody was subscribed to a service's root. `None`: it does not say of which.
     pub(crate) fn restore_rooted(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
         let service = BareJid::parse(std::str::from_utf8(key.get(3..)?).ok()?).ok()?;
-        self.keep_rooted(transaction, &service, u64::from_be_bytes(*value.first_chunk()?));
+        self.set_rooted(transaction, &service, u64::from_be_bytes(*value.first_chunk()?));
         Some(())
     }
 
     /// A term begins.
-    pub(super) fn know_rooted(&mut self, io: &Io<'_>) {
+    pub(super) fn load_rooted(&mut self, io: &Io<'_>) {
         let prefix = shard_key(Table::PubsubRooted, self.engine.id().0, &[]);
         let rows = io.rows.scan(&prefix, &prefix, SERVICES_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, "who is subscribed to root collections cannot be read");

@@ -55,7 +55,7 @@ impl Service for PubsubService<'_> {
     type Collector = Box<Answers>;
 
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
-        self.go_on_notifying(io);
+        self.resume_notifying(io);
     }
 
     fn tick(&mut self, io: &mut Io<'_>) {
@@ -67,7 +67,7 @@ impl Service for PubsubService<'_> {
         match task {
             PubsubTask::Notify(stamp, notification) => self.begin_notifying(stamp, notification, io),
             PubsubTask::Evict(evicting) => self.evict_slice(evicting, io),
-            PubsubTask::GoOnClosing(address) => self.go_on_closing(&address, io),
+            PubsubTask::GoOnClosing(address) => self.continue_closing(&address, io),
             PubsubTask::Listed(listed) => {
                 let (receipt, request, listing) = *listed;
                 self.engine
@@ -178,7 +178,7 @@ impl Service for PubsubService<'_> {
         if reader != Reader::Notifying {
             return Some(rows);
         }
-        self.followers_read(ticket, rows, io);
+        self.subscribers_read(ticket, rows, io);
         None
     }
 

@@ -59,7 +59,7 @@ impl Slowest {
 
 impl PubsubService<'_> {
     /// Gives a session a notification that it may not be able to take now: then the node's configuration says what becomes of it.
-    pub(super) fn give_patiently(
+    pub(super) fn enqueue_notification(
         &mut self,
         transaction: &mut Transaction,
         place: SessionIndex,

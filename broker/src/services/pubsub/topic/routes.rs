@@ -76,7 +76,7 @@ fn split(key: &str) -> (&str, &str) {
 }
 
 impl PubsubService<'_> {
-    pub(crate) fn keep_route(&mut self, transaction: &mut Transaction, route: Route) {
+    pub(crate) fn set_route(&mut self, transaction: &mut Transaction, route: Route) {
         self.pubsub.topics.routes.set(&route.key, route.row);
         let key = shard_key(Table::MqttRoute, self.engine.id().0, route.key.as_bytes());
         match route.row {

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use crate::things::Result;
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use heronry_xmpp::xep::iot;
 use heronry_xmpp::xml::Element;
 
@@ -52,20 +52,20 @@ impl Position {
             .with_attr("lon", self.lon.to_string())
     }
 
-    pub(in crate::services::things) fn terms(self, domain: &str) -> [Term; 2] {
+    pub(in crate::services::things) fn terms(self, domain: &str) -> [IndexTerm; 2] {
         [
-            Term::new(By::Latitude).text(domain).number(self.lat),
-            Term::new(By::Band)
+            IndexTerm::new(By::Latitude).text(domain).number(self.lat),
+            IndexTerm::new(By::Band)
                 .text(domain)
                 .number(self.lat.floor())
                 .number(self.lon),
         ]
     }
 
-    pub(super) fn cell(self, domain: &str, level: u8) -> Term {
+    pub(super) fn cell(self, domain: &str, level: u8) -> IndexTerm {
         let [column, row] =
             [self.lon + 180.0, self.lat + 90.0].map(|degrees| (degrees / cell_size(level)) as u16 % (1 << level));
-        Term::new(By::Cell)
+        IndexTerm::new(By::Cell)
             .text(domain)
             .bytes(&[level])
             .bytes(&column.to_be_bytes())
@@ -104,10 +104,10 @@ impl Area {
     }
 
     /// Ranges of the index that hold all positions in it, in one or two ways.
-    pub(super) fn sources(&self, domain: &str) -> Vec<Vec<Range<Term>>> {
-        let between = |term: Term, (low, high)| term.clone().number(low)..term.number(high).end();
+    pub(super) fn sources(&self, domain: &str) -> Vec<Vec<Range<IndexTerm>>> {
+        let between = |term: IndexTerm, (low, high)| term.clone().number(low)..term.number(high).end();
         let by_latitude = vec![between(
-            Term::new(By::Latitude).text(domain),
+            IndexTerm::new(By::Latitude).text(domain),
             (self.min.lat, self.max.lat),
         )];
         if self.max.lat - self.min.lat > BANDS_MAX {
@@ -116,13 +116,13 @@ impl Area {
         let by_band = (self.min.lat.floor() as i32..=self.max.lat.floor() as i32).flat_map(|band| {
             self.longitudes()
                 .into_iter()
-                .map(move |span| between(Term::new(By::Band).text(domain).number(band.into()), span))
+                .map(move |span| between(IndexTerm::new(By::Band).text(domain).number(band.into()), span))
         });
         vec![by_band.collect(), by_latitude]
     }
 
     /// The cells of its corners, which are all that it touches.
-    pub(super) fn cells(&self, domain: &str) -> [Term; 4] {
+    pub(super) fn cells(&self, domain: &str) -> [IndexTerm; 4] {
         let width: f64 = self.longitudes().iter().map(|(west, east)| east - west).sum();
         // With a margin for rounding.
         let extent = width.max(self.max.lat - self.min.lat) * 1.001;

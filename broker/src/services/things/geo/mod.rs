@@ -6,7 +6,7 @@ pub(super) mod subscriptions;
 use bytes::Bytes;
 
 use super::evaluation::{Evaluation, Reply, at_most};
-use super::index::Term;
+use super::index::IndexTerm;
 use super::listing::Query;
 use super::registry::RecordRow;
 use super::registry::search::compiled;
@@ -53,10 +53,10 @@ pub(super) struct ItemRow {
 impl Row for ItemRow {
     const TABLE: Table = Table::GeoItem;
 
-    fn terms(&self, home: &BareJid) -> Vec<Term> {
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
         [
             self.position.terms(domain_of(home)),
-            [Term::deadline(self.deadline), Term::mention(&self.creator)],
+            [IndexTerm::deadline(self.deadline), IndexTerm::mention(&self.creator)],
         ]
         .concat()
     }

@@ -7,7 +7,7 @@ use super::{ItemRow, id_for, key_of};
 use crate::rows::unreadable;
 use crate::tables::Table;
 use crate::things::evaluation::{Evaluation, Reply};
-use crate::things::index::{By, Term, after};
+use crate::things::index::{By, IndexTerm, after};
 use crate::things::route::{Request, domain_of};
 use crate::things::row::{Quota, Row, stored_generation};
 use crate::things::{Limits, Result};
@@ -42,11 +42,11 @@ pub(in crate::services::things) struct SubscriptionRow {
 impl Row for SubscriptionRow {
     const TABLE: Table = Table::GeoSubscription;
 
-    fn terms(&self, home: &BareJid) -> Vec<Term> {
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
         self.area
             .cells(domain_of(home))
             .into_iter()
-            .chain([Term::deadline(self.deadline), Term::mention(self.account())])
+            .chain([IndexTerm::deadline(self.deadline), IndexTerm::mention(self.account())])
             .collect()
     }
 
@@ -106,8 +106,8 @@ pub(in crate::services::things) struct ChangeRow {
 impl Row for ChangeRow {
     const TABLE: Table = Table::GeoChange;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
-        vec![Term::deadline(self.at)]
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
+        vec![IndexTerm::deadline(self.at)]
     }
 
     /// A deletion is never refused; each follows a publication that was counted.
@@ -167,7 +167,7 @@ pub(super) fn announce(
     item: ItemRow,
 ) -> Result<()> {
     if cx
-        .find(&Term::new(By::Cell).text(domain_of(&cx.home)), &[], 1)?
+        .find(&IndexTerm::new(By::Cell).text(domain_of(&cx.home)), &[], 1)?
         .is_empty()
     {
         return Ok(());

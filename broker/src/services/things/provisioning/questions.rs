@@ -11,7 +11,7 @@ use crate::engine::{Activity, Config};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use crate::things::evaluation::Evaluation;
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use crate::things::listing::Query as List;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
@@ -49,8 +49,8 @@ pub(in crate::services::things) struct QuestionRow {
 impl Row for QuestionRow {
     const TABLE: Table = Table::ThingQuestion;
 
-    fn terms(&self, home: &BareJid) -> Vec<Term> {
-        vec![of_owner(home.domain(), &self.owner), Term::mention(&self.caller)]
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
+        vec![of_owner(home.domain(), &self.owner), IndexTerm::mention(&self.caller)]
     }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {
@@ -136,6 +136,6 @@ pub(in crate::services::things) fn list(request: &Request, _: &Config) -> Result
     })
 }
 
-fn of_owner(domain: &str, owner: &str) -> Term {
-    Term::new(By::Question).text(domain).text(owner)
+fn of_owner(domain: &str, owner: &str) -> IndexTerm {
+    IndexTerm::new(By::Question).text(domain).text(owner)
 }

@@ -6,7 +6,7 @@ use super::questions;
 use super::tokens::{self, Proofs};
 use crate::tables::Table;
 use crate::things::evaluation::{Evaluation, Reply};
-use crate::things::index::Term;
+use crate::things::index::IndexTerm;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
 use crate::things::row::{Row, node_key, stored_generation};
@@ -138,9 +138,9 @@ impl StoredRule {
 impl Row for RulesRow {
     const TABLE: Table = Table::ThingRules;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
         let of_callers = self.rules.iter().filter(|rule| rule.scope() == ScopeKind::Caller);
-        of_callers.map(|rule| Term::mention(&rule.subject)).collect()
+        of_callers.map(|rule| IndexTerm::mention(&rule.subject)).collect()
     }
 
     fn forget(mut self, cx: &mut Evaluation<'_>, key: &Key, account: &BareJid) -> Result<()> {

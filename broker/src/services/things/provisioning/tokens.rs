@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::tables::Table;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use crate::things::route::{Request, Route};
 use crate::things::row::{Quota, Row};
 use crate::things::{Limits, Result};
@@ -60,9 +60,9 @@ pub(in crate::services::things) struct TokenRow {
 impl Row for TokenRow {
     const TABLE: Table = Table::ThingToken;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
         let issued = (!self.token.is_empty()).then(|| term(&self.token));
-        issued.into_iter().chain([Term::deadline(self.deadline)]).collect()
+        issued.into_iter().chain([IndexTerm::deadline(self.deadline)]).collect()
     }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {
@@ -74,8 +74,8 @@ impl Row for TokenRow {
     }
 }
 
-pub(in crate::services::things) fn term(token: &str) -> Term {
-    Term::new(By::Token).text(token)
+pub(in crate::services::things) fn term(token: &str) -> IndexTerm {
+    IndexTerm::new(By::Token).text(token)
 }
 
 /// `<getToken/>`: the answer is a challenge.

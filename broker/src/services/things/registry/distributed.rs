@@ -8,7 +8,7 @@ use crate::rows::unreadable;
 use crate::tables::Table;
 use crate::things::bridge::sox::event;
 use crate::things::evaluation::{Evaluation, Reply, at_most};
-use crate::things::index::Term;
+use crate::things::index::IndexTerm;
 use crate::things::route::{Request, Route};
 use crate::things::row::{Quota, Row};
 use crate::things::{Limits, Result};
@@ -53,11 +53,11 @@ impl SearchRow {
 impl Row for SearchRow {
     const TABLE: Table = Table::ThingSearch;
 
-    fn terms(&self, _: &BareJid) -> Vec<Term> {
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
         self.deadline
-            .map(Term::deadline)
+            .map(IndexTerm::deadline)
             .into_iter()
-            .chain([Term::mention(self.account())])
+            .chain([IndexTerm::mention(self.account())])
             .collect()
     }
 

@@ -3,7 +3,7 @@
 use super::RecordRow;
 use crate::engine::Config;
 use crate::things::evaluation::{Evaluation, Reply, at_most};
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use crate::things::route::Request;
 use crate::things::{Result, provisioning};
 use heronry_rows::Key;
@@ -43,7 +43,7 @@ pub(in crate::services::things) fn of_thing(cx: &mut Evaluation<'_>, request: &R
 }
 
 /// A query to the service: what finds the things whose EUI-64 or MAC addresses are its references (§4).
-pub(in crate::services::things) fn references(request: &Request, config: &Config) -> Result<Vec<Term>> {
+pub(in crate::services::things) fn references(request: &Request, config: &Config) -> Result<Vec<IndexTerm>> {
     if request
         .payload
         .child("publish", NS)
@@ -53,8 +53,8 @@ pub(in crate::services::things) fn references(request: &Request, config: &Config
     }
     let references = request.payload.children().filter(|child| child.is("reference", NS));
     let names = references.filter_map(|reference| Tags::eui64(reference.child("id", NS)?.text().trim()));
-    let terms: Vec<Term> = names
-        .map(|name| Term::new(By::Eui64).text(request.domain()).text(&name))
+    let terms: Vec<IndexTerm> = names
+        .map(|name| IndexTerm::new(By::Eui64).text(request.domain()).text(&name))
         .collect();
     at_most(config.limits.things.tags_max, "references", terms.len())?;
     Ok(terms)

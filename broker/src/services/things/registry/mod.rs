@@ -11,7 +11,7 @@ pub(super) use record::{RecordRow, owner_term};
 use super::bridge::twin::TwinRow;
 use super::calls::{CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply, at_most};
-use super::index::{By, Term};
+use super::index::{By, IndexTerm};
 use super::provisioning::rules;
 use super::route::Request;
 use super::row::node_key;
@@ -73,7 +73,7 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
 }
 
 /// What finds the thing that a request claims: its tags as they are, then as a label would have them if a phone has typed them.
-pub(super) fn claim_terms(request: &Request) -> Result<Vec<Term>> {
+pub(super) fn claim_terms(request: &Request) -> Result<Vec<IndexTerm>> {
     let Change::Claim { tags, .. } = Change::parse(&request.payload)? else {
         return Err(StanzaError::bad_request());
     };
@@ -81,7 +81,11 @@ pub(super) fn claim_terms(request: &Request) -> Result<Vec<Term>> {
         TagValue::Text(text) => (as_printed(name), TagValue::Text(as_printed(text))),
         TagValue::Number(_) => (as_printed(name), value.clone()),
     });
-    let term = |tags: &Tags| Term::new(By::Claim).text(request.domain()).bytes(&record::digest(tags));
+    let term = |tags: &Tags| {
+        IndexTerm::new(By::Claim)
+            .text(request.domain())
+            .bytes(&record::digest(tags))
+    };
     let mut terms = vec![term(&tags), term(&printed.collect())];
     terms.dedup();
     Ok(terms)

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use crate::tables::Table;
 use crate::things::evaluation::Evaluation;
 use crate::things::geo::area::Position;
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use crate::things::row::{Quota, Row, node_key};
 use crate::things::{Limits, Result, notices};
 use heronry_rows::Key;
@@ -71,14 +71,14 @@ impl StoredTag {
 impl Row for RecordRow {
     const TABLE: Table = Table::ThingRecord;
 
-    fn terms(&self, home: &BareJid) -> Vec<Term> {
-        let term = |by| Term::new(by).text(home.domain());
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
+        let term = |by| IndexTerm::new(by).text(home.domain());
         let mut terms = Vec::new();
         if !self.claim.is_empty() {
             terms.push(term(By::Claim).bytes(&self.claim));
         }
         if !self.owner.is_empty() {
-            terms.extend([owner_term(home.domain(), &self.owner), Term::mention(&self.owner)]);
+            terms.extend([owner_term(home.domain(), &self.owner), IndexTerm::mention(&self.owner)]);
             terms.extend(
                 self.tag(Tags::EUI64)
                     .map(|name| term(By::Eui64).text(&name.to_string())),
@@ -181,21 +181,21 @@ pub(super) fn digest(tags: &Tags) -> Vec<u8> {
 }
 
 /// The term of an owner's things.
-pub(in crate::services::things) fn owner_term(domain: &str, owner: &str) -> Term {
-    Term::new(By::Owner).text(domain).text(owner)
+pub(in crate::services::things) fn owner_term(domain: &str, owner: &str) -> IndexTerm {
+    IndexTerm::new(By::Owner).text(domain).text(owner)
 }
 
 /// The term of all tags with this name and the type of this value.
-pub(super) fn name_term(domain: &str, name: &str, like: &TagValue) -> Term {
+pub(super) fn name_term(domain: &str, name: &str, like: &TagValue) -> IndexTerm {
     let by = if matches!(like, TagValue::Text(_)) {
         By::TextTag
     } else {
         By::NumberTag
     };
-    Term::new(by).text(domain).text(name)
+    IndexTerm::new(by).text(domain).text(name)
 }
 
-pub(super) fn tag_term(domain: &str, name: &str, value: &TagValue) -> Term {
+pub(super) fn tag_term(domain: &str, name: &str, value: &TagValue) -> IndexTerm {
     let term = name_term(domain, name, value);
     match value {
         TagValue::Text(text) => term.text(text),

@@ -11,7 +11,7 @@ use crate::engine::Config;
 use crate::rows::decode;
 use crate::things::Result;
 use crate::things::evaluation::at_most;
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use crate::things::listing::Query;
 use crate::things::route::Request;
 use crate::things::row::home_of;
@@ -32,7 +32,7 @@ const PATTERNS_MAX: usize = 4;
 struct Matcher {
     name: String,
     /// They do not overlap.
-    ranges: Vec<Range<Term>>,
+    ranges: Vec<Range<IndexTerm>>,
     /// What a text within them must match besides.
     pattern: Option<Regex>,
 }
@@ -143,7 +143,7 @@ pub(in crate::services::things) fn public(request: &Request, config: &Config) ->
         .collect::<Result<Vec<_>>>()?;
     let mut sources: Vec<_> = matchers.iter().map(|matcher| matcher.ranges.clone()).collect();
     if sources.is_empty() {
-        sources.push(vec![Term::new(By::Public).text(&domain).all()]);
+        sources.push(vec![IndexTerm::new(By::Public).text(&domain).all()]);
     }
     let filter = move |key: &Key, row| {
         let record: RecordRow = decode(row)?;

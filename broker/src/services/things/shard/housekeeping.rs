@@ -3,7 +3,7 @@
 use crate::engine::{Io, Transaction};
 use crate::tables::{Table, account_key, shard_key};
 use crate::things::evaluation::Evaluation;
-use crate::things::index::{By, Term};
+use crate::things::index::{By, IndexTerm};
 use crate::things::row::{KINDS, Kind, home_of};
 use crate::things::{Result, ThingsService, calls, notices};
 use heronry_rows::{Key, Rows, Value, Write};
@@ -19,7 +19,7 @@ impl ThingsService<'_> {
             return;
         }
         let (prefix, now) = (
-            Term::new(By::Deadline).prefix(self.engine.id()),
+            IndexTerm::new(By::Deadline).prefix(self.engine.id()),
             io.now.0.max(self.engine.clock()),
         );
         // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
@@ -52,14 +52,14 @@ impl ThingsService<'_> {
     }
 
     /// Forgets a slice of what is known of a removed account; says whether nothing is left.
-    pub(crate) fn things_forget(&mut self, account: &BareJid, io: &mut Io<'_>) -> bool {
+    pub(crate) fn forget_account(&mut self, account: &BareJid, io: &mut Io<'_>) -> bool {
         let is_home = self.engine.config().shard_of(account.as_str()) == self.engine.id();
         let own = KINDS
             .iter()
             .filter(|_| is_home)
             .map(|kind| account_key(kind.table, account.as_str(), &[]));
         let mut left = ROWS;
-        for prefix in own.chain([Term::mention(account.as_str()).prefix(self.engine.id())]) {
+        for prefix in own.chain([IndexTerm::mention(account.as_str()).prefix(self.engine.id())]) {
             let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, left) else {
                 return false;
             };

@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::evaluation::{Evaluation, Reply};
-use super::index::{Term, deadline_of};
+use super::index::{IndexTerm, deadline_of};
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
 use super::row::{home_of, is_row};
 use super::{Listing, Result};
@@ -158,7 +158,7 @@ impl ThingsService<'_> {
     fn look_up_thing(
         &mut self,
         request: &Request,
-        terms: &[Term],
+        terms: &[IndexTerm],
         finder: Finder,
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
@@ -183,7 +183,7 @@ impl ThingsService<'_> {
     fn sweep_things(
         &mut self,
         request: &Request,
-        term: &Term,
+        term: &IndexTerm,
         change: Sweeper,
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
@@ -359,7 +359,7 @@ impl Service for ThingsService<'_> {
     fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
 
     fn account_removed(&mut self, account: &BareJid, _: &mut usize, io: &mut Io<'_>) -> bool {
-        self.things_forget(account, io)
+        self.forget_account(account, io)
     }
 
     fn restore(
