@@ -1,6 +1,7 @@
 //! Archives of accounts: the requests of their clients, and the messages that they send and receive (XEP-0313 §6.1.1).
 //!
-//! A message is archived in the batch that its delivery waits for, once in each account: a frame that is repeated after a failover finds its note.
+//! A message is archived in the batch that its delivery waits for, once in each account: a frame that is repeated after
+//! a failover finds its note.
 
 use std::sync::Arc;
 
@@ -164,7 +165,8 @@ fn archive_frame(
     Some(Arc::new(identified(Stanza::clone(&forward.stanza), account, &id)))
 }
 
-/// Appends a message if policy and preferences want it, and returns its id. An archive that cannot be read is logged and holds up no delivery.
+/// Appends a message if policy and preferences want it, and returns its id. An archive that cannot be read is logged
+/// and holds up no delivery.
 fn append_to_archive(
     engine: &mut Engine,
     transaction: &mut Transaction,

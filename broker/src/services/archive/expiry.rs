@@ -1,5 +1,6 @@
-//! Expiry of archives. [`Table::ArchiveExpiry`] orders the series of a shard by class, domain and the time of their oldest message, so the first
-//! row of a domain says whether anything is due, under whatever retention is configured.
+//! Expiry of archives. [`Table::ArchiveExpiry`] orders the series of a shard by class, domain and the time of their
+//! oldest message, so the first row of a domain shows whether any series is due, under whatever retention is
+//! configured.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub(crate) struct Expiry {
     from: Key,
 }
 
-/// What a key of the table says.
+/// The parts of a key of the table.
 struct Oldest<'a> {
     class: Class,
     /// The key up to the end of the domain.

@@ -1,7 +1,8 @@
-//! Message archives (XEP-0313) of accounts and rooms: rows under the owner's address, ordered by time (`docs/decisions/0020-archives-and-push.md`).
+//! Message archives (XEP-0313) of accounts and rooms: rows under the owner's address, ordered by time
+//! (`docs/decisions/0020-archives-and-push.md`).
 //!
-//! An archive has a *series* of messages for each [`Class`], because classes expire at different ages. A series grows at its end and is cut at its
-//! beginning by a range deletion.
+//! An archive has a *series* of messages for each [`Class`], because classes expire at different ages. A series grows
+//! at its end and is cut at its beginning by a range deletion.
 //!
 //! - `policy`: what is kept, and how long; `rows`: keys and rows;
 //! - `writing`: appending, cutting, deleting; `expiry`: which series are cut when;

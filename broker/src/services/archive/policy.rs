@@ -12,7 +12,8 @@ use heronry_xmpp::xml::{CLIENT, Element};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Namespaces of what is part of a conversation without a body: XEP-0184, 0333, 0380, 0424, 0444, 0353, 0249, 0447, 0452.
+/// Namespaces of what is part of a conversation without a body: XEP-0184, 0333, 0380, 0424, 0444, 0353, 0249, 0447,
+/// 0452.
 const CONVERSATION: [&str; 9] = [
     "urn:xmpp:receipts",
     "urn:xmpp:chat-markers:0",
@@ -98,7 +99,8 @@ pub struct Limits {
 }
 
 impl Class {
-    /// The class of a message. Errors, chat states, results of other archives and what its sender wants in no archive (XEP-0334 §4.1, §4.2) have none.
+    /// The class of a message. Errors, chat states, results of other archives and what its sender wants in no archive
+    /// (XEP-0334 §4.1, §4.2) have none.
     pub fn of(stanza: &Stanza) -> Option<Self> {
         let Kind::Message(type_) = stanza.kind else { return None };
         let message = stanza.root_element().ok()?;

@@ -66,8 +66,8 @@ pub(super) fn answer(context: &mut Context<'_>, request: &Stanza) -> Result<Elem
 }
 
 impl Archive<'_> {
-    /// The class as which the account archives a message to or from `with`, if it does (§2.3). An entry for the resource goes before one for its
-    /// bare address, and `never` before `always`.
+    /// The class as which the account archives a message to or from `with`, if it does (§2.3). An entry for the
+    /// resource goes before one for its bare address, and `never` before `always`.
     pub(super) fn preferred_class(&self, class: Class, with: &Jid) -> Result<Option<Class>, StanzaError> {
         let row = read(self.rows, self.owner)?;
         for address in [with.as_str(), with.bare_str()] {

@@ -14,7 +14,8 @@ use heronry_xmpp::xep::rsm::{Given, Position};
 /// Bytes of a result besides the archived message and the query's id, about.
 const ENVELOPE_BYTES: usize = 320;
 
-/// Messages of a conversation that are examined for a page of one of its resources. Beyond: the page ends early and is not complete.
+/// Messages of a conversation that are examined for a page of one of its resources. Beyond: the page ends early and is
+/// not complete.
 const EXAMINED_MAX: usize = 512;
 
 /// Rows that are read at once. A page of large messages ends after a few.
@@ -68,7 +69,8 @@ impl Archive<'_> {
     /// The page that a query asks for.
     ///
     /// # Errors
-    /// `item-not-found` for an id that the archive does not have (§4.1.3, §4.3.2), `not-acceptable` for more ids than a page holds.
+    /// `item-not-found` for an id that the archive does not have (§4.1.3, §4.3.2), `not-acceptable` for more ids than a
+    /// page holds.
     pub(super) fn page(&self, query: &Query) -> Result<ResultPage, StanzaError> {
         let archive = self.row()?;
         let all = self.times(query)?;

@@ -17,7 +17,8 @@ pub fn is_request(stanza: &Stanza) -> bool {
 }
 
 impl Archive<'_> {
-    /// The replies to a request of a client that may read the archive: the results, each as `present` makes it, and then the iq result.
+    /// The replies to a request of a client that may read the archive: the results, each as `present` makes it, and
+    /// then the iq result.
     ///
     /// # Errors
     /// The request's error. `forbidden` for a filter by [`Entry::with`] unless the client `may_filter_by_jid` (§4.1.1).

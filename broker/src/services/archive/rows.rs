@@ -186,7 +186,7 @@ impl Archive<'_> {
     }
 }
 
-/// What stands for an address in [`Table::ArchiveWith`].
+/// The digest that stands for an address in [`Table::ArchiveWith`].
 pub(super) fn fingerprint(address: &str) -> u64 {
     last_number(&Sha256::digest(address))
 }

@@ -1,4 +1,4 @@
-//! Archives in the life of a shard.
+//! Archives as a [`Service`] of the shard: expiry, restore and the removal of accounts.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -11,7 +11,8 @@ use heronry_xmpp::random::Random;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Archive<'_> {
-    /// Appends a message, unless its class is not kept. `writes` are those of the evaluation so far; `with` is [`Entry::with`].
+    /// Appends a message, unless its class is not kept. `writes` are those of the evaluation so far; `with` is
+    /// [`Entry::with`].
     pub fn append(
         &self,
         writes: &mut Vec<Write>,
@@ -70,7 +71,8 @@ impl Archive<'_> {
         Ok(Some(row.id(class)))
     }
 
-    /// Replaces a message by `entry.stanza`, such as a tombstone (XEP-0424 §4). Its id, time and address stay (XEP-0313 §3.2).
+    /// Replaces a message by `entry.stanza`, such as a tombstone (XEP-0424 §4). Its id, time and address stay (XEP-0313
+    /// §3.2).
     ///
     /// # Errors
     /// `item-not-found` when the archive does not have it.
@@ -101,7 +103,7 @@ impl Archive<'_> {
         Ok(())
     }
 
-    /// Deletes the expired messages of a class, and says how many they were.
+    /// Deletes the expired messages of a class, and returns their number.
     pub(super) fn expire(&self, writes: &mut Vec<Write>, class: Class) -> Result<u64, StanzaError> {
         let mut archive = self.row_after(writes)?;
         let Some(series) = archive.take(class) else {
@@ -126,7 +128,8 @@ impl Archive<'_> {
         if size_from(series.first) <= max {
             return Ok(Some(series));
         }
-        // An eighth goes at once, so that range deletions are rare. Offsets grow with time: a binary search finds where.
+        // An eighth goes at once, so that range deletions are rare. Offsets grow with time: a binary search finds
+        // where.
         let (mut low, mut high, mut first) = (series.first.at, series.end.at, series.end);
         while low < high {
             let middle = low.midpoint(high);

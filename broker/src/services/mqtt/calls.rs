@@ -1,4 +1,5 @@
-//! Calls: queries of sessions that wait for the shard of a topic. They are repeated to its next leader, and fail after `forward_timeout`.
+//! Calls: queries of sessions that wait for the shard of a topic. They are repeated to its next leader, and fail after
+//! `forward_timeout`.
 //!
 //! Their number is bounded by the frames that each connection may have open.
 
@@ -71,7 +72,7 @@ impl MqttService<'_> {
         self.send_call(number);
     }
 
-    /// Calls when that shard has all the routes that it has been sent so far.
+    /// Sends a call once its shard has installed all routes that it has been sent so far.
     pub(super) fn call_topic_after_routes(&mut self, call: Call, io: &mut Io<'_>) {
         let (to, after) = (call.to, self.engine.last_durable(call.to, io));
         if self.engine.has_done(to, after) {
@@ -110,7 +111,7 @@ impl MqttService<'_> {
         self.mqtt.calls.held = held;
     }
 
-    /// A shard has a new leader: what it has not answered is sent again, except messages with QoS 0, and those of connections
+    /// A shard has a new leader: unanswered calls are sent again, except messages with QoS 0, and those of connections
     /// that have ended, which would follow their will.
     pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId) {
         self.pubsub.topics.credits.remove(&to);

@@ -5,10 +5,12 @@
 //!        shard of its account      shard of the node         shards of their accounts
 //! ```
 //!
-//! - [`link`], [`peer`]: what edges and shards say to each other; `calls`: queries that wait for another shard; `credit`: the bound on QoS 0;
+//! - `service`: the handler; `calls`: queries that wait for another shard; `rows`, `recovery`: what is stored, and how
+//!   it is loaded;
 //! - `session`: connections, subscriptions, queues and wills of clients;
-//! - `topic`: rights, routes and retained values of pubsub nodes;
-//! - `index`: the filters that match a topic; `convert`: messages as XML payloads and back.
+//! - `pubsub::topic`: rights, routes and retained values of pubsub nodes, the index of filters, and the bound on QoS 0;
+//! - [`link`]: messages between edges and shards, and their conversion to XML payloads; [`peer`]: messages between
+//!   shards.
 
 mod calls;
 mod limits;
@@ -31,7 +33,7 @@ use heronry_mqtt::Reason;
 use heronry_xmpp::jid::BareJid;
 use session::{FrameRef, Queued};
 
-/// What a leader keeps in memory for MQTT. The next leader reads it from rows, or is asked again.
+/// A leader's state of MQTT. The next leader reads sessions from rows, and edges repeat their open requests.
 #[derive(Debug, Default)]
 pub(crate) struct Mqtt {
     pub(crate) sessions: session::Sessions,
@@ -43,17 +45,17 @@ pub(crate) struct Mqtt {
 pub(crate) enum Task {
     /// A connection's session is committed.
     Connected(FrameRef, link::Connected),
-    /// Something that a frame waits for has ended, for this reason.
+    /// A step that a frame waits for has ended, with this reason code.
     Step(FrameRef, Reason),
     /// A row of a session's queue is committed.
     Queued(Box<Queued>),
-    /// The queue of this client goes on.
+    /// Sending from this client's queue continues.
     SendQueue(String),
-    /// Subscribers get what is for them with QoS 0.
+    /// A publication is delivered to the subscribers that get it with QoS 0.
     DeliverOnce(Box<Deliver>),
     /// The connections of an account end; the text is for metrics.
     Expel(BareJid, &'static str),
-    /// It is the turn of this client to end.
+    /// The queued ending of this client is carried out.
     End(std::sync::Arc<str>, Cause),
     /// Another shard has installed routes that a call waited for.
     RoutesInstalled,

@@ -18,7 +18,7 @@ pub(crate) fn is_session_row(key: &[u8]) -> bool {
 }
 
 impl MqttService<'_> {
-    /// A term begins.
+    /// Reads the routes, and the sessions in these slots, at the start of a term.
     pub(crate) fn load_mqtt(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
         self.topics().load_routes(io)?;
         slots.iter().try_for_each(|slot| self.load_sessions(*slot, io.rows))
@@ -64,8 +64,8 @@ impl MqttService<'_> {
         Some(())
     }
 
-    /// Restores a row of a session, in a batch of its own. A persistent session comes back without its connection and its will, and its expiry
-    /// begins anew; other sessions are left out. `None`: the row is damaged.
+    /// Restores a row of a session, in a batch of its own. A persistent session comes back without its connection and
+    /// its will, and its expiry begins anew; other sessions are left out. `None`: the row is damaged.
     pub(crate) fn restore_mqtt_session(&mut self, key: &Key, value: &Value, io: &mut Io<'_>) -> Option<()> {
         let (name, rest) = split_key(key)?;
         let mut transaction = Transaction::of_shard();

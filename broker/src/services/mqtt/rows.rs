@@ -38,7 +38,8 @@ pub(super) struct SessionRow {
     /// Whether the last connection continued a session.
     #[prost(bool, tag = "11")]
     pub(super) was_present: bool,
-    /// Seconds that the will waits because the broker has ended the connection. The row stays for that long, also of a session that has ended.
+    /// Seconds that the will waits because the broker has ended the connection. The row stays for that long, also of a
+    /// session that has ended.
     #[prost(uint32, tag = "12")]
     pub(super) will_grace: u32,
     /// When the last connection's CONNECT came to its edge, or a little later; 0 if that is not known.
@@ -51,7 +52,8 @@ impl SessionRow {
         self.left_at.saturating_add(u64::from(self.expiry) * SECOND)
     }
 
-    /// When the will is due: after its delay or with the end of the session (§3.1.3.2.2), and not within its grace period.
+    /// When the will is due: after its delay or with the end of the session (§3.1.3.2.2), and not within its grace
+    /// period.
     pub(super) fn will_at(&self) -> u64 {
         let seconds = self.will_delay.min(self.expiry).max(self.will_grace);
         self.left_at.saturating_add(u64::from(seconds) * SECOND)
@@ -81,7 +83,7 @@ pub(super) struct SubscriptionRow {
     pub(super) awaits_retained: bool,
 }
 
-/// A delivery that is not complete. What differs between subscribers is in the key, so that a fan-out shares one value.
+/// A delivery that is not complete. The subscriber's own position is in the key, so that a fan-out shares one value.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct QueueRow {
     /// `None` once the client has sent PUBREC.
@@ -96,7 +98,7 @@ pub(super) struct QueueRow {
 pub(super) struct Position {
     /// When it was queued, in the shard's microseconds.
     pub(super) seq: u64,
-    /// Bytes queued so far, this row included: a difference of two says how much waits.
+    /// Bytes queued so far, this row included: the difference of two offsets is the number of bytes between them.
     pub(super) offset: u64,
     /// The packet identifier.
     pub(super) id: u16,
@@ -123,7 +125,7 @@ impl Position {
     }
 }
 
-/// How far a fan-out is that takes several batches.
+/// The progress of a fan-out that takes several batches.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ProgressRow {
     /// The number of its durable effect.
@@ -159,7 +161,7 @@ pub(super) fn subscription_key(client: &str, filter: &str) -> Key {
     client_key(Table::MqttSubscription, client, filter.as_bytes())
 }
 
-/// The row says whether it has come from a backup.
+/// The key of a QoS 2 packet identifier that is not released. Its row holds whether it has come from a backup.
 pub(super) fn received_key(client: &str, id: u32) -> Key {
     client_key(Table::MqttReceived, client, &id.to_be_bytes())
 }

@@ -1,4 +1,4 @@
-//! MQTT sessions in the life of a shard.
+//! MQTT sessions as a [`Service`] of the shard.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

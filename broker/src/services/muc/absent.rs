@@ -1,5 +1,5 @@
-//! Notification of absent members: of mentions (XEP-0452), or of every message. It is a normal message to the member's account,
-//! which stores it, archives it and sends a push notification as for any other.
+//! Notification of absent members: of mentions (XEP-0452), or of every message. It is a normal message to the member's
+//! account, which stores it, archives it and sends a push notification as for any other.
 
 use std::collections::BTreeSet;
 

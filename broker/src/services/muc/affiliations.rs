@@ -1,4 +1,5 @@
-//! Affiliations and reserved nicknames: their rows, and what a change does to occupants (XEP-0045 §5.2, §9, §10.3 to §10.8).
+//! Affiliations and reserved nicknames: their rows, and what a change does to occupants (XEP-0045 §5.2, §9, §10.3 to
+//! §10.8).
 
 use super::Result;
 use super::presence::Cause;
@@ -179,8 +180,8 @@ impl Room<'_> {
         Ok(())
     }
 
-    /// Forgets an account that has been removed. If it was the last owner, an admin succeeds it, or else the service, for which the
-    /// broker's administrators act; a room that nobody else uses is destroyed.
+    /// Forgets an account that has been removed. If it was the last owner, an admin succeeds it, or else the service,
+    /// for which the broker's administrators act; a room that nobody else uses is destroyed.
     pub(super) fn forget_user(&mut self, user: &str) -> Result {
         if !self.exists() {
             return Ok(());

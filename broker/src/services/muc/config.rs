@@ -188,7 +188,8 @@ impl RoomConfig {
             ))
     }
 
-    /// Takes the values of a submitted form. Fields that it leaves out keep theirs; unknown ones are ignored (XEP-0004 §3.1).
+    /// Takes the values of a submitted form. Fields that it leaves out keep theirs; unknown ones are ignored (XEP-0004
+    /// §3.1).
     ///
     /// # Errors
     /// `not-acceptable` with the name of the field (§10.1.3).

@@ -19,12 +19,13 @@ use heronry_xmpp::xml::Element;
 /// Admins and owners that enter a full room (§7.2.9).
 const EXTRA_ADMINS: u32 = 32;
 
-/// Bytes of presence that an entering client gets in full. Beyond: without what the occupants have put in. Beyond twice as
-/// much: no more, since it would overflow the queue of a session.
+/// Bytes of presence that an entering client gets in full. Beyond: without what the occupants have put in. Beyond twice
+/// as much: no more, since it would overflow the queue of a session.
 const ROSTER_BYTES: usize = 192 << 10;
 
 impl Room<'_> {
-    /// Available presence to an occupant JID. Returns the reply to a client that is not in the room and does not ask to enter.
+    /// Available presence to an occupant JID. Returns the reply to a client that is not in the room and does not ask to
+    /// enter.
     pub(super) fn available(&mut self, sender: &Sender, nick: &str, stanza: &Stanza) -> Result<Option<Stanza>> {
         check_size("presence", stanza.size(), self.limits.presence_bytes_max)?;
         let root = root_of(stanza)?;
@@ -236,8 +237,8 @@ impl Room<'_> {
         if stanza.size() <= self.limits.presence_bytes_max {
             departed.presence = self.sanitized(stanza, &root_of(stanza)?).encode();
         }
-        // §10.1.3: the creator of a locked room has become unavailable. One that exits by its occupant JID gets the plain presence of
-        // §7.14: with `<destroy/>` in it, Smack blocks when it enters again.
+        // §10.1.3: the creator of a locked room has become unavailable. One that exits by its occupant JID gets the
+        // plain presence of §7.14: with `<destroy/>` in it, Smack blocks when it enters again.
         let is_last = self.state.occupants == 1 && occupant.clients.len() == 1;
         let destroys = self.row.locked && is_last && stanza.to.as_ref().is_some_and(Jid::is_bare);
         self.remove_client(

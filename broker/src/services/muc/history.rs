@@ -1,4 +1,5 @@
-//! History of a room: what an entering client gets (XEP-0045 §7.2.13, §7.2.14), and queries of the archive (XEP-0313 §6.1.2).
+//! History of a room: what an entering client gets (XEP-0045 §7.2.13, §7.2.14), and queries of the archive (XEP-0313
+//! §6.1.2).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Mediated invitations and their refusal (XEP-0045 §7.8.2). A direct invitation (XEP-0249) is a message between two users.
+//! Mediated invitations and their refusal (XEP-0045 §7.8.2). A direct invitation (XEP-0249) is a message between two
+//! users.
 
 use super::Result;
 use super::room::{Room, require};

@@ -1,8 +1,8 @@
 //! Rooms: Multi-User Chat (XEP-0045) and its extensions (`docs/rooms.md`, `docs/decisions/0019-rooms.md`).
 //!
-//! A room is an entity in the slot of its address, and all of its state is [`rows`]. A stanza is evaluated on a [`room::Room`]:
-//! [`routing`] picks the use case, whose file writes rows and adds steps to a [`dispatch`]. [`shard`] commits both, carries the
-//! dispatch to the shards of the occupants, and delivers it there.
+//! A room is an entity in the slot of its address, and all of its state is [`rows`]. A stanza is evaluated on a
+//! [`room::Room`]: [`routing`] picks the use case, whose file writes rows and adds steps to a [`dispatch`]. [`shard`]
+//! commits both, carries the dispatch to the shards of the occupants, and delivers it there.
 
 mod absent;
 mod admin;

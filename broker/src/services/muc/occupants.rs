@@ -1,4 +1,5 @@
-//! Occupants of a room: finding them by nickname, client and user, and keeping their rows and the room's counts in step.
+//! Occupants of a room: finding them by nickname, client and user, and keeping their rows and the room's counts in
+//! step.
 
 use super::Result;
 use super::room::Room;

@@ -164,7 +164,8 @@ impl Room<'_> {
             .map_err(|_| StanzaError::jid_malformed())
     }
 
-    /// A client's stanza without its addresses and without what only the room may say; `root` is its tree. The rest stays byte for byte.
+    /// A client's stanza without its addresses and without what only the room may say; `root` is its tree. The rest
+    /// stays byte for byte.
     pub(super) fn sanitized(&self, stanza: &Stanza, root: &Element) -> Stanza {
         let is_ours = |address: Option<&str>| {
             address.is_some_and(|address| Jid::parse(address).is_ok_and(|jid| jid.domain() == self.address.domain()))

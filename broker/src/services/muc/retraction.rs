@@ -1,4 +1,5 @@
-//! Retraction of a message by its author (XEP-0424) or by a moderator (XEP-0425). A tombstone takes its place in the archive.
+//! Retraction of a message by its author (XEP-0424) or by a moderator (XEP-0425). A tombstone takes its place in the
+//! archive.
 
 use super::Result;
 use super::presence::occupant_id;

@@ -18,7 +18,8 @@ use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::muc::{NS_USER, Status};
 use heronry_xmpp::xml::Element;
 
-/// Bytes that one evaluation may write and send: its batch has to fit into an entry of the log. Beyond: `policy-violation`.
+/// Bytes that one evaluation may write and send: its batch has to fit into an entry of the log. Beyond:
+/// `policy-violation`.
 const BATCH_BYTES_MAX: usize = 896 << 10;
 
 /// A room, which need not exist.
@@ -79,7 +80,8 @@ impl<'a> Room<'a> {
         })
     }
 
-    /// Ends the evaluation, with a slice of its sweep. A temporary or locked room ends with its last occupant (XEP-0045 §7.14, §10.1.3).
+    /// Ends the evaluation, with a slice of its sweep. A temporary or locked room ends with its last occupant (XEP-0045
+    /// §7.14, §10.1.3).
     pub(super) fn finish(mut self) -> Result<Outcome> {
         let (row, state) = std::mem::take(&mut self.loaded);
         let was_held = state.occupants > 0 || row.config.persistent;

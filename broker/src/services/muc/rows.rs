@@ -38,7 +38,8 @@ pub(super) struct RoomRow {
     /// SHA-1 of each photo in its vCard, in hex (XEP-0486).
     #[prost(string, repeated, tag = "8")]
     pub(super) avatar_hashes: Vec<String>,
-    /// When it last ceased to be semi-anonymous, in the shard's microseconds: the archive does not reveal earlier authors.
+    /// When it last ceased to be semi-anonymous, in the shard's microseconds: the archive does not reveal earlier
+    /// authors.
     #[prost(uint64, tag = "9")]
     pub(super) anonymous_until: u64,
 }

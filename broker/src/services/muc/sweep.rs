@@ -1,8 +1,8 @@
 //! Sweeps: changes that touch every occupant or every row of a room, done in slices.
 //!
-//! A sweep of a room that exists reconciles its occupants; that of a destroyed room deletes its rows. The first slice is part of the
-//! evaluation that asks for it, and in most rooms it is the only one. Until the last, the room takes no messages for its occupants:
-//! an occupant that has lost its right hears nothing that is said after the answer.
+//! A sweep of a room that exists reconciles its occupants; that of a destroyed room deletes its rows. The first slice
+//! is part of the evaluation that asks for it, and in most rooms it is the only one. Until the last, the room takes no
+//! messages for its occupants: an occupant that has lost its right hears nothing that is said after the answer.
 
 use bytes::Bytes;
 

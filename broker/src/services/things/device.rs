@@ -58,7 +58,8 @@ impl<'a> Evaluation<'a> {
         Ok(device)
     }
 
-    /// The session with a socket that speaks for the thing: an available one first, then the resource that has registered.
+    /// The session with a socket that speaks for the thing: an available one first, then the resource that has
+    /// registered.
     pub(super) fn connected(&self) -> Result<Option<&'a Session>> {
         let resource = self.device()?.resource;
         let attached = self.sessions().filter(|session| session.is_attached());

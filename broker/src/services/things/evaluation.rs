@@ -1,4 +1,5 @@
-//! Evaluation at one home: the rows that it sees, and the writes and stanzas that it causes. One that ends in an error causes nothing.
+//! Evaluation at one home: the rows that it sees, and the writes and stanzas that it causes. One that ends in an error
+//! causes nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,8 @@ pub(super) enum Reply {
     Done,
     /// With a result.
     With(Element),
-    /// With a result that is decided again when a failover repeats the request: a remembered one could be older than its rule.
+    /// With a result that is decided again when a failover repeats the request: a remembered one could be older than
+    /// its rule.
     Decision(Element),
     /// With a result, and then these messages. They may be large, so a repeated request is evaluated again, too.
     Followed(Element, Vec<Stanza>),
@@ -126,7 +128,8 @@ impl<'a> Evaluation<'a> {
         self.rows.scan(prefix, from.max(prefix), limit)
     }
 
-    /// Writes a row, unless it is as it was. `resource-constraint`, and no change, when it is too large or one too many.
+    /// Writes a row, unless it is as it was. `resource-constraint`, and no change, when it is too large or one too
+    /// many.
     pub(super) fn put<R: Row + PartialEq>(&mut self, key: &Key, row: &R) -> Result<()> {
         let max = self.limits.row_bytes_max;
         let old = self.get::<R>(key)?;

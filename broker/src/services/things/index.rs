@@ -1,4 +1,5 @@
-//! Index of a shard's things: one table whose keys are a term followed by the key of the row that has it, and whose values are that key.
+//! Index of a shard's things: one table whose keys are a term followed by the key of the row that has it, and whose
+//! values are that key.
 
 use crate::link::ShardId;
 use crate::tables::{Table, shard_key};

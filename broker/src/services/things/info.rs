@@ -75,7 +75,8 @@ pub(super) fn describe(cx: &mut Evaluation<'_>, request: &Request) -> Result<Rep
     ))
 }
 
-/// The time to the microsecond, and its source. A high-frequency counter belongs to one machine, so a cluster gives none.
+/// The time to the microsecond, and its source. A high-frequency counter belongs to one machine, so a cluster gives
+/// none.
 pub(super) fn clock(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let seconds = date_time(cx.now);
     Ok(Reply::With(match request.payload.name() {

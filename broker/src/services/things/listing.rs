@@ -1,10 +1,12 @@
 //! Listing: one shard's part of a page, read from the index beside the shard's thread.
 //!
-//! Each condition of a query is a *source*: ranges of the index that hold all its matches. Sources are probed first. Those that turn out to be
-//! small are intersected; when none is, the first is walked. Every candidate is checked against its row, so a plan decides cost and order only.
-//! It does not depend on the offset: the pages of unchanged rows fit together.
+//! Each condition of a query is a *source*: ranges of the index that hold all its matches. Sources are probed first.
+//! Those that turn out to be small are intersected; when none is, the first is walked. Every candidate is checked
+//! against its row, so a plan decides cost and order only. It does not depend on the offset: the pages of unchanged
+//! rows fit together.
 //!
-//! Each item has a *position*: its index entry in a walk, its row's key in an intersection. A listing that is given one goes on after it.
+//! Each item has a *position*: its index entry in a walk, its row's key in an intersection. A listing that is given one
+//! goes on after it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;

@@ -1,8 +1,9 @@
 //! Things: the service at `things.DOMAIN`, and the twins at `NAME@things.DOMAIN` (docs/decisions/0026-things.md).
 //!
-//! Every row has a *home*: the account of its thing, or the service for what belongs to no thing. `route` says at which home a request is
-//! evaluated and by which function; `evaluation` is all that such a function may see and cause. Rows declare their `index` terms, from which
-//! come searches, deadlines, and the clean-up after a removed account. `shard` is the side in the engine.
+//! Every row has a *home*: the account of its thing, or the service for what belongs to no thing. `route` decides at
+//! which home a request is evaluated and by which function; `evaluation` is all that such a function may see and cause.
+//! Rows declare their `index` terms, from which come searches, deadlines, and the clean-up after a removed account.
+//! `shard` has the handler, `ThingsService`.
 
 mod bridge;
 mod calls;

@@ -1,4 +1,5 @@
-//! Notices: what a thing must hear, in an iq set. One is a row until the thing answers, and each new session gets it (XEP-0324 §3.5.1).
+//! Notices: what a thing must hear, in an iq set. One is a row until the thing answers, and each new session gets it
+//! (XEP-0324 §3.5.1).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;

@@ -1,4 +1,5 @@
-//! Routing of requests: where each is evaluated, and by which function. The sender's shard and the evaluating one come to the same result.
+//! Routing of requests: where each is evaluated, and by which function. The sender's shard and the evaluating one come
+//! to the same result.
 
 use std::sync::Arc;
 
@@ -249,7 +250,8 @@ impl Request {
         }
     }
 
-    /// The sender, if it may have rows: they are bounded by account, and only accounts of the domain are bounded in number.
+    /// The sender, if it may have rows: they are bounded by account, and only accounts of the domain are bounded in
+    /// number.
     pub(super) fn member(&self) -> Result<BareJid> {
         match self.sender.local().is_some() && self.sender.domain() == self.domain() && !is_anonymous(&self.sender) {
             true => Ok(self.sender.clone()),

@@ -1,4 +1,5 @@
-//! Software updates: administrators announce packages, and subscribers hear of them at a limited rate, so that they do not all download at once.
+//! Software updates: administrators announce packages, and subscribers hear of them at a limited rate, so that they do
+//! not all download at once.
 
 use bytes::Bytes;
 

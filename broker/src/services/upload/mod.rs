@@ -1,7 +1,7 @@
 //! Upload service (XEP-0363) at `upload.DOMAIN`: grants slots within each account's quota.
 //!
-//! A request is evaluated in its sender's account, so the service has no hot shard. A slot is no row but a signed [`Ticket`] in its PUT URL; the
-//! files themselves are the node's.
+//! A request is evaluated in its sender's account, so the service has no hot shard. A slot is no row but a signed
+//! [`Ticket`] in its PUT URL; the files themselves are the node's.
 
 mod quota;
 mod ticket;
@@ -28,7 +28,7 @@ use heronry_xmpp::xml::Element;
 
 pub use self::ticket::{FileId, SigningKey, Ticket};
 
-/// What makes the service's address of a domain.
+/// The prefix that makes the service's address of a domain.
 const PREFIX: &str = "upload.";
 
 /// Microseconds in a second.
@@ -37,7 +37,7 @@ const MICROS: u64 = 1_000_000;
 /// Settings of the service.
 #[derive(Clone, Debug)]
 pub struct UploadConfig {
-    /// What the URLs of files begin with; no slash at its end.
+    /// The prefix of the URLs of files; no slash at its end.
     pub url: Box<str>,
     /// Signs tickets.
     pub key: SigningKey,

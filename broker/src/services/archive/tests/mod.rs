@@ -1,3 +1,3 @@
-//! Tests of archives. What clients say and hear is in `tests/conversations`.
+//! Tests of archives. Exchanges with clients are in `tests/conversations`.
 
 mod pages;

@@ -67,13 +67,13 @@ pub(super) fn merged<'s>(subscriptions: impl Iterator<Item = (&'s str, Options)>
         .map(|(client, options)| (client, Recipient::of(options)))
         .collect();
     recipients.sort_by_key(|(client, _)| *client);
-    recipients.dedup_by(|(client, next), (kept_client, kept)| {
-        if client == kept_client {
-            kept.qos = kept.qos.max(next.qos);
-            kept.retain_as_published |= next.retain_as_published;
-            kept.identifiers.append(&mut next.identifiers);
+    recipients.dedup_by(|(client, next), (first_client, first)| {
+        if client == first_client {
+            first.qos = first.qos.max(next.qos);
+            first.retain_as_published |= next.retain_as_published;
+            first.identifiers.append(&mut next.identifiers);
         }
-        client == kept_client
+        client == first_client
     });
     recipients
 }
@@ -115,7 +115,8 @@ impl MqttService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// To the connected subscribers that get it with QoS 0: one message for all at an edge that get the same.
+    /// Delivers to the connected subscribers that get QoS 0. Subscribers at one edge with equal options share one
+    /// message.
     pub(in crate::services::mqtt) fn deliver_at_most_once(&mut self, deliver: &Deliver, io: &mut Io<'_>) {
         let messages = &deliver.publication.messages;
         let qos = messages.first().map_or(0, |message| message.qos);
@@ -164,8 +165,9 @@ impl MqttService<'_> {
             .defer_all(probe.map(|probe| notice_to(edge, Conn(last), probe)));
     }
 
-    /// Queues the messages of a durable effect. Rows that do not fit into the batch that notes the effect go into batches before it, each of which
-    /// says how far they have come: a new leader that is sent the effect again goes on from there.
+    /// Queues the messages of a durable effect. Rows that do not fit into the batch that notes the effect go into
+    /// batches before it, each of which records the progress: a new leader that is sent the effect again continues from
+    /// there.
     pub(in crate::services::mqtt) fn durable_delivery_arrives(
         &mut self,
         transaction: &mut Transaction,
@@ -207,7 +209,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// The rows for each client's queue, and whether anybody has subscribed with QoS 0. Equal rows share their memory.
+    /// The rows for each client's queue, and whether any client has subscribed with QoS 0. Equal rows share their
+    /// memory.
     fn queue_rows_for(&self, deliver: &Deliver) -> (BTreeMap<String, Vec<Value>>, bool) {
         let mut by_client: BTreeMap<String, Vec<Value>> = BTreeMap::new();
         let (mut encoded, mut has_volatile) = (BTreeMap::new(), false);
@@ -227,7 +230,8 @@ impl MqttService<'_> {
         (by_client, has_volatile)
     }
 
-    /// Delivers one message to one client, and says whether it could take it. With QoS 0 it does not wait for the transaction.
+    /// Delivers one message to one client, and returns whether the client could take it. With QoS 0 delivery does not
+    /// wait for the transaction.
     pub(super) fn deliver_to_client(
         &mut self,
         transaction: &mut Transaction,

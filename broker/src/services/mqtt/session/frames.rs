@@ -1,4 +1,5 @@
-//! Frames: a connection's requests begin in order, run side by side where they cannot overtake each other, and are answered in order (§4.6).
+//! Frames: a connection's requests begin in order, run side by side where they cannot overtake each other, and are
+//! answered in order (§4.6).
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,8 @@ use crate::mqtt::MqttService;
 use crate::mqtt::calls::Call;
 use heronry_mqtt::Reason;
 
-/// Requests that wait for their turn, those without a number included. An edge stops reading long before. Beyond: the connection ends.
+/// Open requests of one connection, those without a number included. An edge stops reading long before. Beyond: the
+/// connection ends.
 const WAITING_MAX: usize = 64 * FRAMES_MAX;
 
 /// The unanswered requests of a connection.
@@ -35,11 +37,11 @@ pub(super) struct Running {
     /// Calls and commits that it waits for.
     pub(super) steps: usize,
     pub(super) reasons: Vec<u8>,
-    /// What a SUBSCRIBE has added.
+    /// The subscriptions that a SUBSCRIBE has added.
     pub(super) granted: Vec<Granted>,
 }
 
-/// The way that a request takes. One begins when all that run are direct or take the same way.
+/// The path that a request takes. A request begins when all running ones are direct or in its own lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lane {
     /// Straight to its topic: nothing that begins later gets there first.
@@ -121,7 +123,7 @@ impl MqttService<'_> {
         match (action, client) {
             (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
             (Action::Resume(_) | Action::Disconnect(_), None) => {
-                // A former leader has ended the connection, and the edge has not heard of it.
+                // A former leader has ended the connection, and the edge has missed the notice.
                 let is_taken = self
                     .mqtt
                     .sessions
@@ -220,7 +222,7 @@ impl MqttService<'_> {
         self.advance_frames(&frame_ref.client, io);
     }
 
-    /// Answers what is done, and begins what may.
+    /// Answers finished frames in order, and begins the waiting ones whose lane is free.
     fn advance_frames(&mut self, name: &str, io: &mut Io<'_>) {
         while let Some(client) = self.mqtt.sessions.clients.get_mut(name)
             && let Some(frames) = &mut client.frames

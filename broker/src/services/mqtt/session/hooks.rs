@@ -1,4 +1,4 @@
-//! What the engine asks of MQTT clients.
+//! Hooks through which the router reaches MQTT clients ([`Clients`]).
 
 use crate::engine::endings::Ending;
 use crate::engine::hooks::{Cause, Clients};

@@ -1,4 +1,4 @@
-//! Ends of many clients: each is a step of its own, which takes its turn among the shard's [endings](crate::engine::endings).
+//! Ends of many clients: each is a step of its own, queued among the shard's [endings](crate::engine::endings).
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use heronry_xmpp::jid::Jid;
 const AT_ONCE_MAX: usize = 16;
 
 impl MqttService<'_> {
-    /// Ends the connections that are lost.
+    /// Queues the ends of the connections that are lost.
     pub(super) fn lose_clients(&mut self, is_lost: impl Fn(&Client) -> bool) {
         let clients = self.mqtt.sessions.clients.iter();
         let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client));
@@ -29,7 +29,7 @@ impl MqttService<'_> {
         self.clients_to_end(account, cause).nth(AT_ONCE_MAX).is_some()
     }
 
-    /// Ends the clients of accounts in their turns, and then evaluates the request that would have ended them all at once.
+    /// Queues the ends of these accounts' clients, and after them the request that would have ended them all at once.
     pub(crate) fn end_clients_before(&mut self, request: Ending, accounts: &[&str], cause: Cause) {
         let clients = accounts.iter().flat_map(|account| self.clients_to_end(account, cause));
         let mut endings: Vec<_> = clients.map(|name| ending(name, cause)).collect();

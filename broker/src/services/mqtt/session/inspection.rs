@@ -1,5 +1,5 @@
-//! Inspection of sessions by operators: filters, will and queue of one client, the subscribers of a topic, and what a
-//! session loses.
+//! Inspection of sessions by operators: filters, will and queue of one client, the subscribers of a topic, and the
+//! messages that a session loses.
 
 use crate::engine::{Findings, Io, Loss, SubscribersOf, Subscription, Transaction, Will};
 use crate::mqtt::MqttService;

@@ -23,9 +23,9 @@ const FEW_ROWS: usize = 16;
 /// How a connection ends.
 #[derive(Clone, Copy)]
 pub(super) struct Ending {
-    /// What the client has asked for.
+    /// The options of the client's DISCONNECT.
     pub(super) wish: Disconnect,
-    /// What it is told.
+    /// The reason code for the client.
     pub(super) reason: Reason,
     /// A name for metrics.
     pub(super) why: &'static str,
@@ -274,7 +274,8 @@ impl MqttService<'_> {
         self.settle_session(name, row, transaction, io);
     }
 
-    /// Does what is due for a session without a connection: publishes its will, and ends it or keeps it until its next deadline.
+    /// Settles a session without a connection: publishes its will if that is due, and ends the session or keeps it
+    /// until its next deadline.
     fn settle_session(&mut self, name: &str, mut row: SessionRow, mut transaction: Transaction, io: &mut Io<'_>) {
         let now = self.engine.stamp(io).0;
         let has_expired = row.expires_at() <= now;
@@ -343,7 +344,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Ends the connections at an address, each in a batch of its own; their sessions stay. Says whether there is any session.
+    /// Ends the connections at an address, each in a batch of its own; their sessions stay. Returns whether there is
+    /// any session.
     pub(crate) fn disconnect_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
         let names = self.clients_at(jid);
         for name in &names {
@@ -352,7 +354,7 @@ impl MqttService<'_> {
         !names.is_empty()
     }
 
-    /// Ends the sessions at an address with their connections, subscriptions and queues. Says whether there was any.
+    /// Ends the sessions at an address with their connections, subscriptions and queues. Returns whether there was any.
     pub(crate) fn end_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
         let is_any = self.disconnect_clients(jid, why, io);
         for name in self.clients_at(jid) {
@@ -396,7 +398,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not published.
+    /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not
+    /// published.
     pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
         let mut ending = Ending::forced(Reason::NOT_AUTHORIZED, "account-removed");
         ending.wish.discard_will = true;

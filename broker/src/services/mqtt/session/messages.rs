@@ -19,7 +19,7 @@ use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xml::{CLIENT, Element};
 
-/// What is published below this is a message to the JID that follows.
+/// A publish below this prefix is a message to the JID that follows.
 pub(super) const TO_JID: &str = "$xmpp/to/";
 
 /// Messages for a client come below this, followed by their sender.
@@ -35,7 +35,7 @@ pub(super) fn recipient(levels: &str) -> Option<Jid> {
     Jid::parse(&percent_decode_str(levels).decode_utf8().ok()?).ok()
 }
 
-/// What a client gets of a stanza: its `<payload/>`, or else its body.
+/// The MQTT message for a stanza: its `<payload/>`, or else its body.
 fn message_of(stanza: &Stanza, sender: &str) -> Option<Message> {
     let root = stanza.root_element().ok()?;
     let body = || Some(Payload::new(root.child("body", CLIENT)?.text(), None));
@@ -46,7 +46,8 @@ fn message_of(stanza: &Stanza, sender: &str) -> Option<Message> {
 }
 
 impl MqttService<'_> {
-    /// A message for a JID, with the shard of that address. Nobody waits for its answer, and it is not repeated to a new leader of this shard.
+    /// A message for a JID, with the shard of that address. As returned, it belongs to no frame: its answer is ignored,
+    /// and it is not repeated to a new leader of this shard.
     pub(super) fn message_to_jid(
         &mut self,
         client: &str,
@@ -118,7 +119,7 @@ impl MqttService<'_> {
         Ok(())
     }
 
-    /// A forwarded stanza is answered. Says whether it was a client's.
+    /// Takes the answer to a client's message to a JID, which the client's frame waits for.
     pub(crate) fn mqtt_message_answered(
         &mut self,
         Sent { frame_ref, id }: Sent,
@@ -133,7 +134,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Gives a message to the clients at its address that have subscribed to its sender. Says whether any has taken it.
+    /// Gives a message to the clients at its address that have subscribed to its sender. Returns whether any has taken
+    /// it.
     pub(crate) fn message_for_clients(
         &mut self,
         transaction: &mut Transaction,
@@ -152,7 +154,8 @@ impl MqttService<'_> {
         let Some(message) = recipients.first().and_then(|_| message_of(stanza, &sender)) else {
             return false;
         };
-        // A fleet that shares an account needs more than one batch; a failover between them repeats the message for some.
+        // A fleet that shares an account needs more than one batch; a failover between them repeats the message for
+        // some.
         let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
         for (name, recipient) in recipients {
             if bytes >= BATCH_BYTES {

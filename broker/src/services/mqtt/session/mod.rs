@@ -1,9 +1,11 @@
-//! Sessions: the side of MQTT in the shard of a client's account. A session is named by the client's full JID, `account/client identifier`.
+//! Sessions: the side of MQTT in the shard of a client's account. A session is named by the client's full JID,
+//! `account/client identifier`.
 //!
-//! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills` keeps wills true.
-//! `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
-//! `delivering` finds a message's subscribers, `queue` has what they have not acknowledged, `retained` fetches retained values.
-//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do, `in_turn` how many end at once.
+//! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
+//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
+//! `delivering` finds a message's subscribers, `queue` has their unacknowledged deliveries, `retained` fetches retained
+//! values. `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
+//! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 
 mod delivering;
 mod frames;
@@ -186,7 +188,7 @@ impl Sessions {
         clients.map(|(name, client)| (name, &**client))
     }
 
-    /// The client of a frame_ref, while that connection lasts.
+    /// The client that has sent a frame, while that connection lasts.
     pub(super) fn holder(&mut self, frame_ref: &FrameRef) -> Option<&mut Client> {
         let client = self.clients.get_mut(&*frame_ref.client)?;
         (client.has_connection() && client.connection == frame_ref.connection).then_some(client)

@@ -1,7 +1,8 @@
-//! A client's messages leave its session.
+//! Publishing: a client's messages leave its session.
 //!
-//! With QoS 1 the topic's shard commits the message and replies. With QoS 2 it only says whether it would; then the packet identifier and a
-//! durable effect are one batch here, so the message is published once however often it is repeated (§4.3.3).
+//! With QoS 1 the topic's shard commits the message and replies. With QoS 2 it only replies whether it would; then the
+//! packet identifier and a durable effect are one batch here, so the message is published once however often it is
+//! repeated (§4.3.3).
 
 use super::messages::TO_JID;
 use super::resources::is_client_barred;

@@ -1,4 +1,5 @@
-//! The queue of a session: a delivery with QoS 1 or 2 is a row from before it is sent until it is complete (§4.3, §4.4).
+//! The queue of a session: a delivery with QoS 1 or 2 is a row from before it is sent until it is complete (§4.3,
+//! §4.4).
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,7 @@ const IN_FLIGHT_BYTES_MAX: usize = 512 << 10;
 /// Rows that are read at once.
 const ROWS: usize = 32;
 
-/// What a leader knows of a queue that is not empty.
+/// A leader's state of a queue that is not empty.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// The newest row.
@@ -29,7 +30,7 @@ pub(super) struct Queue {
     cursor: Position,
     /// Rows up to this `seq` may have been sent before.
     sent_before: u64,
-    /// What has been sent and is not complete, with its bytes.
+    /// Deliveries that have been sent and are not complete, with their bytes.
     in_flight: VecDeque<(Position, usize)>,
 }
 
@@ -60,7 +61,7 @@ impl Queue {
         self.in_flight.is_empty() && self.cursor.seq >= self.last.seq
     }
 
-    /// What has not been sent is after the first position, up to the second.
+    /// The unsent rows are those after the first position, up to the second.
     pub(super) fn unsent(&self) -> (Position, Position) {
         (self.cursor, self.last)
     }
@@ -118,7 +119,8 @@ impl Sessions {
 }
 
 impl MqttService<'_> {
-    /// Adds an encoded [`QueueRow`] to a session's queue. Returns the bytes written: none if there is no session or no room.
+    /// Adds an encoded [`QueueRow`] to a session's queue. Returns the bytes written: none if there is no session or no
+    /// room.
     pub(super) fn queue_for_client(
         &mut self,
         transaction: &mut Transaction,
@@ -193,7 +195,7 @@ impl MqttService<'_> {
         self.send_rows(&client, [(position, value)], io);
     }
 
-    /// Sends what waits, as far as the client's window allows.
+    /// Sends waiting rows, as far as the client's window allows.
     pub(in crate::services::mqtt) fn send_queue(&mut self, name: &str, io: &mut Io<'_>) {
         while let Some(client) = self
             .mqtt
@@ -217,7 +219,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Sends the next rows, and says whether to go on at once. Expired ones are deleted, and then it goes on after that commit.
+    /// Sends the next rows, and returns whether to continue at once. Expired ones are deleted, and sending then
+    /// continues after that commit.
     fn send_rows(&mut self, name: &str, rows: impl IntoIterator<Item = (Position, Value)>, io: &mut Io<'_>) -> bool {
         let Some(client) = self
             .mqtt

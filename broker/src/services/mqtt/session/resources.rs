@@ -12,7 +12,8 @@ use crate::pubsub::topic::peer::{account_of, session_id};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 
-/// Clients of one account that somebody is shown who asks for its presence. Of a larger fleet the others are seen when they connect.
+/// Clients of one account in the answer to a request for its presence. The others of a larger fleet are seen when they
+/// connect.
 const SHOWN_MAX: usize = 256;
 
 impl ClientIndex for Sessions {
@@ -77,7 +78,8 @@ fn info(name: &str, client: &Client) -> Option<SessionInfo> {
 }
 
 impl MqttService<'_> {
-    /// Tells who sees the account that a client is available, or that the connection `ended` is over.
+    /// Broadcasts to the account's presence subscribers that a client is available, or that the connection `ended` is
+    /// over.
     pub(super) fn announce_client(
         &mut self,
         transaction: &mut Transaction,

@@ -53,7 +53,7 @@ impl MqttService<'_> {
         }
     }
 
-    /// Another connection or another leader begins anew with what was not finished.
+    /// Another connection or another leader begins the unfinished filters anew.
     pub(super) fn restart_retrieval(&mut self, name: &str, io: &mut Io<'_>) {
         if let Some(former) = self
             .mqtt

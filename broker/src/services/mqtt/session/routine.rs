@@ -1,4 +1,4 @@
-//! Routine steps of MQTT (see `shard::routine`): a message with QoS 0 to a topic whose rights are cached.
+//! Routine steps of MQTT (see `engine::routine`): a message with QoS 0 to a topic whose rights are cached.
 
 use super::publishing::{Target, target_of};
 use crate::engine::Engine;

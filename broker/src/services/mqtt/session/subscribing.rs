@@ -1,4 +1,5 @@
-//! Subscriptions (§3.8, §3.10). Each is a row of its session; the first one to a filter in a shard adds the filter's routes, the last one removes them.
+//! Subscriptions (§3.8, §3.10). Each is a row of its session; the first one to a filter in a shard adds the filter's
+//! routes, the last one removes them.
 //!
 //! Each filter is a batch of its own, since one with a wildcard has an effect for every shard.
 
@@ -28,7 +29,7 @@ pub(super) struct Granted {
     row: SubscriptionRow,
 }
 
-/// What a client's filter refers to.
+/// A client's filter, resolved to its scope and shards.
 pub(super) struct Scope<'f> {
     /// Qualified, without `$share/group/`.
     pub(super) filter: String,
@@ -66,7 +67,7 @@ impl<'f> Scope<'f> {
 }
 
 impl MqttService<'_> {
-    /// SUBSCRIBE. It is answered when the routes are in place: what is published after the SUBACK is delivered.
+    /// SUBSCRIBE. It is answered when the routes are in place: messages published after the SUBACK are delivered.
     pub(super) fn client_subscribes(&mut self, frame_ref: FrameRef, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
         let (mut steps, mut reasons, mut granted) = (1, Vec::new(), Vec::new());
         for (part, Filter { filter, options }) in filters.into_iter().enumerate() {
@@ -149,7 +150,7 @@ impl MqttService<'_> {
         scope.shards.len()
     }
 
-    /// The SUBACK has left: what topics have refused is removed, and retained values follow.
+    /// The SUBACK has left: subscriptions that topics have refused are removed, and retained values follow.
     pub(super) fn subscriptions_answered(&mut self, name: &str, done: Running, io: &mut Io<'_>) {
         if done.granted.is_empty() {
             return;
@@ -210,7 +211,7 @@ impl MqttService<'_> {
                 .is_some()
     }
 
-    /// Adds, changes or removes a subscription with its routes. Says whether there was one.
+    /// Adds, changes or removes a subscription with its routes. Returns whether there was one.
     pub(in crate::services::mqtt) fn set_subscription(
         &mut self,
         name: &str,
@@ -263,7 +264,7 @@ impl MqttService<'_> {
         }
     }
 
-    /// Says whether routes change.
+    /// Updates the index of subscriptions, and returns whether routes change.
     fn index_subscription(&mut self, name: &str, scope: &Scope<'_>, options: Option<Options>) -> bool {
         let sessions = &mut self.mqtt.sessions;
         if scope.group.is_some() {
@@ -307,7 +308,7 @@ impl MqttService<'_> {
         }
     }
 
-    /// Tells the topics of a client's shared subscriptions whether it is connected.
+    /// Records in the routes of a client's shared subscriptions whether it is connected.
     pub(super) fn update_shared_routes(&mut self, name: &str, connected: bool, io: &mut Io<'_>) {
         if !self.mqtt.sessions.clients.get(name).is_some_and(|client| client.shares) {
             return;

@@ -1,7 +1,8 @@
 //! Take-over (§3.1.4): both connections are asked before one replaces the other.
 //!
-//! Edges report with different delays. The new CONNECT may be one that its client has given up, and the former connection may have ended with a
-//! DISCONNECT that is still under way. So the former edge reads its socket first, and the new edge confirms that its client still waits.
+//! Edges report with different delays. The new CONNECT may be one that its client has given up, and the former
+//! connection may have ended with a DISCONNECT that is still under way. So the former edge reads its socket first, and
+//! the new edge confirms that its client still waits.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ pub(super) struct Check {
 }
 
 impl MqttService<'_> {
-    /// Says whether a CONNECT would end a connection, a session or the wait of a will. Its edge is then asked to confirm it, or it is refused
-    /// for being older than the connection.
+    /// Returns whether a CONNECT would end a connection, a session or the wait of a will. Its edge is then asked to
+    /// confirm it, or it is refused for being older than the connection.
     pub(super) fn yield_connect(&mut self, new: (EdgeId, Conn), name: &str, connect: &Connect, io: &Io<'_>) -> bool {
         let Some(client) = self.mqtt.sessions.clients.get(name).filter(|_| connect.yields) else {
             return false;

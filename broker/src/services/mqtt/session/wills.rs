@@ -1,5 +1,5 @@
-//! Wills (§3.1.2.5). A will is published before anything that its client sends later, and not at all if the broker has ended the connection and
-//! the client is back within the grace period.
+//! Wills (§3.1.2.5). A will is published before anything that its client sends later, and not at all if the broker has
+//! ended the connection and the client is back within the grace period.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,7 +16,7 @@ use crate::pubsub::topic::peer::{EffectBody, Publish, account_of};
 /// How much later than a client the shard may learn that its connection has ended, in microseconds.
 const NOTICE_DELAY: u64 = 30 * SECOND;
 
-/// What a leader knows of wills besides their rows. All of it is empty a while after the last connect and the last will.
+/// A leader's state of wills besides their rows. All of it is empty a while after the last connect and the last will.
 #[derive(Debug, Default)]
 pub(super) struct Wills {
     /// When the term began, in the shard's microseconds.
@@ -27,8 +27,8 @@ pub(super) struct Wills {
     to_look_at: VecDeque<Box<str>>,
     /// The last durable effects of former leaders, some of which may be wills. They count for `forward_timeout`.
     inherited: Vec<(ShardId, u64)>,
-    /// When a connection last began with the will of this digest, in two generations. A client that returns under another identifier is
-    /// recognized by it.
+    /// When a connection last began with the will of this digest, in two generations. A client that returns under
+    /// another identifier is recognized by it.
     arrivals: [BTreeMap<u64, u64>; 2],
     /// When the first generation began.
     generation_began: u64,
@@ -70,7 +70,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Has a grace period that began before this term count from the term's beginning: without a leader no client could return.
+    /// Has a grace period that began before this term count from the term's beginning: without a leader no client could
+    /// return.
     pub(super) fn extend_grace(&self, row: &mut SessionRow) {
         let before = self.mqtt.sessions.wills.term_began.saturating_sub(row.left_at) / SECOND;
         if row.will_grace > 0 && before > 0 {
@@ -142,13 +143,14 @@ impl MqttService<'_> {
         self.hold_frames(name, shards.map(|(to, _)| *to).collect(), io);
     }
 
-    /// Whether a message of this client could reach that shard before its will. That is so only when the wait for the will has timed out.
+    /// Whether a message of this client could reach that shard before its will. That is so only when the wait for the
+    /// will has timed out.
     pub(super) fn would_overtake_will(&self, name: &str, shard: ShardId) -> bool {
         let will = self.mqtt.sessions.wills.under_way.get(name);
         will.is_some_and(|(to, number)| *to == shard && !self.engine.has_done(*to, *number))
     }
 
-    /// Forgets what no will needs any more.
+    /// Drops the entries that no will needs any more.
     pub(super) fn tick_wills(&mut self, io: &Io<'_>) {
         let generation = u64::from(self.will_grace()) * SECOND + NOTICE_DELAY;
         let mut wills = std::mem::take(&mut self.mqtt.sessions.wills);

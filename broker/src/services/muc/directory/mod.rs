@@ -1,7 +1,7 @@
 //! Directory of public rooms: disco#items of a service (XEP-0045 §6.3) and channel search (XEP-0433).
 //!
-//! Every shard reads its own rooms ([`Listing`]) and answers with its part of the page; the shard of the asking client merges the
-//! parts ([`Results`]). A page is no snapshot.
+//! Every shard reads its own rooms ([`Listing`]) and answers with its part of the page; the shard of the asking client
+//! merges the parts ([`Results`]). A page is no snapshot.
 
 mod query;
 

@@ -1,5 +1,5 @@
-//! Delivery of one step of a dispatch: one message to each edge for the sessions that can take it now; queues for the other sessions;
-//! ordinary routing for accounts and other domains.
+//! Delivery of one step of a dispatch: one message to each edge for the sessions that can take it now; queues for the
+//! other sessions; ordinary routing for accounts and other domains.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl RoomService<'_> {
         let mut by_edge: BTreeMap<EdgeId, Vec<Recipient>> = BTreeMap::new();
         clients.retain(|(jid, id)| {
             let Some(id) = *id else { return true };
-            let Some(place) = self
+            let Some(index) = self
                 .engine
                 .sessions()
                 .find(id)
@@ -115,11 +115,11 @@ impl RoomService<'_> {
             else {
                 return false;
             };
-            if self.engine.session(place).is_some_and(|session| session.blocks) && self.blocks_sender(jid, &stanza, io)
+            if self.engine.session(index).is_some_and(|session| session.blocks) && self.blocks_sender(jid, &stanza, io)
             {
                 return false;
             }
-            let Some((to, session)) = self.engine.can_share(place, jid).zip(self.engine.session_mut(place)) else {
+            let Some((to, session)) = self.engine.can_share(index, jid).zip(self.engine.session_mut(index)) else {
                 return true;
             };
             let seq = session.outbound.push_shared(&stanza, shared_stamp, None, to);
@@ -130,7 +130,8 @@ impl RoomService<'_> {
             });
             false
         });
-        // First: what the others cause may number more deliveries for these sessions.
+        // Fan-outs are queued first: the deliveries below may cause more deliveries to these sessions, with later
+        // numbers.
         for (edge, recipients) in by_edge {
             let fanout = Fanout {
                 stamp: shared_stamp,
@@ -143,9 +144,9 @@ impl RoomService<'_> {
         for (jid, id) in clients {
             let stanza = Arc::new(Stanza::clone(&stanza).with_to(jid.clone()));
             let mut transaction = Transaction::of(&self.engine.config().entity_of(&jid));
-            if let Some(place) = id.and_then(|id| self.engine.sessions().find(id)) {
+            if let Some(index) = id.and_then(|id| self.engine.sessions().find(id)) {
                 self.engine
-                    .enqueue(&mut transaction, place, Origin::Stored { stamp }, stanza, None, io);
+                    .enqueue(&mut transaction, index, Origin::Stored { stamp }, stanza, None, io);
             } else if id.is_none() && self.note_routed(&mut transaction, stamp, &jid) {
                 self.route_from_room(&mut transaction, &jid, stanza, io);
             }
@@ -189,8 +190,8 @@ impl RoomService<'_> {
         }
     }
 
-    /// Gives the account a private message for an occupant whose session has just ended. The room has accepted it, so it is stored even
-    /// beyond the account's quota; no more follow once the room has heard of the exit.
+    /// Gives the account a private message for an occupant whose session has just ended. The room has accepted it, so
+    /// it is stored even beyond the account's quota; no more follow once the room has received the exit.
     fn keep_private_message(
         &mut self,
         transaction: &mut Transaction,

@@ -19,7 +19,7 @@ use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backlog {
     Refuses,
-    /// For exits and what admins do, which make the backlog shrink.
+    /// For exits and the requests of admins, which make the backlog shrink.
     Ignored,
 }
 
@@ -141,7 +141,7 @@ impl RoomService<'_> {
     }
 }
 
-/// The key of the row that says that a room has an unfinished sweep.
+/// The key of the row that marks a room with an unfinished sweep.
 pub(super) fn sweep_key(shard: ShardId, room: &str) -> Key {
     shard_key(Table::RoomProgress, shard.0, &[b"sweep\0", room.as_bytes()].concat())
 }

@@ -1,8 +1,8 @@
-//! Incoming dispatches: the log of what rooms have for the clients of this shard, in the order of arrival.
+//! Incoming dispatches: the log of the rooms' deliveries to the clients of this shard, in the order of arrival.
 //!
-//! A dispatch is a row from the batch that notes it until a while after it was delivered. Each of its steps has a stamp, which is the
-//! origin of that step's deliveries. The rows of listeners change when the dispatch's row goes: they are the checkpoint from which a new
-//! leader [replays](super::replay) the log.
+//! A dispatch is a row from the batch that notes it until a while after it was delivered. Each of its steps has a
+//! stamp, which is the origin of that step's deliveries. The rows of listeners change when the dispatch's row goes:
+//! they are the checkpoint from which a new leader [replays](super::replay) the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,24 +18,26 @@ use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// How long a dispatch is kept after its delivery. A link that has lost a delivery has begun another round of the term by then.
+/// How long a dispatch is kept after its delivery. A link that has lost a delivery has begun another round of the term
+/// by then.
 const KEEP: Duration = Duration::from_secs(10);
 
-/// Waiting dispatches that are in memory. The others are read when their turn comes.
+/// Waiting dispatches that are in memory. The others are read when delivery reaches them.
 const LOADED: usize = 32;
 
 /// Waiting dispatches beyond which other shards are to keep their durable effects.
 pub(super) const WAITING_MAX: usize = 4096;
 
-/// Deliveries after which other work of the shard has its turn.
-const DELIVERIES_PER_TURN: usize = 2048;
+/// Deliveries after which the shard does other work.
+const DELIVERIES_PER_SLICE: usize = 2048;
 
 /// Bytes of the batch that retires dispatches in one slice.
 const RETIRED_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
-    /// The stamp of each dispatch that is not delivered, with the dispatch if it is in memory. Its steps have the stamps after it.
+    /// The stamp of each dispatch that is not delivered, with the dispatch if it is in memory. Its steps have the
+    /// stamps after it.
     pub(super) waiting: VecDeque<(u64, Option<Arc<Dispatch>>)>,
     /// Dispatches up to this stamp are committed.
     committed: u64,
@@ -45,7 +47,7 @@ pub(super) struct Incoming {
     pub(super) deliveries: usize,
     /// The ticket of the read after which delivery continues.
     paused: Option<u64>,
-    /// What makes delivered steps permanent, and when each was delivered.
+    /// The writes that make delivered steps permanent, and when each was delivered.
     pub(super) checkpoint: VecDeque<(Duration, Write)>,
 }
 
@@ -60,7 +62,8 @@ impl RoomService<'_> {
         waiting.push_back((stamp, (waiting.len() < LOADED).then_some(dispatch)));
     }
 
-    /// Delivers what is committed, until it has to pause. It is only called as an effect, so it never runs within itself.
+    /// Delivers the committed dispatches, until it has to pause. It is only called as an effect, so it never runs
+    /// within itself.
     pub(super) fn deliver_dispatches(&mut self, committed: u64, io: &mut Io<'_>) {
         self.rooms.incoming.committed = self.rooms.incoming.committed.max(committed);
         while self.rooms.incoming.paused.is_none()
@@ -90,7 +93,7 @@ impl RoomService<'_> {
             return true;
         };
         while let Some(step) = dispatch.steps.get(self.rooms.incoming.position.0) {
-            if self.rooms.incoming.deliveries >= DELIVERIES_PER_TURN {
+            if self.rooms.incoming.deliveries >= DELIVERIES_PER_SLICE {
                 return false;
             }
             let (index, after) = std::mem::take(&mut self.rooms.incoming.position);
@@ -100,7 +103,7 @@ impl RoomService<'_> {
         true
     }
 
-    /// Has the next dispatches read beside the shard's thread, which lets everything else have its turn.
+    /// Has the next dispatches read beside the shard's thread, so that the shard does other work meanwhile.
     fn pause_delivery(&mut self, next: u64, io: &mut Io<'_>) {
         let ticket = self.engine.stamp(io).0;
         self.rooms.incoming.paused = Some(ticket);
@@ -126,7 +129,8 @@ impl RoomService<'_> {
         self.engine.defer(RoomTask::Deliver(0));
     }
 
-    /// Moves the checkpoint past what no client can have missed any more. Says whether there may be more.
+    /// Moves the checkpoint past the deliveries that no client can have missed any more. Returns whether there may be
+    /// more.
     pub(super) fn retire_incoming(&mut self, transaction: &mut Transaction, io: &Io<'_>) -> bool {
         let (mut rows, mut bytes) = (0, 0);
         let is_safe =

@@ -11,7 +11,7 @@ use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 use heronry_xmpp::jid::BareJid;
 
-/// Whether a row of a backup is for [`Shard::restore_room_row`].
+/// Whether a row of a backup is for [`RoomService::restore_room_row`].
 pub(crate) fn is_of_room(key: &[u8]) -> bool {
     matches!(
         Table::of_key(key),

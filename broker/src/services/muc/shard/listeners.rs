@@ -119,7 +119,7 @@ impl RoomService<'_> {
         self.exit_room(room, client.clone(), io);
     }
 
-    /// RFC 6121 §4.6.3: a session exits its rooms when it becomes unavailable in a frame, or when it ends (`None`).
+    /// RFC 6121 §4.6.3: a session exits its rooms when it becomes unavailable in a frame, or when it ends.
     pub(crate) fn exit_rooms(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>) {
         let Departure {
             session,
@@ -144,7 +144,8 @@ impl RoomService<'_> {
         for room in visits.rooms {
             match frame {
                 Some(_) => self.send_exit(transaction, &room, client.clone(), io),
-                // One batch may end many sessions, and has no space for all their rooms. A new leader finds listeners without a session.
+                // One batch may end many sessions, and has no space for all their rooms. A new leader finds listeners
+                // without a session.
                 None => transaction
                     .effects
                     .push(RoomTask::Exit(room, Box::new(client.clone())).into()),

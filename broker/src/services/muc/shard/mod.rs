@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! sender's shard     mod         Forward to the shard of the room
-//! room's shard       evaluating  one batch: rows, archive, the dispatch, a durable effect for each shard with occupants (outgoing)
-//! occupants' shards  incoming    the dispatch is a row, and waits for its turn
+//! room's shard       evaluating  one batch: rows, archive, the dispatch
+//!                    outgoing    in that batch, a durable effect for each shard with occupants
+//! occupants' shards  incoming    the dispatch is a row, and waits behind earlier ones
 //!                    delivering  one Fanout for each edge, to the room's listeners here
 //! ```
 //!
-//! [`replay`] is how a new leader continues, [`service`] what the service itself answers, [`lifecycle`] restore and account removal.
+//! [`replay`] is how a new leader continues, [`service`] what the service itself answers, [`lifecycle`] restore and
+//! account removal.
 
 mod delivering;
 mod evaluating;
@@ -35,7 +37,7 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Kind, MessageType, PresenceType, Stanza, StanzaError};
 
-/// What a shard has in memory for rooms: nothing for a room that is empty.
+/// A shard's state of rooms in memory: nothing for a room that is empty.
 #[derive(Debug, Default)]
 pub(crate) struct Rooms {
     listeners: listeners::Listeners,
@@ -46,7 +48,7 @@ pub(crate) struct Rooms {
     sweeping: BTreeSet<BareJid>,
 }
 
-/// What rooms do after a commit.
+/// Work of rooms that follows a commit.
 #[derive(Debug)]
 pub(crate) enum RoomTask {
     /// A slice of retired dispatches is committed.
@@ -55,7 +57,7 @@ pub(crate) enum RoomTask {
     Deliver(u64),
     /// Do the next slice of this room's sweep.
     Sweep(BareJid),
-    /// Tell this room that a client's session has ended.
+    /// Send this room the exit of a client whose session has ended.
     Exit(BareJid, Box<Client>),
 }
 
@@ -63,7 +65,7 @@ pub(crate) enum RoomTask {
 const RETIRED: usize = 512;
 
 impl RoomService<'_> {
-    /// What the sender's shard checks.
+    /// Checks the feature level and the session's number of rooms, in the sender's shard.
     fn admit_to_rooms(&mut self, sender: SessionIndex, to: &Jid, stanza: &Stanza, io: &mut Io<'_>) -> super::Result {
         match self.engine.feature_level() {
             // A node that has just started does not know yet.

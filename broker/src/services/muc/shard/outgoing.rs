@@ -104,7 +104,7 @@ impl RoomService<'_> {
     }
 
     /// Removes dispatches that no outbox refers to. One for a shard without a leader holds up no other.
-    /// Says whether there may be more.
+    /// Returns whether there may be more.
     pub(super) fn retire_outgoing(&mut self, transaction: &mut Transaction) -> bool {
         let before = self.rooms.outgoing.len();
         for _ in 0..before.min(super::RETIRED) {

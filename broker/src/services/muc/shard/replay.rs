@@ -1,7 +1,8 @@
-//! Replay: a new leader reads the listeners of the last checkpoint, and delivers the [incoming](super::incoming) log again.
+//! Replay: a new leader reads the listeners of the last checkpoint, and delivers the [incoming](super::incoming) log
+//! again.
 //!
-//! Deliveries to a session are in the order of their stamps, so the last stamp that a session has had says where it continues.
-//! Stanzas that are routed leave no such trace: the last one is noted in the batch that routes it.
+//! Deliveries to a session are in the order of their stamps, so the last stamp that a session has had determines where
+//! it continues. Stanzas that are routed leave no such trace: the last one is noted in the batch that routes it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -25,7 +26,7 @@ use heronry_xmpp::jid::{BareJid, Jid};
 /// Rows that are read at once.
 const ROWS: usize = 256;
 
-/// What a former leader has delivered. Empty once the log that it left has been replayed.
+/// The progress of a former leader's deliveries. Empty once the log that it left has been replayed.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     /// The stamp of its last dispatch.
@@ -80,7 +81,7 @@ impl Inherited {
 }
 
 impl RoomService<'_> {
-    /// A term begins.
+    /// Reads the listeners, dispatches and sweeps at the start of a term, and begins the replay.
     pub(crate) fn resume_rooms(&mut self, io: &mut Io<'_>) {
         // The reason is logged.
         let Ok(inherited) = self.read_rooms(io.rows) else {
@@ -131,14 +132,14 @@ impl RoomService<'_> {
         Ok(inherited)
     }
 
-    /// Finds where a session continues. Steps after that which wait in the queue of an attached session are taken out and replayed, too:
-    /// earlier ones may have been lost on their way to the edge.
+    /// Finds where a session continues. Steps after that which wait in the queue of an attached session are taken out
+    /// and replayed, too: earlier ones may have been lost on their way to the edge.
     fn rewind_session(&mut self, id: SessionId, inherited: &Inherited, io: &mut Io<'_>) {
         let Some(session) = self
             .engine
             .sessions()
             .find(id)
-            .and_then(|place| self.engine.session(place))
+            .and_then(|index| self.engine.session(index))
         else {
             return;
         };

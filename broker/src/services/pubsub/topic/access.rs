@@ -52,7 +52,8 @@ pub(crate) struct Access {
     pub(super) publishers: Accounts,
     /// Readers in the shards that have listed ones, and in the others.
     readers: (BTreeMap<ShardId, Accounts>, Accounts),
-    /// The largest message with QoS 0 that needs no evaluation; `None` if the node checks payloads or has XMPP subscribers or collections.
+    /// The largest message with QoS 0 that needs no evaluation; `None` if the node checks payloads or has XMPP
+    /// subscribers or collections.
     pub(super) volatile_bytes_max: Option<usize>,
 }
 
@@ -68,8 +69,8 @@ impl Access {
     }
 }
 
-/// Whether MQTT clients of somebody with this affiliation get a node's messages. They are on no roster's behalf and wait for no approval, so
-/// every access model but *open* takes an affiliation.
+/// Whether MQTT clients of an account with this affiliation get a node's messages. No roster is consulted for them and
+/// they wait for no approval, so every access model but *open* requires an affiliation.
 pub(super) fn reads(node: &Node, affiliation: Affiliation) -> bool {
     match affiliation {
         _ if !node.config.subscribe => false,

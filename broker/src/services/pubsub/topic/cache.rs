@@ -1,4 +1,5 @@
-//! The cache of topics that are published to. An entry is removed by the evaluation that changes its node's rights or subscribers.
+//! The cache of topics that are published to. An entry is removed by the evaluation that changes its node's rights or
+//! subscribers.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -70,7 +71,8 @@ impl Cache {
         Some(unstored)
     }
 
-    /// Evicts the topics before this one in the order of names. Unlike LRU, that keeps some hits when a large fleet publishes in turns.
+    /// Evicts the topics before this one in the order of names. Unlike LRU, that keeps some hits when a large fleet
+    /// publishes round-robin.
     fn make_room(&mut self, topic: &str, bytes_max: usize) {
         while self.bytes > bytes_max {
             let mut before = self.entries.range::<str, _>((Bound::Unbounded, Bound::Excluded(topic)));

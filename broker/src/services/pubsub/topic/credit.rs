@@ -1,4 +1,5 @@
-//! Credit for QoS 0. Nobody acknowledges such messages, so a probe is sent among them now and then, and its echo says how far the receiver is.
+//! Credit for QoS 0. Such messages are not acknowledged, so a probe is sent among them now and then, and its echo shows
+//! how far the receiver is.
 
 /// Memory that one delivery takes besides its content, in bytes.
 pub(crate) const DELIVERY_BYTES: usize = 256;
@@ -16,7 +17,7 @@ pub(crate) struct Credit {
 }
 
 impl Credit {
-    /// Counts a message, and says whether there is room for it.
+    /// Counts a message, and returns whether there is room for it.
     pub(crate) fn take(&mut self, bytes: usize, bytes_max: usize) -> bool {
         let has_room = self.offered - self.echoed <= bytes_max as u64;
         self.offered += bytes as u64;

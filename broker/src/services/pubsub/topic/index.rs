@@ -5,10 +5,11 @@ use std::ops::Bound;
 
 pub(crate) const WILDCARDS: [char; 2] = ['+', '#'];
 
-/// Values by `filter`, a zero byte, and `owner`. The first level of every filter is literal: it is the service or account that qualifies it.
+/// Values by `filter`, a zero byte, and `owner`. The first level of every filter is literal: it is the service or
+/// account that qualifies it.
 ///
-/// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes, and a lookup costs a few
-/// searches for each level of the topic.
+/// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes, and a
+/// lookup costs a few searches for each level of the topic.
 #[derive(Debug)]
 pub(crate) struct Index<V> {
     exact: BTreeMap<Box<str>, V>,
@@ -47,7 +48,8 @@ pub(crate) fn is_system(name: &str) -> bool {
     name.starts_with('$') && name.split('/').next() == Some("$SYS")
 }
 
-/// Whether no pubsub node is the topic of this name. Below `$SYS` there are only the topics in which bridges say whether they are connected.
+/// Whether no pubsub node is the topic of this name. Below `$SYS` there are only the topics in which bridges report
+/// whether they are connected.
 pub(crate) fn is_reserved(name: &str) -> bool {
     let is_bridge_state = || name.starts_with("$SYS/broker/connection/") && name.ends_with("/state");
     is_private(name) || (is_system(name) && !is_bridge_state())
@@ -83,7 +85,7 @@ impl<V> Index<V> {
         };
     }
 
-    /// Whether anybody has this very filter.
+    /// Whether an entry has exactly this filter.
     pub(crate) fn contains(&self, filter: &str) -> bool {
         let map = if is_wild(filter) { &self.wild } else { &self.exact };
         with_prefix(map, [filter, "\0"].concat()).next().is_some()
@@ -131,7 +133,7 @@ impl<V> Index<V> {
     }
 }
 
-/// What all topics that match a qualified filter begin with.
+/// The common prefix of all topics that match a qualified filter.
 pub(crate) fn literal_prefix(filter: &str) -> &str {
     let prefix = filter.split(WILDCARDS).next().unwrap_or_default();
     // `a/#` also matches `a`.

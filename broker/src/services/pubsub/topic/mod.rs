@@ -1,7 +1,8 @@
 //! Topics: the side of MQTT in the shard of a pubsub node.
 //!
-//! `node` is what a node's evaluation does for MQTT, `access` who may publish and read, and `cache` keeps that so that QoS 0 reads no row.
-//! `publishing` takes messages, `routes` passes them on, `retained` finds retained values.
+//! `node` is MQTT's part of a node's evaluation, `access` has the rights to publish and read, and `cache` keeps them so
+//! that QoS 0 reads no row. `publishing` takes messages, `routes` passes them on, `retained` finds retained values.
+//! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
 
 mod access;
 mod cache;
@@ -21,7 +22,7 @@ pub(super) use access::Accounts;
 use credit::Credit;
 pub(crate) use node::AsTopic;
 
-/// What a leader keeps of the topics in its shard.
+/// A leader's state of the topics in its shard.
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     pub(crate) routes: routes::Routes,

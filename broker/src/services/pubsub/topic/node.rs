@@ -1,4 +1,5 @@
-//! A pubsub node as a topic: its items become messages, whichever protocol published them, and one of them may be retained.
+//! A pubsub node as a topic: its items become messages, whichever protocol published them, and one of them may be
+//! retained.
 
 use std::sync::Arc;
 
@@ -22,16 +23,16 @@ use heronry_xmpp::xml::{Element, Limits};
 /// MQTT's part of an evaluation.
 #[derive(Default)]
 pub(crate) struct AsTopic<'a> {
-    /// `None` if no MQTT client is to get what is published.
+    /// `None` if no MQTT client is to get the published items.
     pub(crate) topics: Option<&'a Topics>,
     /// The message that the item was made of.
     pub(super) source: Option<Message>,
     has_published: bool,
-    /// What subscribers are to get.
+    /// The messages for subscribers.
     messages: Vec<Message>,
 }
 
-/// What an evaluation means for MQTT.
+/// The consequences of an evaluation for MQTT.
 pub(crate) struct Outcome {
     changes_access: bool,
     has_published: bool,
@@ -184,10 +185,10 @@ impl Evaluation<'_> {
         }))
     }
 
-    /// Deletes the retained value if `id` names it, and says whether it did.
+    /// Deletes the retained value if `id` names it, and returns whether it did.
     ///
     /// # Errors
-    /// `forbidden` for whoever could not replace it.
+    /// `forbidden` for a requester that could not replace it.
     pub(crate) fn retract_retained(
         &mut self,
         node: &Node,
@@ -242,7 +243,7 @@ impl Evaluation<'_> {
 }
 
 impl PubsubService<'_> {
-    /// Carries out what a node's evaluation means for MQTT, in its transaction.
+    /// Carries out the consequences of a node's evaluation for MQTT, in its transaction.
     pub(crate) fn topic_evaluated(
         &mut self,
         transaction: &mut Transaction,

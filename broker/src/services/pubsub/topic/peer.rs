@@ -1,4 +1,5 @@
-//! What shards say to each other about MQTT. Topics and filters are qualified by their pubsub service: `pubsub.example.org/plant/7`.
+//! Messages between shards for MQTT. Topics and filters are qualified by their pubsub service:
+//! `pubsub.example.org/plant/7`.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -39,7 +40,7 @@ pub(crate) enum PeerBody {
     /// A message with QoS 0.
     #[prost(message, tag = "6")]
     Deliver(Deliver),
-    /// Answered at once by its echo: what was sent before has been taken.
+    /// Answered at once by its echo: all earlier messages have been taken.
     #[prost(uint64, tag = "7")]
     Probe(u64),
     #[prost(uint64, tag = "8")]
@@ -81,7 +82,7 @@ pub(crate) struct Publish {
     pub(crate) publisher: String,
     #[prost(message, required, tag = "3")]
     pub(crate) message: Message,
-    /// With `frame`, what a repeat is recognized by.
+    /// With `frame`, it identifies a repeat.
     #[prost(uint64, tag = "4")]
     pub(crate) connection: u64,
     #[prost(uint64, tag = "5")]
@@ -97,7 +98,7 @@ impl Publish {
     }
 }
 
-/// An account wants what matches a filter.
+/// An account's query about the topics that match a filter.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Read {
     #[prost(string, tag = "1")]
@@ -134,7 +135,7 @@ impl Reply {
     }
 }
 
-/// What a topic has taken in one evaluation.
+/// The messages that a topic has taken in one evaluation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Publication {
     #[prost(string, tag = "1")]
@@ -152,10 +153,10 @@ pub(crate) struct Publication {
 pub(crate) struct Deliver {
     #[prost(message, required, tag = "1")]
     pub(crate) publication: Publication,
-    /// Who in that shard may read the topic.
+    /// The accounts in that shard that may read the topic.
     #[prost(message, required, tag = "2")]
     pub(crate) readers: Accounts,
-    /// Those whose turn it is in a shared subscription.
+    /// The members of shared subscriptions that were chosen for this publication.
     #[prost(message, repeated, tag = "3")]
     pub(crate) members: Vec<Member>,
     /// In an outbox: the stamp of the row that holds a large publication for all shards.
@@ -266,7 +267,7 @@ impl Message {
         self.qos == 0 && !self.retain
     }
 
-    /// Takes the time that it has waited off its expiry (§3.3.2.3.3), and says whether any is left.
+    /// Takes the time that it has waited off its expiry (§3.3.2.3.3), and returns whether any is left.
     pub(crate) fn age(&mut self, since: u64, now: Timestamp) -> bool {
         let waited = u32::try_from(now.0.saturating_sub(since) / SECOND).unwrap_or(u32::MAX);
         self.expiry = self.expiry.map(|expiry| expiry.saturating_sub(waited));
@@ -292,7 +293,7 @@ pub(crate) fn account_of(client: &str) -> &str {
     client.split_once('/').map_or(client, |(account, _)| account)
 }
 
-/// What stands for a connection where the engine expects a session. XMPP sessions count from 1.
+/// The id that stands for a connection where the engine expects a session. XMPP sessions count from 1.
 pub(crate) fn session_id(shard: ShardId, connection: u64) -> SessionId {
     SessionId {
         term: connection,

@@ -155,7 +155,8 @@ impl PubsubService<'_> {
             .set_unstored(publish, at, self.engine.config().limits.mqtt.topic_cache_bytes);
     }
 
-    /// Somebody asks a node something: if its last message had QoS 0, that becomes an item first, so that a read sees the latest value.
+    /// Precedes a request to a node: if its last message had QoS 0, that becomes an item first, so that a read sees the
+    /// latest value.
     pub(crate) fn store_last_message(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
         if let Some((publish, at)) = self.pubsub.topics.cache.take_unstored(address.entity()) {
             let mut transaction = Transaction::of_node(address);
@@ -164,7 +165,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Says whether the publish is answered; otherwise it has to wait.
+    /// Returns whether the publish is answered; otherwise it has to wait.
     fn try_to_publish(&mut self, parked: &Parked, io: &mut Io<'_>) -> bool {
         let Parked {
             from,
@@ -225,7 +226,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Publishes a message as an item. *Server busy* says that subscribers are too far behind.
+    /// Publishes a message as an item. *Server busy* means that subscribers are too far behind.
     fn evaluate_message(
         &mut self,
         transaction: &mut Transaction,
@@ -268,7 +269,8 @@ impl PubsubService<'_> {
         })
     }
 
-    /// Tries what waits again. What is older than `forward_timeout` has been refused by its session's shard.
+    /// Tries the parked publishes again. One that is older than `forward_timeout` has been refused by its session's
+    /// shard.
     pub(crate) fn retry_parked_publishes(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
         let mut topics = std::mem::take(&mut self.pubsub.topics.parked);
@@ -296,7 +298,7 @@ impl Topics {
         message.is_volatile() && !self.parked.contains_key(topic) && !engine.is_departing(account)
     }
 
-    /// As [`Self::volatile_access`], without reading a row.
+    /// As [`PubsubService::volatile_access`], without reading a row.
     pub(crate) fn cached_access(
         &self,
         engine: &Engine,

@@ -1,4 +1,4 @@
-//! What a new subscription asks of topics: whether it may read one, and the retained values that match its filter.
+//! Queries of a new subscription to topics: whether it may read one, and the retained values that match its filter.
 
 use prost::Message as _;
 
@@ -59,7 +59,7 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Fills a page, and says where the next one begins.
+    /// Fills a page, and returns where the next one begins.
     fn search_retained(&self, read: &Read, page: &mut Vec<Message>, io: &Io<'_>) -> Option<String> {
         let literal = literal_prefix(&read.filter);
         let prefix = retained_key(self.engine.id(), literal);

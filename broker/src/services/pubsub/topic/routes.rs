@@ -1,4 +1,4 @@
-//! Routes: which shards have subscribers to which filters, and who is in which shared subscription.
+//! Routes: which shards have subscribers to which filters, and which clients are in which shared subscription.
 //!
 //! A filter without a wildcard has its route in the shard of its topic, one with a wildcard in every shard.
 
@@ -21,14 +21,15 @@ use heronry_rows::RowsError;
 /// Bytes of the copies of a publication in outboxes. Beyond: they refer to one row.
 const COPIES_BYTES_MAX: usize = 32 << 10;
 
-/// Bytes of the names of those who get one message by shared subscriptions, about 2 000 groups. Beyond: it is dropped for the others and counted.
+/// Bytes of the names of the clients that get one message by shared subscriptions, about 2 000 groups. Beyond: it is
+/// dropped for the others and counted.
 const MEMBERS_BYTES_MAX: usize = 96 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
     /// By filter and shard.
     plain: Index<ShardId>,
-    /// By filter, group and client. The first member of a group counts its turns.
+    /// By filter, group and client. The first member of a group has the group's round-robin counter.
     shared: Index<(RouteRow, Cell<usize>)>,
 }
 
@@ -164,8 +165,8 @@ impl PubsubService<'_> {
         transaction.effects.extend(probe.map(|probe| probe.to(to, 0)));
     }
 
-    /// One member of each matching shared subscription (§4.8.2), in turns among those who may read the topic and, if any is, are connected.
-    /// Also how many subscriptions are left out.
+    /// One member of each matching shared subscription (§4.8.2), round-robin among the members that may read the topic;
+    /// connected ones are preferred. Also returns how many subscriptions are left out.
     fn next_members(&self, topic: &str, access: &Access, io: &mut Io<'_>) -> (Vec<(ShardId, Member)>, usize) {
         let routes = self.pubsub.topics.routes.shared.matching(topic);
         let (mut chosen, mut bytes, mut left_out) = (Vec::new(), 0, 0);

@@ -44,7 +44,7 @@ pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
 /// Rows that are read at once.
 const PAGE: usize = 256;
 
-/// Visits and counts the rows under a prefix; `None` says that one is damaged.
+/// Visits and counts the rows under a prefix; `visit` returns `None` for a damaged one.
 pub(crate) fn for_each(
     rows: &dyn Rows,
     prefix: &Key,

@@ -1,4 +1,5 @@
-//! Control through the bridge: at once, or when the thing wakes. Also control forms and the operations of concentrators.
+//! Control through the bridge: at once, or when the thing wakes. Also control forms and the operations of
+//! concentrators.
 
 use super::{Protocol, asleep, if_allowed, result_of, sox};
 use crate::engine::Activity;
@@ -174,7 +175,8 @@ fn form_rights(cx: &Evaluation<'_>, request: &Request) -> Result<Selection> {
     provisioning::allowed(cx, &query(request, Selection::of(&request.payload)?))?.ok_or_else(provisioning::denied)
 }
 
-/// XEP-0325 §3.1.2: a result that lists nothing means all that the thing was sent, which may be less than the caller wanted.
+/// XEP-0325 §3.1.2: a result that lists nothing means all that the thing was sent, which may be less than the caller
+/// wanted.
 fn what_was_set(call: &CallRow, response: &Element) -> Result<Selection> {
     if let Some(code) = response.attr("responseCode").filter(|code| *code != "OK") {
         return Err(StanzaError::undefined_condition().with_text(code));

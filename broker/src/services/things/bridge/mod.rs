@@ -1,7 +1,7 @@
 //! Bridge: a caller speaks to a twin in any generation, and the service speaks to the thing in the thing's.
 //!
-//! The owner's rules are applied before the thing is asked, and again to everything that comes back. Both directions are durable effects of the
-//! thing's shard, so an iq result and the messages that follow it stay in order.
+//! The owner's rules are applied before the thing is asked, and again to everything that comes back. Both directions
+//! are durable effects of the thing's shard, so an iq result and the messages that follow it stay in order.
 
 pub(super) mod control;
 pub(super) mod read;

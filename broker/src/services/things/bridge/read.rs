@@ -222,7 +222,8 @@ pub(super) fn query(request: &Request) -> Result<Query> {
     })
 }
 
-/// Leaves what the caller may have. A device may send more than it was asked for (XEP-0323 §3.6), also of other owners' nodes.
+/// Leaves what the caller may have. A device may send more than it was asked for (XEP-0323 §3.6), also of other owners'
+/// nodes.
 pub(super) fn restrict(cx: &Evaluation<'_>, query: &Query, readout: &mut Readout) -> Result<()> {
     let nodes = readout
         .fields

@@ -1,4 +1,5 @@
-//! Sensor-Over-XMPP through the bridge: for its things and callers, a twin is a pubsub service with the nodes `ID_meta` and `ID_data` (§4.1).
+//! Sensor-Over-XMPP through the bridge: for its things and callers, a twin is a pubsub service with the nodes `ID_meta`
+//! and `ID_data` (§4.1).
 
 use super::{MESSAGE_ID, Protocol, calls_of, control, if_allowed, read, twin};
 use crate::engine::session::Session;

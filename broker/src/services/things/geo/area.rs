@@ -1,7 +1,8 @@
 //! Positions and bounding boxes, and their index terms.
 //!
-//! A position is indexed by latitude, and by longitude within its degree of latitude. A subscribed box is indexed in the finest of [`LEVELS`]
-//! grids whose cells are as large as it is: it touches four cells at most, and a position is in one cell of each grid.
+//! A position is indexed by latitude, and by longitude within its degree of latitude. A subscribed box is indexed in
+//! the finest of [`LEVELS`] grids whose cells are as large as it is: it touches four cells at most, and a position is
+//! in one cell of each grid.
 
 use std::ops::Range;
 

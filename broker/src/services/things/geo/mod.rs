@@ -1,4 +1,5 @@
-//! Geo: items are published at a position, and found or subscribed to by bounding box. A search also finds public things by their tags.
+//! Geo: items are published at a position, and found or subscribed to by bounding box. A search also finds public
+//! things by their tags.
 
 pub(super) mod area;
 pub(super) mod subscriptions;

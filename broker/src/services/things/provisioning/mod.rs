@@ -1,4 +1,5 @@
-//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules. Devices ask for it, and the bridge asks itself.
+//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules. Devices ask for it, and the
+//! bridge asks itself.
 
 pub(super) mod questions;
 pub(super) mod rules;
@@ -55,7 +56,8 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     ))
 }
 
-/// Challenges a token that the decision depends on; says whether there is one. The request is evaluated again afterwards.
+/// Challenges a token that the decision depends on; says whether there is one. The request is evaluated again
+/// afterwards.
 pub(super) fn challenges(cx: &mut Evaluation<'_>, request: &Request, query: &Query) -> Result<bool> {
     at_most(cx.limits.nodes_per_request_max, "nodes", query.selection.nodes.len())?;
     at_most(cx.limits.tokens_max, "tokens", query.selection.tokens.len())?;

@@ -155,7 +155,8 @@ impl RulesRow {
         Ok(cx.get(&cx.key::<Self>(node_key(record)))?.unwrap_or_default())
     }
 
-    /// The rule with the narrowest scope, then the one for this very node, then the most forgiving among tokens (XEP-0324 §3.1.5).
+    /// The rule with the narrowest scope, then the one for this very node, then the most forgiving among tokens
+    /// (XEP-0324 §3.1.5).
     pub(super) fn deciding(self, query: &Query, node: &NodeRef, proofs: &Proofs) -> Option<StoredRule> {
         let has_failed = |rule: &StoredRule| rule.scope() == ScopeKind::Token && proofs.failed.contains(&rule.subject);
         let applying = self

@@ -1,4 +1,5 @@
-//! Tokens (XEP-0324 §3.1.3): short names of certificates. A token is no secret: each use is proven with the certificate's private key.
+//! Tokens (XEP-0324 §3.1.3): short names of certificates. A token is no secret: each use is proven with the
+//! certificate's private key.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -208,7 +209,8 @@ fn encrypted_secret(cx: &mut Evaluation<'_>, certificate: &[u8]) -> Result<(Stri
     Ok((BASE64.encode(encrypted), Sha256::digest(secret).to_vec()))
 }
 
-/// The key of a certificate that is valid at this time, and when it expires. Its issuer does not matter: an owner trusts the key.
+/// The key of a certificate that is valid at this time, and when it expires. Its issuer does not matter: an owner
+/// trusts the key.
 fn public_key(certificate: &[u8], now: u64) -> Result<(rsa::PublicKey, u64)> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
         .map_err(|_| iot::malformed("this is no X.509 certificate in DER"))?;

@@ -1,7 +1,7 @@
 //! Distributed search: a search spreads from peer to peer under one id, and results go back the way it came.
 //!
-//! A registry that has seen the id does nothing, so loops end. A peer gets searches as iq requests, or as items of the pubsub node `nf:debby`
-//! once it has subscribed to that.
+//! A registry that has seen the id does nothing, so loops end. A peer gets searches as iq requests, or as items of the
+//! pubsub node `nf:debby` once it has subscribed to that.
 
 use crate::engine::Config;
 use crate::rows::unreadable;

@@ -1,4 +1,5 @@
-//! Location queries (XEP-0255), answered from the tags of a thing. For its owner's rules each tag is a field of that name.
+//! Location queries (XEP-0255), answered from the tags of a thing. For its owner's rules each tag is a field of that
+//! name.
 
 use super::RecordRow;
 use crate::engine::Config;

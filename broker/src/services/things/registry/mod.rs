@@ -72,7 +72,8 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     }
 }
 
-/// What finds the thing that a request claims: its tags as they are, then as a label would have them if a phone has typed them.
+/// What finds the thing that a request claims: its tags as they are, then as a label would have them if a phone has
+/// typed them.
 pub(super) fn claim_terms(request: &Request) -> Result<Vec<IndexTerm>> {
     let Change::Claim { tags, .. } = Change::parse(&request.payload)? else {
         return Err(StanzaError::bad_request());

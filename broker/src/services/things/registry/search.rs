@@ -21,7 +21,8 @@ use heronry_xmpp::xep::iot::search::{Comparison, Condition, FoundThing, Search, 
 use heronry_xmpp::xep::iot::{self, Generation, Interface, TagValue};
 use heronry_xmpp::xml::Element;
 
-/// Bytes of a regular expression as it is written, and as it is compiled. Matching takes time in proportion to the latter and to the text.
+/// Bytes of a regular expression as it is written, and as it is compiled. Matching takes time in proportion to the
+/// latter and to the text.
 const PATTERN_BYTES_MAX: usize = 512;
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 

@@ -1,4 +1,5 @@
-//! Transducer electronic data sheets (IEEE 1451.0) of a registered node. For its owner's rules they are the field `TEDS`.
+//! Transducer electronic data sheets (IEEE 1451.0) of a registered node. For its owner's rules they are the field
+//! `TEDS`.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +70,8 @@ fn access_code(request: &Request) -> Result<u32> {
         .ok_or_else(|| iot::missing(&request.payload, "type"))
 }
 
-/// A sheet begins with the number of octets that follow, and ends with the one's complement of the sum of all octets before.
+/// A sheet begins with the number of octets that follow, and ends with the one's complement of the sum of all octets
+/// before.
 fn is_intact(sheet: &[u8]) -> bool {
     let Some((content, checksum)) = sheet.split_last_chunk() else {
         return false;

@@ -1,5 +1,5 @@
-//! Bookmarks: where the pages ended that clients have read by offset. The request for the next page goes on from there, as with a cursor, so a
-//! whole list costs its length and not the square of it.
+//! Bookmarks: where the pages ended that clients have read by offset. The request for the next page goes on from there,
+//! as with a cursor, so a whole list costs its length and not the square of it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,8 +42,8 @@ impl Bookmarks {
     /// The newest cursor for the page at `offset`. Each is used once.
     pub(super) fn take(&mut self, request: &Request, offset: usize, elapsed: Duration) -> Option<String> {
         let page = page_name(request, offset);
-        let place = self.0.iter().rposition(|bookmark| bookmark.page == page)?;
-        let bookmark = self.0.remove(place)?;
+        let position = self.0.iter().rposition(|bookmark| bookmark.page == page)?;
+        let bookmark = self.0.remove(position)?;
         (elapsed < bookmark.until).then_some(bookmark.cursor)
     }
 }

@@ -9,7 +9,7 @@ use crate::things::{Result, ThingsService, calls, notices};
 use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::BareJid;
 
-/// Rows that expire, or forget an account, in one turn.
+/// Rows that expire, or forget an account, in one step.
 const ROWS: usize = 64;
 
 impl ThingsService<'_> {
@@ -32,7 +32,8 @@ impl ThingsService<'_> {
         }
     }
 
-    /// A resource of the account has become available, or has resumed its session: it gets what waits for it.
+    /// A resource of the account has become available, or has resumed its session: it gets the notices and calls that
+    /// wait for it.
     pub(crate) fn thing_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
         if !self.engine.config().things.enabled || !self.has_things(io) || self.engine.is_departing(account.as_str()) {
             return;
@@ -51,7 +52,7 @@ impl ThingsService<'_> {
         }
     }
 
-    /// Forgets a slice of what is known of a removed account; says whether nothing is left.
+    /// Forgets a slice of the rows that belong to or mention a removed account; returns whether nothing is left.
     pub(crate) fn forget_account(&mut self, account: &BareJid, io: &mut Io<'_>) -> bool {
         let is_home = self.engine.config().shard_of(account.as_str()) == self.engine.id();
         let own = KINDS
@@ -96,7 +97,8 @@ impl ThingsService<'_> {
         Some(())
     }
 
-    /// Does something to the row that `found` has led to. When that fails `found` is deleted: it would hold up all rows behind it.
+    /// Does something to the row that `found` has led to. When that fails `found` is deleted: it would hold up all rows
+    /// behind it.
     fn maintain(
         &mut self,
         found: &Key,

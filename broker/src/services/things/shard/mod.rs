@@ -1,4 +1,4 @@
-//! The things service in the engine: a request goes to the shard of its home, and its evaluation becomes a transaction.
+//! The things service in a shard: a request goes to the shard of its home, and its evaluation becomes a transaction.
 
 mod bookmarks;
 mod housekeeping;
@@ -37,13 +37,13 @@ use tour::Tour;
 /// Rows with the same term that a look-up tries in one shard.
 const NAMESAKES: usize = 8;
 
-/// Rows of a sweep that one turn changes.
+/// Rows of a sweep that one step changes.
 const SWEPT: usize = 32;
 
 /// Bytes of the rows and stanzas of one evaluation, which must fit into an entry of the log.
 const BATCH_BYTES_MAX: usize = 768 << 10;
 
-/// What the service keeps in a shard's memory: nothing for each thing.
+/// The service's state in a shard's memory: nothing for each thing.
 #[derive(Debug, Default)]
 pub(crate) struct Things {
     bookmarks: Bookmarks,
@@ -89,7 +89,7 @@ impl ThingsService<'_> {
             // Rows still take it for the removed account that had its address.
             return Err(StanzaError::recipient_unavailable());
         }
-        // What it sees may be in a batch of any home.
+        // The rows that the request reads may be in a batch of any home.
         let mut transaction = Transaction::of_shard();
         let part = match request.route(self.engine.config())? {
             Route::Home(home, handler) | Route::After(_, home, handler) => {
@@ -258,7 +258,8 @@ impl ThingsService<'_> {
         Ok(result)
     }
 
-    /// A durable stanza has arrived. Says whether it was the service's: one for a resource, or a notification that has come back.
+    /// A durable stanza has arrived. Returns whether it was the service's: one for a resource, or a notification that
+    /// has come back.
     pub(crate) fn route_of_things(
         &mut self,
         transaction: &mut Transaction,
@@ -283,9 +284,9 @@ impl ThingsService<'_> {
         else {
             return false;
         };
-        let place = self.engine.sessions().of_resource(to.bare_str(), resource);
-        if let Some(place) = place.filter(|_| !self.engine.blocks(&to.to_bare(), from, io)) {
-            self.engine.enqueue_durably(transaction, place, Arc::clone(stanza), io);
+        let index = self.engine.sessions().of_resource(to.bare_str(), resource);
+        if let Some(index) = index.filter(|_| !self.engine.blocks(&to.to_bare(), from, io)) {
+            self.engine.enqueue_durably(transaction, index, Arc::clone(stanza), io);
         } else if let Some(error) = stanza.error(&StanzaError::service_unavailable()).map(Arc::new)
             && let Some((_, home, _)) = self.returned(&error)
         {

@@ -1,9 +1,11 @@
 //! Tours: the sender's shard asks one shard after another, and stops when it has enough.
 //!
-//! A page is the shards' parts in the order of the shards, so nothing is merged and no shard reads rows that are not returned. A claim stops
-//! at the first thing that it gets. A tour is not stored: after a failover the edge repeats its frame.
+//! A page is the shards' parts in the order of the shards, so nothing is merged and no shard reads rows that are not
+//! returned. A claim stops at the first thing that it gets. A tour is not stored: after a failover the edge repeats its
+//! frame.
 //!
-//! A cursor is the number of a shard, a dot, and the position of an item in that shard's [listing](crate::things::listing).
+//! A cursor is the number of a shard, a dot, and the position of an item in that shard's
+//! [listing](crate::things::listing).
 
 use std::sync::Arc;
 
@@ -31,7 +33,7 @@ pub(crate) struct Tour {
     account: BareJid,
     forward: Forward,
     request: Request,
-    /// What each shard is asked: the request, or what must be known before it.
+    /// The query to each shard: the request itself, or one whose result the request needs first.
     question: Request,
     /// Where the request goes afterwards.
     home: Option<BareJid>,
@@ -44,7 +46,7 @@ pub(crate) struct Tour {
     result: Result<Option<Element>>,
 }
 
-/// What the next shard is told of the tour so far.
+/// The state of the tour that the next shard needs.
 #[derive(Debug)]
 enum Progress {
     LookUp,
@@ -136,7 +138,7 @@ impl Tour {
         }
     }
 
-    /// Takes a shard's reply; says whether the tour has enough.
+    /// Takes a shard's reply; returns whether the tour has enough.
     fn take(&mut self, reply: &Stanza) -> bool {
         self.shard += 1;
         if let Some(error) = reply.stanza_error() {
@@ -238,7 +240,7 @@ impl ThingsService<'_> {
         Ok(())
     }
 
-    /// Says where the next page begins: in the result if the request has a cursor, otherwise in a bookmark.
+    /// Records where the next page begins: in the result if the request has a cursor, otherwise in a bookmark.
     fn close_list(&mut self, tour: &mut Tour, io: &Io<'_>) {
         let (Ok(Some(list)), Some(cursor)) = (&mut tour.result, tour.cursor.take()) else {
             return;
@@ -256,7 +258,7 @@ impl ThingsService<'_> {
         }
     }
 
-    /// The replies to a frame; `None` while its tour goes on.
+    /// Takes the replies of one shard, and returns the tour's next request or the replies to its frame.
     pub(crate) fn toured(&mut self, mut tour: Box<Tour>, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) -> Next {
         if matches!(tour.progress, Progress::Home) {
             return Next::Reply(replies);
