@@ -1,4 +1,4 @@
-//! The avatar of an account as its presence shows it (XEP-0398 §4): the account's row has the hash.
+//! Avatar hashes in presence (XEP-0398 §4). The hash is stored in the account's row.
 
 use std::sync::Arc;
 

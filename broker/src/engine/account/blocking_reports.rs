@@ -1,7 +1,8 @@
-//! XEP-0377: Blocking Command Reports. Whoever blocks an address may say why.
+//! Blocking Command Reports (XEP-0377): a user who blocks an address may give a reason.
 //!
-//! A report changes nothing about the block. It becomes a line of the audit log, with who reports whom for which reason, and is counted. Its
-//! text and the messages that it names are not kept, and it is passed on only to the domain of the reported address, with `<report-origin/>` (§5).
+//! A report does not affect the block. It is counted and becomes a line of the audit log with the reporter, the
+//! reported address and the reason. Its text and the messages that it names are not stored. It is passed on only to the
+//! domain of the reported address, and only with `<report-origin/>` (§5).
 
 use crate::engine::foreign::domain_of;
 use crate::engine::{Act, Audit, Config};
@@ -17,10 +18,10 @@ pub const NS: &str = "urn:xmpp:reporting:1";
 /// The namespace of the element that names the reported address in a forwarded report (XEP-0268).
 const NS_JID: &str = "urn:xmpp:jid:0";
 
-/// Bytes of the reports that one command has forwarded. Beyond: the others are only logged.
+/// Bytes of the reports that one command may forward. Further reports are only logged.
 const FORWARDED_BYTES_MAX: usize = 64 << 10;
 
-/// Its line among the extensions.
+/// The entry in the list of extensions.
 pub static SPEC: heronry_xmpp::spec::Spec = heronry_xmpp::spec::Spec {
     document: "XEP-0377",
     title: "Blocking Command Reports",
@@ -29,8 +30,8 @@ pub static SPEC: heronry_xmpp::spec::Spec = heronry_xmpp::spec::Spec {
     account_features: &[],
 };
 
-/// Who is reported by a command of XEP-0191, and what for (§4). An item without a report, or with one whose reason is not known, has
-/// none: it is blocked all the same (§6).
+/// The addresses that a command of XEP-0191 reports, each with its reason (§4). An item without a report or with an
+/// unknown reason is skipped; it is blocked all the same (§6).
 pub(crate) fn reports(command: &Element) -> impl Iterator<Item = (Jid, Act)> {
     let items = command.children().filter(|item| item.is("item", blocking::NS));
     items.filter_map(|item| Some((Jid::parse(item.attr("jid")?).ok()?, act(item.child("report", NS)?)?)))
@@ -44,7 +45,8 @@ fn act(report: &Element) -> Option<Act> {
     }
 }
 
-/// Sends the reports that ask for it to the foreign domain that they are about (§5). They come from the host, and do not name the account.
+/// Sends the reports that ask for it to the foreign domain that they are about (§5). They come from the host, and do
+/// not name the account.
 pub(crate) fn forward(context: &mut Context<'_>, command: &Element) {
     let mut bytes = 0;
     for item in command.children() {

@@ -1,9 +1,9 @@
-//! Entity capabilities: what devices want to be notified of, as their capabilities say (XEP-0115, XEP-0390; XEP-0060
-//! §9.2).
+//! Entity capabilities: the nodes that a device wants notifications from (XEP-0115, XEP-0390; XEP-0060 §9.2).
 //!
-//! The shard that has a device's session finds it out: it looks up the hash in the device's presence, and asks the device when nobody has
-//! told it yet what that stands for. Nothing waits for the answer. What it says is kept in the session's [`SessionFlags`](crate::link::SessionFlags), so the next
-//! leader knows it; one that was not answered yet is read by whoever leads when it comes, and asked for again when it does not.
+//! The shard of the device's session looks up the hash in the device's presence, and queries the device if the hash is
+//! unknown. Nothing waits for the answer. The result is kept in the session's
+//! [`SessionFlags`](crate::link::SessionFlags), so the next leader has it. An answer that arrives after a failover is
+//! read by the new leader, which repeats the query if none arrives.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,30 +17,30 @@ use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza};
 use heronry_xmpp::xep::caps::{Caps, Proof};
 
-/// How long a device may take to answer; then others with the same capabilities are asked.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a device may take to answer; then other devices with the same capabilities are queried.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How many devices are asked for the same at once when the first has not told.
+/// How many devices are queried for one hash at once after the first has failed to answer.
 const ASKED_MAX: usize = 16;
 
 /// Sessions that are looked at in one tick.
 const SESSIONS: usize = 1024;
 
-/// The ids of nodes, in their order.
+/// Node ids, sorted.
 type Nodes = Arc<[Box<str>]>;
 
-/// What a shard knows of its devices' capabilities, and whom it has asked.
+/// A shard's cache of capabilities, and its open queries.
 #[derive(Debug, Default)]
 pub(crate) struct Capabilities {
-    /// At most `capabilities_max`: beyond it the one that was not needed longest is forgotten, and asked for again.
+    /// At most `capabilities_max`. Full: the least recently used entry is evicted, and queried again when needed.
     known: HashMap<Proof, Known>,
-    /// What is being asked for.
+    /// The hashes that are being queried.
     unknown: HashMap<Proof, Unknown>,
-    /// Devices that have not answered, the first asked first; at most one entry for each session and presence.
+    /// Unanswered queries, oldest first; at most one for each session and presence.
     asked: VecDeque<Asked>,
-    /// Sessions to look at: what their capabilities stand for is known now, or their device has to be asked itself.
+    /// Sessions to look at again: their hash is known now, or their own device has to be queried.
     looked_at_soon: VecDeque<SessionId>,
-    /// When the term began: then former leaders' questions are unanswered no longer than [`PATIENCE`].
+    /// When the term began. The queries of former leaders are awaited for [`ANSWER_TIMEOUT`] from then.
     began: Option<Duration>,
     uses: u64,
 }
@@ -53,11 +53,11 @@ struct Known {
 
 #[derive(Debug, Default)]
 struct Unknown {
-    /// Devices that are being asked.
+    /// The number of open queries.
     asked: usize,
-    /// Whether one of them has not told.
+    /// Whether one of them has failed.
     failed: bool,
-    /// Sessions with the same capabilities, whose devices are not asked.
+    /// Sessions with the same capabilities, whose devices are not queried.
     waiting: Vec<SessionId>,
 }
 
@@ -69,7 +69,7 @@ struct Asked {
 }
 
 impl Capabilities {
-    /// A term begins. What was proven stays true.
+    /// Begins a term. Only the verified capabilities are kept.
     pub(crate) fn begin(&mut self, elapsed: Duration) {
         *self = Self {
             known: std::mem::take(&mut self.known),
@@ -97,13 +97,13 @@ impl Capabilities {
         self.known.insert(proof, Known { nodes, used });
     }
 
-    /// A device has answered, or will not. Gives what it was asked for.
+    /// Removes and returns the open query to a session's device.
     fn take_asked(&mut self, session: SessionId) -> Option<Asked> {
-        let place = self.asked.iter().position(|asked| asked.session == session)?;
-        self.asked.remove(place)
+        let position = self.asked.iter().position(|asked| asked.session == session)?;
+        self.asked.remove(position)
     }
 
-    /// A device has not told what these capabilities stand for: others are asked.
+    /// A device has given no valid answer for this hash, so waiting devices are queried.
     fn ask_others(&mut self, proof: &Proof) {
         let Some(unknown) = self.unknown.get_mut(proof) else {
             return;
@@ -119,17 +119,17 @@ impl Capabilities {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// A resource has said that it is available; `before` is what it said last, while it was. One that says nothing of its capabilities
-    /// now has those that it had (XEP-0115 §8.4).
+    /// A resource has sent available presence; `before` is its previous one, if it was available. A presence without
+    /// capabilities leaves them unchanged (XEP-0115 §8.4).
     pub(super) fn capabilities_announced(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         before: Option<&Stanza>,
         repeat: bool,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let Some(caps) = session.presence.as_deref().and_then(Caps::of) else {
@@ -140,20 +140,20 @@ impl<H: Hooks> Router<'_, H> {
         }
         let known = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         match known.filter(|_| repeat) {
-            // A former leader has heard this very presence, and may have had no time for the rest.
-            Some(interests) => self.engine.request_last_items(transaction, place, &interests.nodes, io),
-            None => self.look_up(transaction, place, caps, io),
+            // A former leader has received this presence, but may not have requested the last items.
+            Some(interests) => self.engine.request_last_items(transaction, index, &interests.nodes, io),
+            None => self.look_up(transaction, index, caps, io),
         }
     }
 
-    /// Finds out what the capabilities of a session's device stand for.
-    fn look_up(&mut self, transaction: &mut Transaction, place: SessionIndex, caps: Caps, io: &mut Io<'_>) {
-        let Some(id) = self.engine.sessions.get(place).map(|session| session.id) else {
+    /// Resolves the capabilities of a session's device, from the cache or by a query.
+    fn look_up(&mut self, transaction: &mut Transaction, index: SessionIndex, caps: Caps, io: &mut Io<'_>) {
+        let Some(id) = self.engine.sessions.get(index).map(|session| session.id) else {
             return;
         };
         if let Some(proof) = &caps.proof {
             if let Some(nodes) = self.engine.capabilities.nodes(proof) {
-                return self.is_interested(transaction, place, nodes, io);
+                return self.set_interests(transaction, index, nodes, io);
             }
             let unknown = self.engine.capabilities.unknown.entry(proof.clone()).or_default();
             if unknown.asked >= if unknown.failed { ASKED_MAX } else { 1 } {
@@ -162,10 +162,10 @@ impl<H: Hooks> Router<'_, H> {
             unknown.asked += 1;
         }
         let Timestamp(number) = self.engine.stamp(io);
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let question = Stanza::iq(IqType::Get, format!("capabilities-{number:x}"), Some(&caps.question()))
+        let query = Stanza::iq(IqType::Get, format!("capabilities-{number:x}"), Some(&caps.question()))
             .with_from(session.full.bare())
             .with_to(&session.full);
         self.engine.capabilities.asked.push_back(Asked {
@@ -174,14 +174,14 @@ impl<H: Hooks> Router<'_, H> {
             proof: caps.proof,
         });
         self.engine
-            .enqueue(transaction, place, Origin::None, Arc::new(question), None, io);
+            .enqueue(transaction, index, Origin::None, Arc::new(query), None, io);
     }
 
-    /// A device answers its own account: perhaps the question for its capabilities.
+    /// Takes a device's response to its own account, if it answers a query for capabilities.
     pub(crate) fn capabilities_answered(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         answer: &Stanza,
         io: &mut Io<'_>,
     ) {
@@ -190,12 +190,12 @@ impl<H: Hooks> Router<'_, H> {
             Kind::Iq(IqType::Error) => answer.id.as_deref().is_some_and(|id| id.starts_with("capabilities-")),
             _ => false,
         };
-        let Some(session) = self.engine.sessions.get(place).filter(|_| is_answer) else {
+        let Some(session) = self.engine.sessions.get(index).filter(|_| is_answer) else {
             return;
         };
         let asked = self.engine.capabilities.take_asked(session.id);
         let query = answer.payload_element().ok().filter(|_| !answer.kind.is_error());
-        // Asked before or by a former leader: what counts is what the device says of itself now.
+        // The query may be an earlier one or a former leader's, so the answer must match the current presence.
         let caps = session.presence.as_deref().and_then(Caps::of);
         let about = caps.zip(query).filter(|(caps, query)| {
             let node = query.attr("node");
@@ -220,40 +220,40 @@ impl<H: Hooks> Router<'_, H> {
             Some(proof) => self.engine.capabilities.ask_others(&proof),
             None => {}
         }
-        self.is_interested(transaction, place, nodes, io);
+        self.set_interests(transaction, index, nodes, io);
         self.look_at_capabilities(io);
     }
 
-    /// It is known what a session's device wants to be notified of. Of what is new to it, it gets the last items.
-    fn is_interested(&mut self, transaction: &mut Transaction, place: SessionIndex, nodes: Nodes, io: &mut Io<'_>) {
+    /// Sets the nodes that a session wants notifications from, and requests the last items of the new ones.
+    fn set_interests(&mut self, transaction: &mut Transaction, index: SessionIndex, nodes: Nodes, io: &mut Io<'_>) {
         let now = self.engine.stamp(io);
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let before = session.flags.as_ref().and_then(|flags| flags.interests.clone());
         let (known, since) = before.map_or_else(|| (Nodes::default(), now), |before| (before.nodes, before.since));
         let new = nodes.iter().filter(|node| !known.contains(node));
         let new: Nodes = new.cloned().collect();
-        self.engine.remember(transaction, place, |flags| {
+        self.engine.remember(transaction, index, |flags| {
             flags.interests = Some(Interests { nodes, since });
         });
-        self.engine.request_last_items(transaction, place, &new, io);
+        self.engine.request_last_items(transaction, index, &new, io);
     }
 
-    /// Time has passed: devices that have not answered will not, and a slice of those that wait is looked at.
+    /// Expires unanswered queries, and looks at a slice of the waiting sessions.
     pub(crate) fn tick_capabilities(&mut self, io: &mut Io<'_>) {
-        let late = |asked: &mut Asked| io.elapsed.saturating_sub(asked.since) > PATIENCE;
+        let late = |asked: &mut Asked| io.elapsed.saturating_sub(asked.since) > ANSWER_TIMEOUT;
         while let Some(asked) = self.engine.capabilities.asked.pop_front_if(late) {
             if let Some(proof) = asked.proof {
                 self.engine.capabilities.ask_others(&proof);
             }
         }
         let began = self.engine.capabilities.began;
-        if began.is_some_and(|began| io.elapsed.saturating_sub(began) > PATIENCE) {
+        if began.is_some_and(|began| io.elapsed.saturating_sub(began) > ANSWER_TIMEOUT) {
             self.engine.capabilities.began = None;
             let unanswered = self.engine.sessions.iter().filter(|(_, session)| {
                 let interests = session.flags.as_ref().and_then(|flags| flags.interests.as_ref());
-                interests.is_none() && session.presence.as_ref().is_some_and(|said| said.payload().is_some())
+                interests.is_none() && session.presence.as_ref().is_some_and(|presence| presence.payload().is_some())
             });
             let unanswered = unanswered.map(|(_, session)| session.id);
             self.engine.capabilities.looked_at_soon.extend(unanswered);
@@ -266,10 +266,10 @@ impl<H: Hooks> Router<'_, H> {
             let Some(id) = self.engine.capabilities.looked_at_soon.pop_front() else {
                 return;
             };
-            let Some(place) = self.engine.sessions.find(id) else {
+            let Some(index) = self.engine.sessions.find(id) else {
                 continue;
             };
-            let Some(session) = self.engine.sessions.get(place) else {
+            let Some(session) = self.engine.sessions.get(index) else {
                 continue;
             };
             let is_known = session.flags.as_ref().is_some_and(|flags| flags.interests.is_some());
@@ -278,14 +278,14 @@ impl<H: Hooks> Router<'_, H> {
                 continue;
             };
             let mut transaction = Transaction::of(&session.full.bare());
-            self.look_up(&mut transaction, place, caps, io);
+            self.look_up(&mut transaction, index, caps, io);
             self.finish(transaction, io);
         }
     }
 }
 
 impl Engine {
-    /// As many interests as a session keeps.
+    /// Cuts a list of interests to the bytes that a session may keep.
     pub(super) fn bounded(&self, mut interests: Vec<Box<str>>) -> Nodes {
         let mut left = self.config.limits.interests_bytes_max;
         interests.retain(|node| {
@@ -296,15 +296,15 @@ impl Engine {
         interests.into()
     }
 
-    /// The available resources of an account that want to be notified of a node and did when this notification came.
+    /// The available resources of an account that want notifications from a node, and had interests before `stamp`.
     pub(crate) fn interested(&self, account: &str, node: &str, stamp: u64) -> Vec<(SessionIndex, Jid)> {
-        let places = self.sessions.of_account(account).iter();
-        let interested = places.filter_map(|place| {
-            let session = self.sessions.get(*place)?;
+        let indexes = self.sessions.of_account(account).iter();
+        let interested = indexes.filter_map(|index| {
+            let session = self.sessions.get(*index)?;
             session.presence.as_ref()?;
             let interests = session.flags.as_ref()?.interests.as_ref()?;
             let wants = interests.nodes.binary_search_by(|known| (**known).cmp(node)).is_ok();
-            (wants && interests.since.0 < stamp).then(|| (*place, Jid::from(&session.full)))
+            (wants && interests.since.0 < stamp).then(|| (*index, Jid::from(&session.full)))
         });
         interested.collect()
     }

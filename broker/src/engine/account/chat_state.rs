@@ -1,4 +1,4 @@
-//! XEP-0085: messages that say how somebody is engaged in a chat and no more. Nobody misses one that comes too late.
+//! Chat states (XEP-0085): recognizes messages that carry nothing else. They are worthless when they arrive late.
 
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 use heronry_xmpp::xep::carbons;
@@ -7,10 +7,10 @@ use heronry_xmpp::xml::{CLIENT, Element};
 /// XEP-0085.
 const NS: &str = "http://jabber.org/protocol/chatstates";
 
-/// What goes along with something and says nothing by itself: XEP-0334, XEP-0203, XEP-0359.
+/// Namespaces of elements that only accompany other content: XEP-0334, XEP-0203, XEP-0359.
 const NS_COMPANIONS: [&str; 3] = ["urn:xmpp:hints", "urn:xmpp:delay", "urn:xmpp:sid:0"];
 
-/// Whether that is all the message says; also the copy of such a message (XEP-0280).
+/// Whether a message carries only a chat state, or is the carbon copy of such a message (XEP-0280).
 pub(crate) fn is_all(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Error) => false,
@@ -24,15 +24,15 @@ fn is_all_or_copied(message: &Element) -> bool {
         .children()
         .find(|child| child.ns() == carbons::NS && matches!(child.name(), "sent" | "received"));
     let Some(copied) = copied else {
-        return says_only_states(message);
+        return has_only_states(message);
     };
     let original = copied.child("forwarded", carbons::NS_FORWARD);
     let original = original.and_then(|forwarded| forwarded.child("message", CLIENT));
-    // Not the copy of a copy: nobody makes those.
-    original.is_some_and(says_only_states)
+    // One level is enough: copies are never copied.
+    original.is_some_and(has_only_states)
 }
 
-fn says_only_states(message: &Element) -> bool {
+fn has_only_states(message: &Element) -> bool {
     let state = |child: &Element| child.ns() == NS;
     let companion = |child: &Element| child.is("thread", CLIENT) || NS_COMPANIONS.contains(&child.ns());
     message.children().any(state) && message.children().all(|child| state(child) || companion(child))

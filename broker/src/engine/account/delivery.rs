@@ -1,17 +1,17 @@
-//! RFC 6121 §8.5: which resources of an account get a stanza, and what happens when none does.
+//! Delivery rules (RFC 6121 §8.5): which resources of an account get a stanza, and what happens when none does.
 
 use heronry_xmpp::stanza::{MessageType, StanzaError};
 
 /// A resource as the rules see it.
 #[derive(Clone, Copy, Debug)]
 pub struct Resource<P> {
-    /// Whatever the caller knows it by.
+    /// The caller's handle for the resource.
     pub place: P,
     /// Its presence priority, while available.
     pub priority: Option<i8>,
 }
 
-/// What is to be done with a message.
+/// The outcome of the rules for a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Disposition<P> {
     /// Give it to these resources.
@@ -20,12 +20,12 @@ pub enum Disposition<P> {
     Store,
     /// Return an error.
     Bounce(StanzaError),
-    /// Drop it without a word.
+    /// Drop it silently.
     Ignore,
 }
 
-/// The table of RFC 6121 §8.5.4. `addressed` is the resource a full JID matches; `resources` are all of the account, the most
-/// recently bound last; `exists` says whether there is such an account at all.
+/// The table of RFC 6121 §8.5.4. `addressed` is the resource that a full JID matches; `resources` are all those of the
+/// account, the most recently bound last; `exists` is whether the account exists.
 pub fn message<P: Copy>(
     kind: MessageType,
     to_full: bool,
@@ -33,8 +33,8 @@ pub fn message<P: Copy>(
     resources: &[Resource<P>],
     exists: bool,
 ) -> Disposition<P> {
-    if let Some(place) = addressed {
-        return Disposition::Deliver(vec![place]);
+    if let Some(resource) = addressed {
+        return Disposition::Deliver(vec![resource]);
     }
     let unavailable = || Disposition::Bounce(StanzaError::service_unavailable());
     match (kind, to_full) {
@@ -42,7 +42,7 @@ pub fn message<P: Copy>(
         (MessageType::Headline, false) => all(resources).unwrap_or(Disposition::Ignore),
         (MessageType::Groupchat, _) | (MessageType::Normal | MessageType::Headline, true) => unavailable(),
         (MessageType::Normal, false) | (MessageType::Chat, _) => match most_available(resources) {
-            Some(place) => Disposition::Deliver(vec![place]),
+            Some(resource) => Disposition::Deliver(vec![resource]),
             None if exists => Disposition::Store,
             // §8.5.1: an unknown account is answered like one that stores nothing, with an error.
             None => unavailable(),
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn the_table_of_message_delivery_rules() {
         use Disposition::{Deliver, Ignore, Store};
-        let to = |places: &[u8]| Deliver(places.to_vec());
+        let to = |recipients: &[u8]| Deliver(recipients.to_vec());
         let table = [
             (NONE, false, false, None, [bounce(), bounce(), bounce(), Ignore]),
             (NONE, false, true, None, [bounce(), bounce(), bounce(), bounce()]),

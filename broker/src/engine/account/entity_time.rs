@@ -9,7 +9,7 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0202.
 pub const NS: &str = "urn:xmpp:time";
 
-/// Says what time it is, and nothing about where the broker is (§6): its offset from UTC is always zero.
+/// Reports the time. The offset from UTC is always zero, which hides the broker's location (§6).
 #[derive(Debug)]
 pub struct EntityTime;
 

@@ -1,6 +1,7 @@
 //! XEP-0215: External Service Discovery: STUN and TURN servers, with credentials that expire.
 //!
-//! Credentials are those of draft-uberti-behave-turn-rest §2.2: the TURN server verifies them with a shared secret, and nothing is stored.
+//! Credentials are those of draft-uberti-behave-turn-rest §2.2: the TURN server verifies them with a shared secret, and
+//! nothing is stored.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -24,7 +25,7 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0215.
 pub const NS: &str = "urn:xmpp:extdisco:2";
 
-/// The servers that clients are told of.
+/// The servers that are advertised to clients.
 #[derive(Clone, Default)]
 pub struct Settings {
     /// In the order in which they are listed.
@@ -163,7 +164,7 @@ impl Server {
         })
     }
 
-    /// Whether it relays, and therefore wants credentials.
+    /// Whether the server is a relay, and therefore needs credentials.
     pub fn is_turn(&self) -> bool {
         self.type_.starts_with("turn")
     }

@@ -1,7 +1,9 @@
-//! Interests of foreign contacts: which of an account's pubsub nodes their resources want to be notified of (XEP-0163 §4.2).
+//! Interests of foreign contacts: which of an account's pubsub nodes their resources want to be notified of (XEP-0163
+//! §4.2).
 //!
-//! A foreign resource has no session here, so the account keeps a row for it from its available presence to its unavailable one. Its
-//! capabilities are looked up in the shard's cache, and the resource is asked when they are not there.
+//! A foreign resource has no session here, so the account keeps a row for it from its available presence to its
+//! unavailable one. Its capabilities are looked up in the shard's cache, and the resource is asked when they are not
+//! there.
 
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ struct ForeignResourceRow {
     /// When it announced these capabilities, in the shard's microseconds.
     #[prost(uint64, tag = "4")]
     at: u64,
-    /// It has been asked what they stand for, and has not answered.
+    /// Whether a query for its capabilities is unanswered.
     #[prost(bool, tag = "5")]
     asked: bool,
 }
@@ -45,7 +47,7 @@ impl ForeignResourceRow {
         Caps::of(&Stanza::decode(self.caps.clone()).ok()?)
     }
 
-    fn question_id(&self) -> String {
+    fn query_id(&self) -> String {
         format!("capabilities-{:x}", self.at)
     }
 }
@@ -66,7 +68,7 @@ pub(crate) fn forget_contact(context: &mut Context<'_>, contact: &Jid) -> Result
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Presence of a foreign address has come for the account.
+    /// Tracks a foreign resource by the presence that it sends to an account.
     pub(crate) fn foreign_presence(
         &mut self,
         transaction: &mut Transaction,
@@ -110,7 +112,7 @@ impl<H: Hooks> Router<'_, H> {
         if before.is_some_and(|row| !row.asked && row.caps().as_ref() == Some(&caps)) {
             return;
         }
-        // A server that crashes says no farewell for its resources.
+        // A server that crashes sends no unavailable presence for its resources.
         if before.is_none()
             && resources.len() >= self.engine.config.limits.sessions_per_account_max
             && let Some((oldest, _)) = resources.iter().min_by_key(|(_, row)| row.at)
@@ -132,15 +134,15 @@ impl<H: Hooks> Router<'_, H> {
             return self.put_interests(transaction, account, from, row, &nodes, io);
         }
         transaction.put(key(account, from), &row);
-        let question = Stanza::iq(IqType::Get, row.question_id(), Some(&caps.question()));
+        let query = Stanza::iq(IqType::Get, row.query_id(), Some(&caps.question()));
         self.engine.durably(
             transaction,
-            Arc::new(question.with_from(account).with_to(from.clone())),
+            Arc::new(query.with_from(account).with_to(from.clone())),
             io,
         );
     }
 
-    /// A response has come for the account itself: perhaps to its question for the capabilities of a foreign resource.
+    /// Takes a response to the account itself, if it answers a query for the capabilities of a foreign resource.
     pub(crate) fn foreign_capabilities_answered(
         &mut self,
         transaction: &mut Transaction,
@@ -153,7 +155,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         let mut resources = self.engine.foreign_resources(account, from, io).into_iter();
         let asked = resources
-            .find(|(resource, row)| resource == from && row.asked && answer.id.as_deref() == Some(&row.question_id()));
+            .find(|(resource, row)| resource == from && row.asked && answer.id.as_deref() == Some(&row.query_id()));
         let Some((_, row)) = asked else { return };
         let query = answer.payload_element().ok().filter(|_| !answer.kind.is_error());
         let Some((caps, query)) = row.caps().zip(query) else {
@@ -169,7 +171,7 @@ impl<H: Hooks> Router<'_, H> {
         self.put_interests(transaction, account, from, row, &nodes, io);
     }
 
-    /// Stores what a resource wants, and sends it the last items of the nodes that are new to it (§4.3.4).
+    /// Stores a resource's interests, and sends it the last items of the new nodes among them (§4.3.4).
     fn put_interests(
         &mut self,
         transaction: &mut Transaction,
@@ -186,7 +188,8 @@ impl<H: Hooks> Router<'_, H> {
         self.send_last_items(account, resource, &row.nodes, io);
     }
 
-    /// A foreign contact sees the account from now on: its resources get the last items that they want.
+    /// A foreign contact may now see the account's presence: its resources get the last items that they are interested
+    /// in.
     pub(crate) fn welcome_foreign(&mut self, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
         for (resource, row) in self.engine.foreign_resources(account, contact, io) {
             if !self.engine.blocks(account, &resource, io) {
@@ -195,7 +198,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Each in a transaction of its own: together they may be more than one batch holds.
+    /// Sends each item in a transaction of its own: together they may exceed one batch.
     fn send_last_items(&mut self, account: &BareJid, resource: &Jid, nodes: &[String], io: &mut Io<'_>) {
         for node in nodes.iter().filter_map(|node| NodeId::new(node)) {
             let item = self

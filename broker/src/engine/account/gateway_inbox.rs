@@ -100,17 +100,17 @@ pub(crate) fn is_for_inbox(session: &Session, stanza: &Stanza) -> bool {
 }
 
 impl Engine {
-    /// Stores a message in place of delivering it, and gives the session a copy if it reads. `owed` is as for
-    /// [`Self::enqueue`], and hears of a full store.
+    /// Stores a message in place of delivering it, and gives the session a copy if it is reading. `owed` is as for
+    /// [`Self::enqueue`]; that sender gets an error if the store is full.
     pub(crate) fn put_into_inbox(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: &Stanza,
         owed: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         let (account, reads) = (session.full.bare(), session.takes_bare());
@@ -123,25 +123,25 @@ impl Engine {
             return self.return_to_sender(transaction, stanza, owed, &full, io);
         }
         if let Some((receipt, settled)) = owed {
-            self.safe_in_row(transaction, place, receipt, settled, io);
+            self.safe_in_row(transaction, index, receipt, settled, io);
         }
         if reads {
             let copy = Arc::new(inbox::copy(stanza, at.0, None));
-            self.enqueue(transaction, place, Origin::None, copy, None, io);
+            self.enqueue(transaction, index, Origin::None, copy, None, io);
         } else {
             self.offer_stored(transaction, &account);
         }
     }
 
-    /// Tells a session with an inbox to read the store, where another session would be brought the messages.
-    pub(crate) fn notify_inbox(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place) else {
+    /// Notifies a session with an inbox that it should read the store. Other sessions are sent the messages instead.
+    pub(crate) fn notify_inbox(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         let account = session.full.bare();
         let notice = inbox::notice().with_from(&account).with_to(session.full.clone());
         let mut transaction = Transaction::of(&account);
-        self.enqueue(&mut transaction, place, Origin::None, Arc::new(notice), None, io);
+        self.enqueue(&mut transaction, index, Origin::None, Arc::new(notice), None, io);
         self.finish(transaction, io);
     }
 }

@@ -1,4 +1,5 @@
-//! The gateways' store: versioned records in an account, for the gateways' service account only (`docs/decisions/0028-gateways.md`).
+//! The gateways' store: versioned records in an account, for the gateways' service account only
+//! (`docs/decisions/0028-gateways.md`).
 
 use prost::Message;
 
@@ -18,8 +19,8 @@ use heronry_xmpp::xml::Element;
 const RECORDS_MAX: u64 = 10_000;
 const SERVICE_RECORDS_MAX: u64 = 1_000_000;
 
-/// What is put under this prefix and the name of a [`Loss`] is not stored: it is a number of messages that a gateway
-/// has lost.
+/// A put whose key is this prefix and the name of a [`Loss`] is not stored: its value is the number of messages that a
+/// gateway has lost.
 const LOST: &[u8] = b"heronry-lost\0";
 
 /// A page ends with the record that reaches one of these.
@@ -38,10 +39,10 @@ struct RecordRow {
     value: Vec<u8>,
 }
 
-/// Under the empty key.
+/// The summary of an account's records, stored under the empty key.
 #[derive(Clone, PartialEq, Message)]
 struct SummaryRow {
-    /// Of the last write. It survives deletions, so a version is never used twice.
+    /// The version of the last write. It survives deletions, so a version is never used twice.
     #[prost(uint64, tag = "1")]
     version: u64,
     #[prost(uint64, tag = "2")]
@@ -71,7 +72,8 @@ impl<H: Hooks> Router<'_, H> {
     }
 }
 
-/// Whether a gateway asks its store: it does so in the account's place, whomever that blocks.
+/// Whether a stanza is a gateway's request to its store. The gateway acts for the account, so the account's block list
+/// does not apply.
 pub(crate) fn is_request(config: &Config, stanza: &Stanza) -> bool {
     matches!(stanza.kind, Kind::Iq(_))
         && stanza.is_payload("store", NS)

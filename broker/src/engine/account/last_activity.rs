@@ -1,7 +1,7 @@
-//! XEP-0012: Last Activity: for how long the broker has been running, and when an account was last here.
+//! Last Activity (XEP-0012): the broker's uptime, and when an account was last online.
 //!
-//! The latter is a row that is written together with the end of an account's last session, which writes anyway, and only when the account
-//! has a roster: nobody else could ask.
+//! The latter is a row that is written with the end of an account's last session, which writes anyway. It is written
+//! only if the account has a roster, since only contacts may ask.
 
 use prost::Message;
 
@@ -18,7 +18,7 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0012.
 pub const NS: &str = "jabber:iq:last";
 
-/// When an account was last here.
+/// When an account was last online.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct LastActivityRow {
     /// When its last session ended, in the shard's microseconds.
@@ -26,7 +26,7 @@ struct LastActivityRow {
     at: u64,
 }
 
-/// Says when somebody was last here.
+/// Answers requests for the last activity.
 #[derive(Debug)]
 pub struct LastActivity;
 
@@ -54,7 +54,7 @@ impl Feature for LastActivity {
         }
         let since = match target {
             Target::Host => context.config.started,
-            // Whoever asks is here.
+            // The requester is online.
             Target::Own => context.now,
             Target::Other => last_seen(context)?,
         };
@@ -65,8 +65,8 @@ impl Feature for LastActivity {
     }
 }
 
-/// §3: when the account was last here; that is now while it has a session. Whoever may not see its presence hears `forbidden`, and so he does
-/// of an account that is not there: that is how he does not learn whether there is one.
+/// §3: when the account was last online; now, if it has a session. A requester that may not see its presence gets
+/// `forbidden`. An unknown account gives the same error, so the answer does not reveal whether it exists.
 fn last_seen(context: &Context<'_>) -> Result<Timestamp, StanzaError> {
     let state = state_of(&context.rows.view(), context.account, context.origin.bare_str()).map_err(unreadable)?;
     if !state.discloses() {
@@ -88,12 +88,12 @@ pub(crate) fn left_at(rows: &dyn Rows, account: &BareJid) -> Option<Timestamp> {
     LastActivityRow::decode(row?).ok().map(|row| Timestamp(row.at))
 }
 
-/// Whether a request asks for that.
+/// Whether a stanza is a request for the last activity.
 pub(crate) fn is_asked(request: &Stanza) -> bool {
     request.kind == Kind::Iq(IqType::Get) && request.is_payload("query", NS)
 }
 
-/// What is to be written when the last session of an account ends; nothing for one without a roster.
+/// The row to write when the last session of an account ends; `None` for an account without a roster.
 pub(crate) fn left(rows: &dyn Rows, account: &BareJid, at: Timestamp) -> Result<Option<(Key, Value)>, RowsError> {
     let has_roster = rows.row(&roster_key(account))?.is_some();
     Ok(has_roster.then(|| (key(account), LastActivityRow { at: at.0 }.encode_to_vec().into())))

@@ -1,8 +1,10 @@
-//! Accounts: what one does with a stanza that its devices send, or that is for it. RFC 6121, and a module for each extension that accounts answer.
+//! Accounts: the handling of stanzas from their devices and to them. RFC 6121, and a module for each extension that
+//! accounts answer.
 //!
 //! - [`delivery`]: which devices get a stanza (RFC 6121 §8.5); [`stored`]: messages that wait while none can;
-//! - [`roster`], [`subscription`], [`presence`]: who sees whom;
-//! - [`management`]: accounts are made, listed and removed; [`registration`]: by their owners; [`commands`]: by administrators.
+//! - [`roster`], [`subscription`], [`presence`]: contacts and their presence;
+//! - [`management`]: creating, listing and removing accounts; [`registration`]: by their owners; [`commands`]: by
+//!   administrators.
 
 pub(crate) mod amp;
 pub(crate) mod anonymous;

@@ -1,7 +1,8 @@
-//! XEP-0033: multicast. The sender's account makes a copy for each recipient, and accepts the frame when all copies are answered.
+//! XEP-0033: multicast. The sender's account makes a copy for each recipient, and accepts the frame when all copies are
+//! answered.
 //!
-//! Shards and edges recognize a repeated stanza by (session, frame). So copy number *n* travels under an alias of the sender's session, and is
-//! delivered once and in order like any other stanza, without a write.
+//! Shards and edges recognize a repeated stanza by (session, frame). So copy number *n* travels under an alias of the
+//! sender's session, and is delivered once and in order like any other stanza, without a write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ pub(crate) fn is_request(stanza: &Stanza) -> bool {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// §6.
+    /// Sends a copy of a stanza to each of its addresses (§6).
     pub(crate) fn multicast(
         &mut self,
         sender: SessionIndex,

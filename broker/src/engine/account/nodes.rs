@@ -1,5 +1,5 @@
 //! An account's side of its pubsub nodes (XEP-0163): which stanzas are for them, and the last items that its resources
-//! ask of other accounts.
+//! request from other accounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,13 +17,13 @@ impl Engine {
     /// Whether a stanza to an account is for its nodes.
     pub(crate) fn is_for_nodes<H: Hooks>(&self, stanza: &Stanza) -> bool {
         let account = stanza.to.as_ref().or(stanza.from.as_ref());
-        // XEP-0175 §3: who is nobody in particular leaves nothing behind.
+        // XEP-0175 §3: an anonymous account stores nothing.
         let has_any = account.is_some_and(|account| !is_anonymous(&account.to_bare()));
         self.feature_level >= levels::PEP && has_any && H::is_for_nodes(stanza)
     }
 
-    /// What is said when a request is refused. RFC 6121 §8.5.1: to who does not see an account's presence, its nodes answer as if there were
-    /// no such account.
+    /// The reply to a refused request. RFC 6121 §8.5.1: a sender that may not see an account's presence is answered as
+    /// if the account did not exist.
     pub(crate) fn refused(&self, request: &Stanza, error: &StanzaError, io: &Io<'_>) -> Option<Stanza> {
         if self.is_stranger(request, io) {
             disco::answer_for_unknown_account(request)
@@ -32,7 +32,7 @@ impl Engine {
         }
     }
 
-    /// Whether who asks something of an account's nodes does not see its presence.
+    /// Whether the sender of a request to an account's nodes may not see that account's presence.
     pub(crate) fn is_stranger(&self, request: &Stanza, io: &Io<'_>) -> bool {
         let (Some(from), Some(to)) = (&request.from, &request.to) else {
             return false;
@@ -44,16 +44,16 @@ impl Engine {
         self.config.is_account(to) && from.bare_str() != to.bare_str() && !sees()
     }
 
-    /// A resource has become available, or its interests are known: it gets the last items of those nodes of its account and of
-    /// everybody whose presence it sees (§4.3.4).
+    /// A resource has become available, or its interests are known: requests the last items of these nodes from its own
+    /// account and from all accounts whose presence it receives (§4.3.4).
     pub(crate) fn request_last_items(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         nodes: &Arc<[Box<str>]>,
         io: &mut Io<'_>,
     ) {
-        let session = self.sessions.get(place).filter(|_| !nodes.is_empty());
+        let session = self.sessions.get(index).filter(|_| !nodes.is_empty());
         let Some(account) = session.map(|session| session.full.bare()) else {
             return;
         };
@@ -62,27 +62,28 @@ impl Engine {
         let mut accounts: BTreeSet<BareJid> = seen.map(|(contact, _)| contact.to_bare()).collect();
         accounts.insert(account);
         // XEP-0060 §9.1.3.
-        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        let flags = self.sessions.get(index).and_then(|session| session.flags.as_ref());
         accounts.extend(flags.iter().flat_map(|flags| flags.directed.iter().map(Jid::to_bare)));
         let accounts = accounts.into_iter().collect();
-        self.request_last_items_from(transaction, place, accounts, nodes, io);
+        self.request_last_items_from(transaction, index, accounts, nodes, io);
     }
 
-    /// A device has shown itself to somebody for the first time: it gets the last items that it is interested in.
+    /// A device has sent its first directed presence to an account: requests the last items that it is interested in.
     pub(crate) fn request_last_items_of_recipient(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         account: BareJid,
         io: &mut Io<'_>,
     ) {
-        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        let flags = self.sessions.get(index).and_then(|session| session.flags.as_ref());
         if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-            self.request_last_items_from(transaction, place, vec![account], &interests.nodes, io);
+            self.request_last_items_from(transaction, index, vec![account], &interests.nodes, io);
         }
     }
 
-    /// An account sees somebody's presence from now on: its resources get the last items that they are interested in (XEP-0060 §12.2).
+    /// An account now receives a contact's presence: requests the last items that its resources are interested in
+    /// (XEP-0060 §12.2).
     pub(crate) fn request_last_items_of_contact(
         &mut self,
         transaction: &mut Transaction,
@@ -90,24 +91,24 @@ impl Engine {
         contact: &BareJid,
         io: &mut Io<'_>,
     ) {
-        for (place, _) in self.shown_by(account) {
-            let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        for (index, _) in self.shown_by(account) {
+            let flags = self.sessions.get(index).and_then(|session| session.flags.as_ref());
             if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-                self.request_last_items_from(transaction, place, vec![contact.clone()], &interests.nodes, io);
+                self.request_last_items_from(transaction, index, vec![contact.clone()], &interests.nodes, io);
             }
         }
     }
 
-    /// Likewise, of these accounts.
+    /// Requests the last items of these accounts' nodes for a session, with one request to each shard.
     pub(crate) fn request_last_items_from(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         accounts: Vec<BareJid>,
         nodes: &Arc<[Box<str>]>,
         io: &mut Io<'_>,
     ) {
-        let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+        let Some(full) = self.sessions.get(index).map(|session| session.full.clone()) else {
             return;
         };
         if nodes.is_empty() || self.feature_level < levels::PEP {
@@ -123,28 +124,28 @@ impl Engine {
             }
         }
         for (shard, accounts) in by_shard {
-            let want = LastItemsRequest {
+            let request = LastItemsRequest {
                 number: self.stamp(io).0,
                 resource: full.clone(),
                 accounts,
                 nodes: Arc::clone(nodes),
             };
-            transaction.effects.push(Effect::LastItemsRequest(shard, want));
+            transaction.effects.push(Effect::LastItemsRequest(shard, request));
         }
     }
 
-    /// A last item that a resource of this shard wanted.
+    /// Delivers a last item that a resource of this shard has requested.
     pub(crate) fn last_item_arrives(&mut self, item: Arc<Stanza>, io: &mut Io<'_>) {
         let (Some(from), Some(to)) = (&item.from, &item.to) else {
             return;
         };
         let account = to.to_bare();
-        let place = to
+        let index = to
             .resource()
             .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
-        if let Some(place) = place.filter(|_| !self.blocks(&account, from, io)) {
+        if let Some(index) = index.filter(|_| !self.blocks(&account, from, io)) {
             let mut transaction = Transaction::of(&account);
-            self.enqueue(&mut transaction, place, Origin::None, item, None, io);
+            self.enqueue(&mut transaction, index, Origin::None, item, None, io);
             self.finish(transaction, io);
         }
     }

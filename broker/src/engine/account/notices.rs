@@ -1,5 +1,5 @@
-//! Message of the day and welcome message: what everybody is told once (XEP-0133 §4.24 to §4.28). Whoever is there
-//! hears a message of the day as an announcement, others when they are available the next time.
+//! Message of the day and welcome message, which each account gets once (XEP-0133 §4.24 to §4.28). Accounts that are
+//! online get a message of the day as an announcement, the others when they next become available.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xml::{CLIENT, Element};
 
-/// The notices there are. Nearly always none, and then nobody reads a row for them.
+/// The current notices. Usually there are none, and then no row is read for them.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     of_the_day: Option<NoticeRow>,
@@ -31,14 +31,14 @@ impl Notices {
     }
 }
 
-/// What the broker says to somebody.
+/// A headline message with this text.
 pub(super) fn headline(text: &str) -> Stanza {
     let body = Element::new("body", CLIENT).with_text(text);
     Stanza::message(MessageType::Headline, [&body])
 }
 
 impl<H: Hooks> Administration<'_, H> {
-    /// A term begins.
+    /// Reads the notices at the start of a term.
     pub(crate) fn read_notices(&mut self, io: &Io<'_>) {
         for notice in [Notice::OfTheDay, Notice::Welcome] {
             let row = self.engine.overlay.over(io.rows).row(&notice.key(self.engine.id.0));
@@ -48,8 +48,8 @@ impl<H: Hooks> Administration<'_, H> {
         }
     }
 
-    /// From now on there is this notice. One that is only corrected is not told again to those who have heard it. Says since when it is there, and
-    /// whether that is news.
+    /// Sets a notice. One that is only `corrected` is not sent again to accounts that have received it. Returns the
+    /// stamp since which it exists, and whether it is new.
     pub(super) fn set_notice(&mut self, notice: Notice, text: &str, corrected: bool, io: &mut Io<'_>) -> (u64, bool) {
         let now = self.engine.stamp(io).0;
         let known = self.engine.notices.of(notice).as_ref().map(|row| row.since);
@@ -65,8 +65,8 @@ impl<H: Hooks> Administration<'_, H> {
         (since, since == now)
     }
 
-    /// A backup has this notice. Each shard had one of its own moment: the first of the same text counts, so that nobody is told it again.
-    /// `None`: it is none.
+    /// Restores a notice from a backup; `None` if the row is no notice. Each shard had its own stamp for it. The
+    /// earliest stamp for the same text wins, so that no account gets the notice again.
     pub(crate) fn restore_notice(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
         let notices = [Notice::OfTheDay, Notice::Welcome];
         let notice = notices
@@ -85,7 +85,7 @@ impl<H: Hooks> Administration<'_, H> {
         Some(())
     }
 
-    /// Whether there is exactly this notice already.
+    /// Whether the notice is already set to this text.
     pub(super) fn is_notice(&mut self, notice: Notice, text: &str) -> bool {
         self.engine
             .notices
@@ -94,7 +94,7 @@ impl<H: Hooks> Administration<'_, H> {
             .is_some_and(|row| row.text == text)
     }
 
-    /// There is no such notice any more.
+    /// Deletes a notice.
     pub(super) fn delete_notice(&mut self, notice: Notice, io: &mut Io<'_>) {
         if self.engine.notices.of(notice).take().is_some() {
             let mut transaction = Transaction::of_shard();
@@ -103,12 +103,12 @@ impl<H: Hooks> Administration<'_, H> {
         }
     }
 
-    /// A resource has become available: its account is told what it has not heard.
-    pub(super) fn greet(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
+    /// A resource has become available: sends it the notices that its account has not received.
+    pub(super) fn greet(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
         if self.engine.notices.of_the_day.is_none() && self.engine.notices.welcome.is_none() {
             return;
         }
-        let Some(full) = self.engine.sessions.get(place).map(|session| session.full.clone()) else {
+        let Some(full) = self.engine.sessions.get(index).map(|session| session.full.clone()) else {
             return;
         };
         let account = full.bare();
@@ -137,11 +137,11 @@ impl<H: Hooks> Administration<'_, H> {
         for text in texts {
             let message = headline(&text).with_from(account.to_domain()).with_to(full.clone());
             self.engine
-                .enqueue(transaction, place, Origin::None, Arc::new(message), None, io);
+                .enqueue(transaction, index, Origin::None, Arc::new(message), None, io);
         }
     }
 
-    /// An account has heard the message of the day as an announcement.
+    /// Records that an account has received the message of the day as an announcement.
     pub(super) fn has_heard(&self, transaction: &mut Transaction, account: &BareJid, since: u64, io: &Io<'_>) {
         let Ok(heard) = self.heard(account, io) else { return };
         if heard.of_the_day < since && !is_anonymous(account) {

@@ -32,7 +32,7 @@ impl Feature for Ping {
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
         match request.kind {
-            // Whether there is such an account is nothing to strangers (RFC 6121 §8.5.1).
+            // Strangers must not learn whether the account exists (RFC 6121 §8.5.1).
             _ if target == Target::Other && !context.is_seen_by_origin() => Err(StanzaError::service_unavailable()),
             Kind::Iq(IqType::Get) => Ok(None),
             _ => Err(StanzaError::bad_request()),

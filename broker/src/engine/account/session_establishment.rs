@@ -1,5 +1,5 @@
-//! RFC 3921 §3: session establishment, which RFC 6121 made a no-op. Advertised as optional for older libraries. And the other request that
-//! belongs to the beginning of a session, when it comes again: a stream has one resource (RFC 6120 §7.1).
+//! Session establishment (RFC 3921 §3), which RFC 6121 made a no-op. It is advertised as optional for older libraries.
+//! A second bind request is also answered here: a stream has one resource (RFC 6120 §7.1).
 
 use crate::feature::{Context, Feature, Payload, Target};
 use heronry_xmpp::spec::Spec;
@@ -10,7 +10,7 @@ use heronry_xmpp::xml::Element;
 /// The namespace of RFC 3921 §3.
 pub const NS: &str = "urn:ietf:params:xml:ns:xmpp-session";
 
-/// Says that there is nothing to do, or nothing more to be had.
+/// Acknowledges a session request, and refuses a second bind request.
 #[derive(Debug)]
 pub struct SessionEstablishment;
 

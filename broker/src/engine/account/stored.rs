@@ -33,18 +33,18 @@ pub(crate) struct StoredRow {
     /// When it was accepted first, in the shard's microseconds.
     #[prost(uint64, tag = "2")]
     pub(crate) at: u64,
-    /// What the account knows it by from now on (XEP-0359): random, and as stable as the row. Empty in rows of older programs.
+    /// Its stanza id in the account (XEP-0359): random, and as stable as the row. Empty in rows of older programs.
     #[prost(string, tag = "3")]
     pub(crate) id: String,
 }
 
 impl StoredRow {
-    /// What it counts against the bytes an account may have stored.
+    /// The bytes that it counts against the account's limit.
     pub(crate) fn size(&self) -> u64 {
         prost::Message::encoded_len(self) as u64
     }
 
-    /// The message as a device gets it: with its id, and the time since when the account has kept it.
+    /// The message as a device gets it: with its id, and the time at which it was accepted.
     pub(crate) fn delivered(self, account: &BareJid) -> Option<Arc<Stanza>> {
         let stanza = identified(Stanza::decode(self.stanza).ok()?, account, &self.id);
         Some(Arc::new(delayed(stanza, self.at, account.domain())))
@@ -71,7 +71,7 @@ pub(crate) fn stamp_of(key: &Key) -> u64 {
     key.last_chunk::<8>().map_or(0, |order| u64::from_be_bytes(*order))
 }
 
-/// What the keys of an account's stored messages begin with.
+/// The prefix of the keys of an account's stored messages.
 pub(crate) fn stored_prefix(account: &BareJid) -> Key {
     account_key(Table::Stored, account.as_str(), &[])
 }
@@ -84,15 +84,15 @@ pub(crate) fn stored_count_key(account: &BareJid) -> Key {
 /// What becomes of a stanza that finds no resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lateness {
-    /// It is worth as much later: it is stored.
+    /// It is still useful later, so it is stored.
     Kept,
-    /// It would say nothing any more, and nobody misses it.
+    /// It is worthless later, so it is dropped silently.
     Pointless,
-    /// It does not want to be kept, and its sender may want to know that nobody got it.
+    /// It must not be stored, and its sender may want to know that it was not delivered.
     Unwanted,
 }
 
-/// XEP-0160 §3, and what the sender thinks of it (XEP-0334). Whether there is a body does not matter: things talk without.
+/// Applies XEP-0160 §3 and the sender's hints (XEP-0334). A body is not required: things send messages without one.
 pub(crate) fn lateness(stanza: &Stanza) -> Lateness {
     let Kind::Message(type_) = stanza.kind else {
         return Lateness::Unwanted;
@@ -132,7 +132,8 @@ mod tests {
     use Lateness::{Kept, Pointless, Unwanted};
     use heronry_xmpp::stanza::testing::stanza;
 
-    /// XEP-0160 §3, XEP-0334 §4: what is in a message, and what becomes of one of type normal, chat, headline, groupchat and error.
+    /// XEP-0160 §3, XEP-0334 §4: the content of a message, and the outcome for the types normal, chat, headline,
+    /// groupchat and error.
     #[test]
     fn which_messages_are_kept() {
         const STORE: &str = "<store xmlns='urn:xmpp:hints'/>";

@@ -79,15 +79,16 @@ impl Feature for StoredRetrieval {
 }
 
 impl Engine {
-    /// §2.2: whether a session of this one's account retrieves stored messages itself, so that none gets them unasked.
-    pub(crate) fn retrieves_stored(&self, place: SessionIndex) -> bool {
-        let Some(session) = self.sessions.get(place) else {
+    /// §2.2: whether this session has an inbox, or a session of its account retrieves stored messages itself. They are
+    /// then not delivered without a request.
+    pub(crate) fn retrieves_stored(&self, index: SessionIndex) -> bool {
+        let Some(session) = self.sessions.get(index) else {
             return false;
         };
-        let places = self.sessions.of_account(session.full.bare_str()).iter();
+        let indexes = self.sessions.of_account(session.full.bare_str()).iter();
         session.has_inbox()
-            || places
-                .filter_map(|place| self.sessions.get(*place)?.flags.as_ref())
+            || indexes
+                .filter_map(|index| self.sessions.get(*index)?.flags.as_ref())
                 .any(|flags| flags.retrieves_stored)
     }
 }

@@ -1,5 +1,6 @@
-//! The tokens with which an account's clients log in again (XEP-0484). A client has two at most: the one it uses, and a newer one that it
-//! may not have heard of (§5.1). They are good for the credentials that the account had when they were made.
+//! Login tokens of an account's clients (XEP-0484). A client has at most two: the one that it uses, and a newer one
+//! that it may not have received (§5.1). They are valid only for the credentials that the account had when they were
+//! issued.
 
 use prost::Message;
 
@@ -17,13 +18,13 @@ use heronry_xmpp::xep::sasl2::UserAgent;
 /// The tokens of one client.
 #[derive(Clone, PartialEq, prost::Message)]
 struct TokensRow {
-    /// The version of the account's credentials they were made for.
+    /// The version of the account's credentials for which they were issued.
     #[prost(uint64, tag = "1")]
     version: u64,
-    /// Made last, and not used yet.
+    /// The token that was issued last and has not been used yet.
     #[prost(message, optional, tag = "2")]
     newer: Option<TokenRow>,
-    /// Used last.
+    /// The token that was used last.
     #[prost(message, optional, tag = "3")]
     current: Option<TokenRow>,
 }
@@ -33,21 +34,21 @@ struct TokensRow {
 struct TokenRow {
     #[prost(string, tag = "1")]
     secret: String,
-    /// The name of the channel binding it is good for; empty: for none.
+    /// The name of the channel binding for which it is valid; empty for none.
     #[prost(string, tag = "2")]
     binding: String,
-    /// In the shard's microseconds.
+    /// When it expires, in the shard's microseconds.
     #[prost(uint64, tag = "3")]
     expires: u64,
     /// The highest count that a client has used it with.
     #[prost(uint32, tag = "4")]
     count: u32,
-    /// The connection that did so last: it may ask again after a failover.
+    /// The connection that used it last, which may repeat its request after a failover.
     #[prost(uint64, tag = "5")]
     edge_start: u64,
     #[prost(uint64, tag = "6")]
     conn: u64,
-    /// Its client has said that it shall not be good any more.
+    /// Whether its client has invalidated it.
     #[prost(bool, tag = "7")]
     invalid: bool,
 }
@@ -58,21 +59,21 @@ impl std::fmt::Debug for TokenRow {
     }
 }
 
-/// That a client can log in with a token, without what is secret of it.
+/// A valid token, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldToken {
-    /// Whose it is.
+    /// The client that holds it.
     pub client: UserAgent,
-    /// The channel binding it is good for, by its name; empty: for connections that are not bound.
+    /// The name of the channel binding for which it is valid; empty for connections that are not bound.
     pub binding: String,
-    /// Until when it is good.
+    /// When it expires.
     pub expires: Timestamp,
     /// Whether the client has logged in with it.
     pub used: bool,
 }
 
 impl TokensRow {
-    /// What is good of it.
+    /// The valid tokens of the row.
     fn held(&self, client: UserAgent, version: u64, now: Timestamp) -> impl Iterator<Item = HeldToken> {
         let tokens = [(&self.current, true), (&self.newer, false)].into_iter();
         let current = self.version == version;
@@ -86,14 +87,14 @@ impl TokensRow {
         })
     }
 
-    /// Until when any of it is good.
+    /// When the last of its tokens expires.
     fn expires(&self) -> u64 {
         let tokens = [&self.newer, &self.current].into_iter().flatten();
         let good = tokens.filter(|token| !token.invalid);
         good.map(|token| token.expires).max().unwrap_or_default()
     }
 
-    /// Takes the token of this proof to be the one in use (§5.1), and gives it with what its client is answered.
+    /// Makes the token that matches this proof the current one (§5.1), and returns it with the answer for its client.
     fn used(&mut self, proof: &TokenProof) -> Option<(&mut TokenRow, TokenAnswer)> {
         let newer = self.newer.as_ref().and_then(|token| token.verify(proof));
         let current = self.current.as_ref().and_then(|token| token.verify(proof));
@@ -106,7 +107,7 @@ impl TokensRow {
 
 impl TokenRow {
     fn verify(&self, proof: &TokenProof) -> Option<TokenAnswer> {
-        // §3.4: a token is good for the mechanism it was made for, and no other.
+        // §3.4: a token is valid only for the mechanism for which it was issued.
         let answer = proof.verify(&self.secret);
         answer.filter(|_| binding_name(proof.binding) == self.binding)
     }
@@ -121,7 +122,7 @@ fn key(account: &BareJid, agent: UserAgent) -> Key {
 }
 
 impl Engine {
-    /// Verifies a token, makes one, or both.
+    /// Verifies a token, issues one, or both.
     pub(crate) fn tokens(&mut self, edge: EdgeId, conn: Conn, request: &TokenRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&request.account);
         let result = self.grant(&mut transaction, edge, conn, request, io);
@@ -171,7 +172,7 @@ impl Engine {
                 count,
                 invalidate,
             } => {
-                // Who has no token is compared with one that nobody has, and that takes as long.
+                // A client without a token is compared with a dummy, so that the refusal takes as long.
                 let Some((token, proven)) = row.used(proof) else {
                     let _ = proof.verify("");
                     return Err(Condition::NotAuthorized);
@@ -191,7 +192,7 @@ impl Engine {
                 token.invalid |= *invalidate;
                 answer = Some(proven);
                 if *invalidate {
-                    // Nor is one that the client may not have heard of (§3.6): it wants to be gone.
+                    // §3.6: a newer token, which the client may not have received, is invalidated too.
                     row.newer = None;
                 } else if self.is_old(token, io) {
                     wants = wants.or(Some(proof.binding));
@@ -205,7 +206,7 @@ impl Engine {
         if let Some(token) = &token {
             self.make_room(transaction, request, version, io).map_err(unreadable)?;
             row.version = version;
-            // What was made before and never used is void (§3.5).
+            // An earlier token that was never used becomes invalid (§3.5).
             row.newer = Some(token.clone());
         }
         if row != before {
@@ -232,13 +233,14 @@ impl Engine {
         }
     }
 
-    /// Whether half of its time is over: then its client gets another one (§3.5).
+    /// Whether half of the token's lifetime is over: then its client gets a new one (§3.5).
     fn is_old(&self, token: &TokenRow, io: &Io<'_>) -> bool {
         let left = u128::from(token.expires.saturating_sub(io.now.0));
         left < self.config.token_lifetime.as_micros() / 2
     }
 
-    /// Forgets what is void, and when other clients have as many tokens as an account may have, the one that would end first.
+    /// Deletes the invalid tokens of other clients. If the account is still at its limit, also deletes those of the
+    /// client whose tokens expire first.
     fn make_room(
         &self,
         transaction: &mut Transaction,
@@ -276,7 +278,7 @@ impl Engine {
         rows.map_or(Administered::Unavailable, held)
     }
 
-    /// Makes the tokens of an account void: of one client, or of all. Says which were good.
+    /// Revokes an account's tokens, of one client or of all. Returns those that were valid.
     pub(super) fn revoke_tokens(
         &self,
         transaction: &mut Transaction,
@@ -300,7 +302,7 @@ impl Engine {
 
     fn all_tokens(&self, account: &BareJid, io: &Io<'_>) -> Option<Vec<(Key, UserAgent, TokensRow)>> {
         let prefix = account_key(Table::Tokens, account.as_str(), &[]);
-        // A client that comes while another's row is made may be one more.
+        // A client that logs in while another client's row is being written may exceed the limit by one.
         let max = self.config.limits.tokens_per_account_max + 1;
         let rows = self.overlay.over(io.rows).scan(&prefix, &prefix, max);
         let rows = rows

@@ -1,5 +1,5 @@
-//! Flags for the features that an account uses. They are in its row and in each of its sessions, so that a message of an account without them reads
-//! no row.
+//! Flags for the features that an account uses. They are in its row and in each of its sessions, so that a message of
+//! an account without them reads no row.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ pub(crate) struct Uses {
 }
 
 impl Engine {
-    /// Lets these features see a message for an account, before it is delivered or stored. `frame` brought it, unless a durable effect did. Returns the
-    /// message with its id if it is archived.
+    /// Archives a message for an account and sends push notifications, before the message is delivered or stored.
+    /// `frame` brought it, unless a durable effect did. Returns the message with its id if it is archived.
     pub(crate) fn archive_and_wake<A: Archives>(
         &mut self,
         transaction: &mut Transaction,
@@ -37,18 +37,18 @@ impl Engine {
         io: &mut Io<'_>,
     ) -> Option<Arc<Stanza>> {
         let uses = match disposition {
-            Disposition::Deliver(places) => self.sessions.get(*places.first()?)?.uses,
+            Disposition::Deliver(indexes) => self.sessions.get(*indexes.first()?)?.uses,
             Disposition::Store | Disposition::Ignore => self.uses(account, io)?,
             Disposition::Bounce(_) => return None,
         };
         let archived = A::received(self, transaction, account, uses, stanza, frame, io);
-        if let (true, Disposition::Deliver(places)) = (uses.push, disposition) {
+        if let (true, Disposition::Deliver(indexes)) = (uses.push, disposition) {
             // The notification was committed with the archived message.
             let is_repeat = archived.is_some()
                 && frame.is_some_and(|frame| frame.repeat && self.archived_as(account, frame, io).is_some());
             if !is_repeat {
                 self.pushes()
-                    .wake_absent(transaction, account, places, (stanza, archived.is_some()), io);
+                    .wake_absent(transaction, account, indexes, (stanza, archived.is_some()), io);
             }
         }
         archived
@@ -57,7 +57,7 @@ impl Engine {
     /// What an account uses; `None` when there is no such account.
     pub(crate) fn uses(&self, account: &BareJid, io: &Io<'_>) -> Option<Uses> {
         let session = self.sessions.of_account(account.as_str()).first();
-        match session.and_then(|place| self.sessions.get(*place)) {
+        match session.and_then(|index| self.sessions.get(*index)) {
             Some(session) => Some(session.uses),
             None => self.stored_uses(account, io),
         }
@@ -86,8 +86,8 @@ impl Engine {
             return;
         }
         transaction.put(key(account), &row);
-        for place in self.sessions.of_account(account.as_str()).to_vec() {
-            if let Some(session) = self.sessions.get_mut(place) {
+        for index in self.sessions.of_account(account.as_str()).to_vec() {
+            if let Some(session) = self.sessions.get_mut(index) {
                 session.uses = uses;
             }
         }

@@ -8,7 +8,7 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0092.
 pub const NS: &str = "jabber:iq:version";
 
-/// Says which software this is; never on which operating system (XEP-0092 §5).
+/// Reports the software's name and version, but never the operating system (XEP-0092 §5).
 #[derive(Debug)]
 pub struct SoftwareVersion;
 

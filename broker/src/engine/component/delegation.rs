@@ -24,7 +24,7 @@ const BARE_INFO: &str = "urn:xmpp:delegation:2:bare:disco#info:*";
 /// Stands for disco#items of bare JIDs (§7.2.5).
 const BARE_ITEMS: &str = "urn:xmpp:delegation:2:bare:disco#items:*";
 
-/// Its line among the extensions. Only a host that delegates advertises it.
+/// The entry in the list of extensions. Only a host that delegates advertises it.
 pub(crate) static SPEC: Spec = Spec {
     document: "XEP-0355",
     title: "Namespace Delegation",
@@ -69,7 +69,7 @@ impl Delegation {
         }
     }
 
-    /// The disco node at which the component says what it adds to the host or to accounts (§7.2.1, §7.2.2).
+    /// The disco node at which the component lists what it adds to the host or to accounts (§7.2.1, §7.2.2).
     fn node(&self, target: Target) -> Option<String> {
         let separator = if target == Target::Host { "::" } else { ":bare:" };
         (!self.namespace.starts_with(NS)).then(|| [NS, separator, &self.namespace].concat())
@@ -121,7 +121,8 @@ pub(crate) fn wrap(config: &Config, request: &Stanza) -> Option<Arc<Stanza>> {
     Some(Arc::new(wrapped.with_from(&component.host).with_to(&component.domain)))
 }
 
-/// The answer to a delegated request, out of the component's. An error inside is passed on: clients depend on `item-not-found` and the like.
+/// The answer to a delegated request, out of the component's. An error inside is passed on: clients depend on
+/// `item-not-found` and the like.
 pub(super) fn response(request: &Stanza, outer: &Stanza) -> Option<Stanza> {
     let own_account = request.from.as_ref().map(|from| Jid::from(from.to_bare()));
     let answers = |inner: &Stanza| {
@@ -148,7 +149,8 @@ pub(super) fn info_key(shard: ShardId, component: &str, node: &str) -> Key {
     shard_key(Table::DelegatedInfo, shard.0, [component, node].join("\0").as_bytes())
 }
 
-/// disco#info of `host` or of an account there, with what managing components offer in place of what the broker would (§7.2).
+/// disco#info of `host` or of an account there, with what managing components offer in place of what the broker would
+/// (§7.2).
 pub(crate) fn nested(context: &Context<'_>, host: &str, target: Target, info: Element) -> Element {
     let shard = context.config.shard_of(context.account.as_str());
     let mut children: Vec<Element> = info.into_children().collect();

@@ -45,8 +45,8 @@ fn request_key(requester: Option<&Jid>, responder: Option<&Jid>, iq: &Stanza) ->
 
 impl Engine {
     /// A connection of a component sends a stanza: if it is a request, the response is for that connection.
-    pub(super) fn note_request(&mut self, place: SessionIndex, stanza: &Stanza) {
-        if let Some(session) = self.sessions.get(place).filter(|_| stanza.kind.is_request())
+    pub(super) fn note_request(&mut self, index: SessionIndex, stanza: &Stanza) {
+        if let Some(session) = self.sessions.get(index).filter(|_| stanza.kind.is_request())
             && self.sessions.of_account(session.full.bare_str()).len() > 1
         {
             let max = self.config.limits.component.open_requests_max;
@@ -68,7 +68,7 @@ impl Engine {
         if repeat
             && connections
                 .iter()
-                .any(|place| self.absorb_repeat(transaction, *place, origin, owed, io))
+                .any(|index| self.absorb_repeat(transaction, *index, origin, owed, io))
         {
             return;
         }
@@ -83,16 +83,16 @@ impl Engine {
             connections = vec![chosen];
         }
         io.out.push(Output::Count(Event::Component("to")));
-        for place in connections {
+        for index in connections {
             match durable {
-                true => self.enqueue_durably(transaction, place, Arc::clone(&stanza), io),
-                false => self.enqueue(transaction, place, origin, Arc::clone(&stanza), owed.take(), io),
+                true => self.enqueue_durably(transaction, index, Arc::clone(&stanza), io),
+                false => self.enqueue(transaction, index, origin, Arc::clone(&stanza), owed.take(), io),
             }
         }
     }
 
-    /// The connection for a stanza, of several in the order of their age. `None` for a response to a request that is not remembered, as after a
-    /// failover: all get it, and those that have not asked ignore it.
+    /// Chooses the connection for a stanza among several, oldest first. `None` for a response to a request that is not
+    /// remembered, as after a failover: all connections get it, and those that did not send the request ignore it.
     fn choose_connection(
         &mut self,
         connections: &[SessionIndex],
@@ -101,12 +101,12 @@ impl Engine {
     ) -> Option<SessionIndex> {
         if stanza.kind.is_iq() && !stanza.kind.is_request() {
             let requester = self.sessions.find(self.components.requests.take(stanza)?);
-            return requester.filter(|place| connections.contains(place));
+            return requester.filter(|index| connections.contains(index));
         }
         let to = stanza.to.as_ref()?;
         // Rendezvous hashing: a connection that comes or goes moves only its own share.
         let by_hash = |key: &[u8]| {
-            let weight = |place: &SessionIndex| Some(hash(key, &self.sessions.get(*place)?.id.to_bytes()));
+            let weight = |index: &SessionIndex| Some(hash(key, &self.sessions.get(*index)?.id.to_bytes()));
             connections.iter().copied().max_by_key(weight)
         };
         match (self.config.component(to.domain())?.balance, origin) {
@@ -116,15 +116,16 @@ impl Engine {
             // A replayed notification must take the same connection, whose edge drops it.
             (Balance::RoundRobin, Origin::Stored { stamp }) => by_hash(&stamp.to_be_bytes()),
             (Balance::RoundRobin, _) => {
-                let turn = self.components.turns.entry(to.domain().into()).or_default();
-                let chosen = *turn % connections.len();
-                *turn = chosen + 1;
+                let next = self.components.turns.entry(to.domain().into()).or_default();
+                let chosen = *next % connections.len();
+                *next = chosen + 1;
                 connections.get(chosen).copied()
             }
         }
     }
 
-    /// A connection has ended before it got a stanza: another one gets it, or its sender an error. A response was for that connection alone.
+    /// A connection has ended before it got a stanza: another one gets it, or its sender an error. A response was for
+    /// that connection alone.
     pub(crate) fn redeliver_to_component(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) {
         if stanza.kind.is_request() || !stanza.kind.is_iq() {
             self.send_foreign(transaction, Outgoing::durable(stanza.clone()), io);

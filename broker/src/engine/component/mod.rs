@@ -1,7 +1,8 @@
 //! Components (XEP-0114): programs that serve a domain of their own over one or more connections.
 //!
-//! Their addresses are foreign, and each connection is a domain session (`foreign`). `delivery` chooses the connection for a stanza,
-//! `privilege` (XEP-0356) lets a component act for accounts, and `delegation` (XEP-0355) lets it answer in their place.
+//! Their addresses are foreign, and each connection is a domain session (`foreign`). `delivery` chooses the connection
+//! for a stanza, `privilege` (XEP-0356) lets a component act for accounts, and `delegation` (XEP-0355) lets it answer
+//! in their place.
 
 pub(crate) mod delegation;
 mod delivery;
@@ -57,7 +58,8 @@ impl Component {
     }
 }
 
-/// Which of a component's connections gets a stanza. The response to an iq goes to the connection that sent the request in any case.
+/// Which of a component's connections gets a stanza. The response to an iq goes to the connection that sent the request
+/// in any case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Balance {
     /// All stanzas from one bare JID take one connection.

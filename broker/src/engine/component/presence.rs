@@ -1,4 +1,5 @@
-//! Presence for privileged components (XEP-0356 §7): as it changes, and that of everybody who is available when a component connects (§8).
+//! Presence for privileged components (XEP-0356 §7): changes as they happen, and the presence of all available
+//! resources when a component connects (§8).
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ impl Config {
 }
 
 impl Engine {
-    /// Presence has come for an account: components that see its contacts get it too (§7.4). That of their own host they have already.
+    /// Copies a contact's presence for an account to the components that may see it (§7.4). Presence from their own
+    /// host is skipped, since they get it already.
     pub(crate) fn copy_contact_presence(&mut self, account: &BareJid, presence: &Arc<Stanza>, io: &mut Io<'_>) {
         let Some(from) = presence.from.as_ref().filter(|from| from.domain() != account.domain()) else {
             return;

@@ -1,4 +1,5 @@
-//! XEP-0356: Privileged Entity. A component reads and changes rosters, sends in the name of accounts, and sees their presence.
+//! XEP-0356: Privileged Entity. A component reads and changes rosters, sends in the name of accounts, and sees their
+//! presence.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0356.
 pub(super) const NS: &str = "urn:xmpp:privilege:2";
 
-/// Its line among the extensions.
+/// The entry in the list of extensions.
 pub(crate) static SPEC: Spec = Spec {
     document: "XEP-0356",
     title: "Privileged Entity",
@@ -136,14 +137,15 @@ impl Privileges {
     }
 }
 
-/// Whether `origin` is a component that may send an account's roster a request of that kind (§4.3). Addresses behind it have no privileges.
+/// Whether `origin` is a component that may send an account's roster a request of that kind (§4.3). Addresses behind it
+/// have no privileges.
 pub(crate) fn manages_roster(config: &Config, origin: &Jid, account: &BareJid, kind: Kind) -> bool {
     config.component(origin.as_str()).is_some_and(|component| {
         component.host.as_str() == account.domain() && component.privileges.roster.allows(kind)
     })
 }
 
-/// Sends a roster push to the components that follow rosters (§4.4).
+/// Sends a roster push to the components that get pushes (§4.4).
 pub(crate) fn push_roster(context: &mut Context<'_>, query: &Element) {
     let components = context.config.components_of(context.account.domain());
     for component in components.filter(|component| component.privileges.gets_pushes()) {
@@ -152,7 +154,8 @@ pub(crate) fn push_roster(context: &mut Context<'_>, query: &Element) {
     }
 }
 
-/// The stanza that a component wants sent in the name of an account or of its host (§5.3, §6.3); `None` when `outer` asks for no such thing.
+/// The stanza that a component wants sent in the name of an account or of its host (§5.3, §6.3); `None` when `outer`
+/// asks for no such thing.
 ///
 /// # Errors
 /// `forbidden` when it may not.

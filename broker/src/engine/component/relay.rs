@@ -1,7 +1,7 @@
 //! Relayed requests: an iq that the broker sends on in another's place (XEP-0355 §4.3, XEP-0356 §6.3).
 //!
-//! Nothing is stored for one. Its id is a ticket that says whom to answer, signed with the component's secret, so any shard under any leader can
-//! turn the response into the one that is awaited.
+//! Nothing is stored for one. Its id ([`RelayId`]) holds the original request's addresses and id, signed with the
+//! component's secret, so any shard under any leader can turn the response into the one that is awaited.
 
 use std::sync::Arc;
 
@@ -18,13 +18,14 @@ use heronry_xmpp::xep::carbons::NS_FORWARD;
 use heronry_xmpp::xep::component::NS as NS_COMPONENT;
 use heronry_xmpp::xml::{CLIENT, Element, Limits, Node, StreamPrefixes, Verbatim};
 
-/// What the id of a relayed request begins with.
+/// The prefix of a relayed request's id.
 const PREFIX: &str = "relay-";
 
-/// Bytes of a ticket's signature.
+/// Bytes of the signature in a relay id.
 const SIGNATURE_BYTES: usize = 16;
 
-/// Bytes of an id that a ticket holds. A request with a longer one gets `service-unavailable`, without an id.
+/// Bytes of the original id that a relay id can hold. A request with a longer one gets `service-unavailable`, without
+/// an id.
 const ID_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -41,21 +42,22 @@ struct RelayId {
 }
 
 impl RelayId {
-    /// The ticket in a stanza's id, if its signature is good.
+    /// Decodes a stanza's id, if its signature is valid.
     fn of(config: &Config, stanza: &Stanza) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD
             .decode(stanza.id.as_deref()?.strip_prefix(PREFIX)?)
             .ok()?;
         let (signature, signed) = bytes.split_first_chunk::<SIGNATURE_BYTES>()?;
-        let ticket = Self::decode(signed).ok()?;
-        let signer = Signer::new(config.component(&ticket.component)?.secret().as_bytes());
-        signer.verifies(signed, signature).then_some(ticket)
+        let relay_id = Self::decode(signed).ok()?;
+        let signer = Signer::new(config.component(&relay_id.component)?.secret().as_bytes());
+        signer.verifies(signed, signature).then_some(relay_id)
     }
 }
 
 impl Engine {
-    /// What is routed in place of a stanza that a session sends: the response that it stands for, or a delegated request as its component gets it.
-    /// A request to another account is delegated in that account, which may block the sender.
+    /// The stanza to route in place of one that a session sends: the response that it stands for, or a delegated
+    /// request as its component gets it. A request to another account is delegated in that account, which may block the
+    /// sender.
     pub(crate) fn relayed(&self, stanza: &Stanza) -> Option<Arc<Stanza>> {
         if self.config.components.is_empty() || !stanza.kind.is_iq() || self.feature_level < crate::levels::FOREIGN {
             return None;
@@ -77,34 +79,35 @@ pub(super) fn id(component: &Component, request: &Stanza, inner_id: Option<&str>
     let mut head = Stanza::new(request.kind, []);
     (head.from, head.to, head.id) = (request.from.clone(), request.to.clone(), request.id.clone());
     head.id.take_if(|id| id.len() > ID_BYTES_MAX);
-    let ticket = RelayId {
+    let relay_id = RelayId {
         component: component.domain.to_string(),
         request: head.encode(),
         inner_id: inner_id.map(str::to_owned),
     }
     .encode_to_vec();
-    let signature = Signer::new(component.secret().as_bytes()).sign(&ticket);
-    PREFIX.to_owned() + &URL_SAFE_NO_PAD.encode([&signature[..SIGNATURE_BYTES], &ticket].concat())
+    let signature = Signer::new(component.secret().as_bytes()).sign(&relay_id);
+    PREFIX.to_owned() + &URL_SAFE_NO_PAD.encode([&signature[..SIGNATURE_BYTES], &relay_id].concat())
 }
 
 /// Whether a request is relayed for this component.
 pub(super) fn is_for(config: &Config, component: &Component, request: &Stanza) -> bool {
-    RelayId::of(config, request).is_some_and(|ticket| ticket.component == component.domain.as_str())
+    RelayId::of(config, request).is_some_and(|relay_id| relay_id.component == component.domain.as_str())
 }
 
-/// What a response to a relayed request stands for; `None` for any other stanza.
+/// The response that a response to a relayed request stands for; `None` for any other stanza.
 pub(crate) fn resolve(config: &Config, response: &Stanza) -> Option<Arc<Stanza>> {
     if config.components.is_empty() || !response.kind.is_iq() || response.kind.is_request() {
         return None;
     }
-    let ticket = RelayId::of(config, response)?;
-    let request = Stanza::decode(ticket.request).ok()?;
-    let awaited = match ticket.inner_id {
+    let relay_id = RelayId::of(config, response)?;
+    let request = Stanza::decode(relay_id.request).ok()?;
+    let awaited = match relay_id.inner_id {
         Some(id) => privilege::response(&request, &response.clone().with_id(id)),
-        None if response.from.as_ref()?.domain() == ticket.component => delegation::response(&request, response)?,
+        None if response.from.as_ref()?.domain() == relay_id.component => delegation::response(&request, response)?,
         None => return None,
     };
-    // One component's privileged request may have been delegated to another. Each ticket is shorter than the one that holds it.
+    // One component's privileged request may have been delegated to another. The recursion ends because each id is
+    // shorter than the one that holds it.
     resolve(config, &awaited).or_else(|| Some(Arc::new(awaited)))
 }
 

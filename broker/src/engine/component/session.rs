@@ -1,4 +1,5 @@
-//! A component's session: what it is told when it connects, what all shards learn of it, and what it sends beyond ordinary stanzas.
+//! A component's session: the stanzas that it gets when it connects, those that all shards get from it, and its
+//! privileged stanzas.
 
 use std::sync::Arc;
 
@@ -12,9 +13,10 @@ use heronry_xmpp::stanza::{IqType, Kind, MessageType, PresenceType, Stanza, Stan
 use heronry_xmpp::xml::Element;
 
 impl Engine {
-    /// A session is bound. If it is a component's, it hears of its privileges and delegations and is asked what it offers for them.
+    /// A session is bound. If it is a component's, it is sent its privileges and delegations, and disco#info queries
+    /// for the delegated namespaces.
     pub(crate) fn greet_component(&mut self, session: SessionId, domain: &str, io: &mut Io<'_>) {
-        let Some((place, component)) = self.sessions.find(session).zip(self.config.component(domain).cloned()) else {
+        let Some((index, component)) = self.sessions.find(session).zip(self.config.component(domain).cloned()) else {
             return;
         };
         let advertisements = [
@@ -25,14 +27,14 @@ impl Engine {
             .iter()
             .flatten()
             .map(|payload| Stanza::message(MessageType::Normal, [payload]));
-        let questions = delegation::nodes(&component).map(|node| {
+        let queries = delegation::nodes(&component).map(|node| {
             let query = Element::new("query", NS_INFO).with_attr("node", &node);
             Stanza::iq(IqType::Get, node, Some(&query))
         });
         let mut transaction = Transaction::of(&component.domain);
-        for stanza in messages.chain(questions) {
+        for stanza in messages.chain(queries) {
             let stanza = stanza.with_from(&component.host).with_to(&component.domain);
-            self.enqueue_durably(&mut transaction, place, Arc::new(stanza), io);
+            self.enqueue_durably(&mut transaction, index, Arc::new(stanza), io);
         }
         self.finish(transaction, io);
         if component.privileges.sees(PresenceAccess::ManagedEntity) {
@@ -40,16 +42,17 @@ impl Engine {
         }
     }
 
-    /// A connection of a component sends a stanza. Returns the one to route: that, or the one that it encloses by a privilege.
+    /// A connection of a component sends a stanza. Returns the one to route: that, or the one that it encloses by a
+    /// privilege.
     pub(crate) fn component_sent(
         &mut self,
         component: &Component,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) -> Result<Arc<Stanza>, StanzaError> {
         io.out.push(Output::Count(Event::Component("from")));
-        self.note_request(place, &stanza);
+        self.note_request(index, &stanza);
         if stanza.kind == Kind::Iq(IqType::Result)
             && stanza.is_payload("query", NS_INFO)
             && stanza.to == Some((&component.host).into())
@@ -79,7 +82,8 @@ impl Engine {
         }
     }
 
-    /// Takes a durable stanza if it is from a component to its host: a probe for everybody's presence, or disco#info to nest. Says whether it is.
+    /// Takes a durable stanza if it is from a component to its host: a probe for the presence of all accounts, or
+    /// disco#info to nest. Returns whether it was one.
     pub(crate) fn take_from_component(&mut self, transaction: &mut Transaction, stanza: &Stanza) -> bool {
         let component = stanza
             .from

@@ -1,7 +1,8 @@
 //! Queues of domain pairs, in the shard of the remote domain.
 //!
-//! While a stream keeps up, nothing is written: the sender's edge keeps a stanza until the remote server has acknowledged it, and submits it again after
-//! a failover. A stanza that has to wait, or that no edge keeps, becomes a row. The stream drops the repeats of both.
+//! While a stream keeps up, nothing is written: the sender's edge keeps a stanza until the remote server has
+//! acknowledged it, and submits it again after a failover. A stanza that has to wait, or that no edge keeps, becomes a
+//! row. The stream drops the repeats of both.
 
 mod entries;
 mod streams;
@@ -26,7 +27,7 @@ use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 /// How long a sender waits for the remote server before its stanza is stored.
 const STORE_AFTER: Duration = Duration::from_millis(250);
 
-/// Entries that are stored or returned in one turn, and rows that are read at once.
+/// Entries that are stored or returned in one step, and rows that are read at once.
 const SLICE: usize = 1024;
 
 /// Bounds on the queues of one shard.
@@ -331,7 +332,8 @@ impl Engine {
         }
     }
 
-    /// Stores up to `count` entries whose senders have waited, oldest first: after a failover, rows come before repeats.
+    /// Stores up to `count` entries whose senders have waited, oldest first: after a failover, rows come before
+    /// repeats.
     fn store_waiting(&mut self, pair: &Pair, count: usize, io: &mut Io<'_>) {
         for _ in 0..count {
             let queue = self.federation.pairs.get_mut(pair);

@@ -12,7 +12,8 @@ use heronry_xmpp::backoff::{Backoff, jittered};
 /// The pause after the first failed attempt; it doubles with each further one.
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 
-/// Every so many pairs of a shard lengthen the pause after a failed dial by [`RETRY_FIRST`]: each attempt costs DNS queries and a socket.
+/// Every so many pairs of a shard lengthen the pause after a failed dial by [`RETRY_FIRST`]: each attempt costs DNS
+/// queries and a socket.
 const PAIRS_PER_RETRY: usize = 4;
 
 /// After a permanent failure, a stanza waits at most this long for the next attempt.
@@ -67,7 +68,8 @@ impl Queue {
         is_declined
     }
 
-    /// Pauses before the next attempt, with jitter (RFC 6120 §3.3). A permanent failure refuses the entries up to `affected`.
+    /// Pauses before the next attempt, with jitter (RFC 6120 §3.3). A permanent failure refuses the entries up to
+    /// `affected`.
     fn back_off(&mut self, failure: Option<Failure>, affected: Timestamp, longest: Duration, io: &mut Io<'_>) {
         if failure.as_ref().is_some_and(|failure| failure.permanent) {
             self.refused.0 = self.refused.0.max(affected.0);

@@ -41,12 +41,12 @@ impl Engine {
     pub(crate) fn answer_domain(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         mut reply: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         if self.config.component(session.full.domain()).is_none() {
@@ -56,7 +56,7 @@ impl Engine {
             // The error for a message in the name of an account (XEP-0356 §5.3).
             Arc::make_mut(&mut reply).to = Some(session.full.bare().into());
         }
-        self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
+        self.enqueue(transaction, index, Origin::Answer { frame }, reply, None, io);
     }
 }
 
@@ -64,13 +64,13 @@ impl<H: Hooks> Router<'_, H> {
     /// Evaluates the next frame of a domain session.
     pub(crate) fn domain_sent(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(domain) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(domain) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         let config = Arc::clone(&self.engine.config);
@@ -83,49 +83,49 @@ impl<H: Hooks> Router<'_, H> {
         };
         if !stanza.from.as_ref().is_some_and(speaks_for) {
             io.count_refusal(RefusalReason::InvalidFrom);
-            return self.engine.settle(place, frame, None, io);
+            return self.engine.settle(index, frame, None, io);
         }
         let stanza =
-            match component.map(|component| self.engine.component_sent(component, place, Arc::clone(&stanza), io)) {
+            match component.map(|component| self.engine.component_sent(component, index, Arc::clone(&stanza), io)) {
                 None => stanza,
                 Some(Ok(stanza)) => stanza,
-                Some(Err(error)) => return self.engine.bounce(place, frame, &stanza, error, io),
+                Some(Err(error)) => return self.engine.bounce(index, frame, &stanza, error, io),
             };
         if self.engine.config.bars(&stanza) {
             io.count_refusal(RefusalReason::AccessList);
             return self
                 .engine
-                .bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+                .bounce(index, frame, &stanza, StanzaError::not_allowed(), io);
         }
         let Some((from, to)) = stanza.from.clone().zip(stanza.to.clone()) else {
             return self
                 .engine
-                .bounce(place, frame, &stanza, StanzaError::bad_request(), io);
+                .bounce(index, frame, &stanza, StanzaError::bad_request(), io);
         };
         if let Some(relayed) = self.engine.relayed(&stanza) {
-            return self.engine.forward_to_address(place, frame, repeat, relayed, io);
+            return self.engine.forward_to_address(index, frame, repeat, relayed, io);
         }
         let stanza = match amp::accepted(stanza) {
             Ok(stanza) => stanza,
-            Err(refusal) => return self.engine.settle(place, frame, Some(*refusal), io),
+            Err(refusal) => return self.engine.settle(index, frame, Some(*refusal), io),
         };
         if self.engine.config.is_account(&to) {
-            self.engine.forward_to_address(place, frame, repeat, stanza, io);
+            self.engine.forward_to_address(index, frame, repeat, stanza, io);
         } else if self.engine.config.serves(to.domain()) && multicast::is_request(&stanza) {
-            self.multicast(place, frame, repeat, &stanza, io);
+            self.multicast(index, frame, repeat, &stanza, io);
         } else if self.engine.config.serves(to.domain()) {
             let mut transaction = Transaction::of(&domain);
             self.engine.pushes().route_push_answer(&mut transaction, &stanza, io);
             self.finish(transaction, io);
             let reply = self.host_reply(&domain, &from, &stanza, io);
-            self.engine.settle(place, frame, reply, io);
+            self.engine.settle(index, frame, reply, io);
         } else if extensions::is_service(&self.engine.config, &to) {
-            self.services().sent(place, frame, repeat, stanza, io);
+            self.services().sent(index, frame, repeat, stanza, io);
         } else if self.engine.reaches(&to) && (is_component || !self.engine.config.is_remote(&to)) {
-            self.engine.forward_to_address(place, frame, repeat, stanza, io);
+            self.engine.forward_to_address(index, frame, repeat, stanza, io);
         } else {
             // Nothing is relayed from one remote domain to another.
-            self.refuse_unroutable(place, frame, &stanza, &StanzaError::remote_server_not_found(), io);
+            self.refuse_unroutable(index, frame, &stanza, &StanzaError::remote_server_not_found(), io);
         }
     }
 
@@ -146,8 +146,8 @@ impl<H: Hooks> Router<'_, H> {
         error.filter(|_| !stanza.kind.is_presence())
     }
 
-    /// A subscription stanza of a foreign contact, whose own half is its server's business. It is forwarded like the presence that follows it,
-    /// so the two stay in order.
+    /// Takes a subscription stanza of a foreign contact, whose own roster is kept by its server. The stanza is
+    /// forwarded like the presence that follows it, so the two stay in order.
     pub(crate) fn foreign_subscription(
         &mut self,
         transaction: &mut Transaction,

@@ -1,8 +1,9 @@
-//! Foreign addresses: those of [components](crate::component) and of remote domains, which are neither accounts nor services of this cluster.
+//! Foreign addresses: those of [components](crate::component) and of remote domains, which are neither accounts nor
+//! services of this cluster.
 //!
-//! All addresses of a foreign domain belong to one shard, that of the domain's name, and to one entity in it. A stream that speaks for the domain
-//! is a *domain session* there: a session whose address has no localpart. Its frames are numbered, accepted and submitted again like those of a
-//! device.
+//! All addresses of a foreign domain belong to one shard, that of the domain's name, and to one entity in it. A stream
+//! that speaks for the domain is a *domain session* there: a session whose address has no localpart. Its frames are
+//! numbered, accepted and submitted again like those of a device.
 //!
 //! ```text
 //! incoming  Submit ► the domain's shard ► Forward to an account, a service or another foreign domain
@@ -43,7 +44,8 @@ impl Config {
         self.component(jid.domain()).is_some() || (self.federation && self.is_foreign(jid))
     }
 
-    /// The domains that this cluster speaks for towards other servers: those served, and those of services and components.
+    /// The domains that this cluster speaks for towards other servers: those served, and those of services and
+    /// components.
     pub fn local_domains(&self) -> Vec<BareJid> {
         let components = self
             .components

@@ -1,4 +1,4 @@
-//! Outgoing stanzas: every way to a foreign address ends in [`Shard::send_foreign`].
+//! Outgoing stanzas: every way to a foreign address ends in [`Engine::send_foreign`].
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ pub(crate) struct Outgoing {
     pub(crate) stanza: Arc<Stanza>,
     /// Its identity: the same when a failover sends it again, and that of no other stanza for its domain.
     pub(crate) origin: Origin,
-    /// Who waits to hear that it is safe, and up to where that sender's frames are settled.
+    /// The sender that waits until the stanza is safe, and the frame up to which that sender's frames are settled.
     pub(crate) owed: Option<(Receipt, u64)>,
-    /// Its sender says that it may have been sent before.
+    /// Its sender has marked it as a possible repeat.
     pub(crate) repeat: bool,
     /// It is never sent again, so it is committed with the transaction.
     pub(crate) durable: bool,
@@ -79,7 +79,8 @@ pub(crate) fn hash(first: &[u8], second: &[u8]) -> u64 {
 }
 
 impl Engine {
-    /// Sends a stanza to a foreign address when the transaction is committed. Outside of the shard of that address this costs a durable effect.
+    /// Sends a stanza to a foreign address when the transaction is committed. Outside of the shard of that address this
+    /// costs a durable effect.
     pub(crate) fn send_foreign(&mut self, transaction: &mut Transaction, outgoing: Outgoing, io: &mut Io<'_>) {
         let Some(domain) = outgoing.stanza.to.as_ref().map(Jid::domain) else {
             return;
@@ -105,7 +106,8 @@ impl Engine {
         self.finish(transaction, io);
     }
 
-    /// Tells the sender of a stanza that it goes no further. Errors, results and presence that no frame waits for end here in silence.
+    /// Returns an error to the sender of a stanza that goes no further. Errors, results and presence that no frame
+    /// waits for are dropped silently.
     pub(crate) fn return_to_sender(
         &mut self,
         transaction: &mut Transaction,

@@ -1,4 +1,4 @@
-//! XEP-0079: what the rules of a message make of it, in its recipient's account.
+//! Evaluation of a message's AMP rules in its recipient's account (XEP-0079).
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Engine {
-    /// What its sender is told when a message goes no further because of its rules; `None`: it goes on.
+    /// The replies to the sender if the rules stop a message; `None` if it goes on.
     ///
-    /// Whom a notification is for gets it once, or once more when a leader dies between that and the message.
+    /// A notification is sent once, or twice if a leader dies between it and the message.
     pub(crate) fn ruled(
         &mut self,
         transaction: &mut Transaction,
@@ -27,8 +27,8 @@ impl Engine {
             return Some(vec![Arc::new(refusal)]);
         }
         let fate = match disposition {
-            Disposition::Deliver(places) => Fate::Direct {
-                exact: places.iter().any(|place| self.is_at(*place, to)),
+            Disposition::Deliver(indexes) => Fate::Direct {
+                exact: indexes.iter().any(|index| self.is_at(*index, to)),
             },
             Disposition::Store => Fate::Stored,
             Disposition::Bounce(_) | Disposition::Ignore => Fate::Nowhere,
@@ -38,16 +38,17 @@ impl Engine {
         if rule.action != Action::Notify {
             return Some(reply.into_iter().collect());
         }
-        self.say(transaction, reply, io);
+        self.send_amp_reply(transaction, reply, io);
         None
     }
 
-    fn is_at(&self, place: SessionIndex, to: &Jid) -> bool {
-        let session = self.sessions.get(place);
+    fn is_at(&self, index: SessionIndex, to: &Jid) -> bool {
+        let session = self.sessions.get(index);
         session.is_some_and(|session| session.full.as_str() == to.as_str())
     }
 
-    /// A message that a resource was to get, and did not, is about to be stored. Says whether its rules are against that.
+    /// Applies the rules to a message that a resource did not get and that is about to be stored. Returns whether they
+    /// forbid storing it.
     pub(crate) fn may_not_be_stored(
         &mut self,
         transaction: &mut Transaction,
@@ -59,12 +60,13 @@ impl Engine {
         };
         let rule = rules.met(moment(Fate::Stored, to, io));
         rule.is_some_and(|rule| {
-            self.say(transaction, amp::reply(stanza, rule).map(Arc::new), io);
+            self.send_amp_reply(transaction, amp::reply(stanza, rule).map(Arc::new), io);
             rule.action != Action::Notify
         })
     }
 
-    /// A message has waited and is about to be delivered. Says whether nobody wants it any more.
+    /// Applies the rules to a message that has waited and is about to be delivered. Returns whether it has expired and
+    /// must be dropped.
     pub(crate) fn is_expired_by_rule(
         &mut self,
         transaction: &mut Transaction,
@@ -73,12 +75,12 @@ impl Engine {
     ) -> bool {
         let Some(rules) = Rules::of(stanza) else { return false };
         rules.expired(io.now).is_some_and(|rule| {
-            self.say(transaction, amp::reply(stanza, rule).map(Arc::new), io);
+            self.send_amp_reply(transaction, amp::reply(stanza, rule).map(Arc::new), io);
             rule.action != Action::Notify
         })
     }
 
-    fn say(&mut self, transaction: &mut Transaction, reply: Option<Arc<Stanza>>, io: &mut Io<'_>) {
+    fn send_amp_reply(&mut self, transaction: &mut Transaction, reply: Option<Arc<Stanza>>, io: &mut Io<'_>) {
         if let Some(reply) = reply {
             self.durably(transaction, reply, io);
         }
@@ -86,16 +88,16 @@ impl Engine {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// A stanza that is for nobody here. The rules of a message may have it that its sender hears something else than the error.
+    /// Refuses a stanza that has no route. The rules of a message may replace the error or add a notification.
     pub(crate) fn refuse_unroutable(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         stanza: &Stanza,
         error: &StanzaError,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.sessions.get(place).map(|session| session.id) else {
+        let Some(session) = self.engine.sessions.get(index).map(|session| session.id) else {
             return;
         };
         let rules = Rules::of(stanza);

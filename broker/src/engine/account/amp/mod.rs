@@ -1,9 +1,10 @@
-//! XEP-0079: Advanced Message Processing. A message may say what is to be done with it when it would be late, be stored, or reach another
-//! resource than the one it is for.
+//! Advanced Message Processing (XEP-0079). A message may carry rules for the cases that it would be late, be stored, or
+//! reach another resource than the addressed one.
 //!
-//! Both servers of a message are this one, and there is none between them: `per-hop` makes no difference. The sender's account refuses rules that make no sense ([`accepted`]); the recipient's applies
-//! the others when it knows what would become of the message ([`Rules::met`]), again when nobody took it, and when it comes out of the
-//! store. Whoever may not see whether the recipient is there does not learn it by rules either (§9).
+//! Both servers of a message are this one, and there is none between them: `per-hop` makes no difference. The sender's
+//! account refuses invalid rules ([`accepted`]). The recipient's account applies the others when it knows what would
+//! become of the message ([`Rules::met`]), again when no resource took it, and when it comes out of the store. Rules do
+//! not reveal the recipient's presence to a sender that may not see it (§9).
 
 pub(crate) mod applying;
 mod replies;
@@ -19,7 +20,7 @@ pub(crate) use rules::{Action, Fate, Moment, Rules};
 
 /// The namespace of rules.
 pub(crate) const NS: &str = "http://jabber.org/protocol/amp";
-/// The namespace of what is said when a rule with the action `error` is met.
+/// The namespace of the details in the reply to a rule with the action `error`.
 const NS_ERRORS: &str = "http://jabber.org/protocol/amp#errors";
 
 /// The document.
@@ -31,7 +32,7 @@ pub(crate) static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What disco#info of the node [`NS`] says (§2.1.1).
+/// The features in disco#info of the node [`NS`] (§2.1.1).
 pub(crate) static NODE_FEATURES: &[&str] = &[
     NS,
     "http://jabber.org/protocol/amp?action=alert",
@@ -43,19 +44,19 @@ pub(crate) static NODE_FEATURES: &[&str] = &[
     "http://jabber.org/protocol/amp?condition=match-resource",
 ];
 
-/// Whether the stanza may have rules: nearly none has, and that costs no more than a look at its bytes.
+/// Whether the stanza may have rules. Few have, and the check does not parse the stanza.
 pub(crate) fn may_have_rules(stanza: &Stanza) -> bool {
     match stanza.kind {
-        // What an error repeats was meant for somebody else.
+        // Rules that an error quotes were meant for the original recipient.
         Kind::Message(MessageType::Error) | Kind::Presence(_) | Kind::Iq(_) => false,
         Kind::Message(_) => stanza.may_have(|ns| ns == NS) && stanza.mentions("amp"),
     }
 }
 
-/// A message of a device as the recipient gets it: its rules say from whom and for whom they were (§4.1).
+/// A device's message as the recipient gets it: its `<amp/>` names the sender and the recipient (§4.1).
 ///
 /// # Errors
-/// The answer to rules that are unknown or make no sense (§2.2.1, §6).
+/// The reply to unknown or invalid rules (§2.2.1, §6).
 pub(crate) fn accepted(stanza: Arc<Stanza>) -> Result<Arc<Stanza>, Box<Stanza>> {
     if !may_have_rules(&stanza) {
         return Ok(stanza);
@@ -73,7 +74,7 @@ pub(crate) fn accepted(stanza: Arc<Stanza>) -> Result<Arc<Stanza>, Box<Stanza>> 
     if let Some(per_hop) = amp.attr("per-hop") {
         ours.set_attr("per-hop", per_hop);
     }
-    // What else there is in this namespace would look as if we had said it.
+    // Any further `<amp/>` would look as if the server had added it.
     let others = stanza.without(|child: &Element| child.is("amp", NS));
     Ok(Arc::new(others.with_appended(&ours)))
 }

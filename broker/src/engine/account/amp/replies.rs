@@ -1,4 +1,4 @@
-//! AMP replies: what the sender of rules is told (XEP-0079 §2.2.5, §3.4, §6).
+//! AMP replies to the sender of a message with rules (XEP-0079 §2.2.5, §3.4, §6).
 
 use super::rules::Rule;
 use super::{Action, NS, NS_ERRORS, Rules};
@@ -6,7 +6,7 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{ErrorType, MessageType, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
-/// The root of rules with whom the message was from and for (§4.1).
+/// An `<amp/>` element with the sender and the recipient of the message (§4.1).
 pub(super) fn about(stanza: &Stanza) -> Element {
     let mut amp = Element::new("amp", NS);
     for (name, jid) in [("from", &stanza.from), ("to", &stanza.to)] {
@@ -17,7 +17,7 @@ pub(super) fn about(stanza: &Stanza) -> Element {
     amp
 }
 
-/// What is said when a rule is met; nothing when the message is dropped.
+/// The reply when a rule is met; `None` for the action `drop`.
 pub(crate) fn reply(stanza: &Stanza, rule: &Rule) -> Option<Stanza> {
     let amp = about(stanza)
         .with_attr("status", rule.action.as_str())
@@ -43,10 +43,11 @@ pub(crate) fn reply(stanza: &Stanza, rule: &Rule) -> Option<Stanza> {
     }
 }
 
-/// §9: rules that tell something are for those who may see the recipient's presence. Whether there is a recipient makes no difference.
+/// §9: refuses rules that cause a reply, for a sender that may not see the recipient's presence. The refusal is the
+/// same whether the recipient exists or not.
 pub(crate) fn refusal_to_strangers(stanza: &Stanza, rules: &Rules) -> Option<Stanza> {
-    let mut telling = rules.pending_broadcasts().cloned().peekable();
-    pending_broadcasts.peek()?;
+    let mut telling = rules.telling().cloned().peekable();
+    telling.peek()?;
     let telling: Vec<Element> = telling.collect();
     let invalid = Element::new("invalid-rules", NS).with_children(telling.iter().cloned());
     let error = StanzaError::not_acceptable().with_application(invalid);
@@ -61,7 +62,7 @@ pub(super) fn refusal(stanza: &Stanza, amp: &Element, error: &StanzaError) -> St
     of_server(reply, stanza.from.as_ref())
 }
 
-/// The reply as the server of `account` says it.
+/// Sets the reply's `from` to the domain of `account`.
 fn of_server(mut reply: Stanza, account: Option<&Jid>) -> Stanza {
     let domain = account.and_then(|account| BareJid::new(None, account.domain()).ok());
     reply.from = domain.map(Jid::from);

@@ -9,13 +9,13 @@ use heronry_xmpp::xml::Element;
 /// What is done when a rule is met (§3.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// The message goes no further, and its sender is told.
+    /// The message goes no further, and its sender is notified.
     Alert,
     /// The message goes no further.
     Drop,
     /// The message goes no further, and comes back as an error.
     Error,
-    /// The sender is told, and the message goes on.
+    /// The sender is notified, and the message goes on.
     Notify,
 }
 
@@ -69,11 +69,11 @@ pub(crate) enum Fate {
     Direct { exact: bool },
     /// It is stored for the account.
     Stored,
-    /// Nobody gets it.
+    /// It is neither delivered nor stored.
     Nowhere,
 }
 
-/// When a message's rules are looked at.
+/// The circumstances in which a message's rules are evaluated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) fate: Fate,
@@ -82,12 +82,12 @@ pub(crate) struct Moment {
     pub(crate) now: Timestamp,
 }
 
-/// A rule that makes sense.
+/// A valid rule.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     pub(crate) action: Action,
     condition: Condition,
-    /// As its writer put it: it is told so.
+    /// The rule as the sender wrote it, which replies quote.
     pub(crate) element: Element,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct Rule {
 pub(crate) struct Rules(Vec<Rule>);
 
 impl Rules {
-    /// Those of a message that has been [accepted](super::accepted).
+    /// The rules of a message that has been [accepted](super::accepted).
     pub(crate) fn of(stanza: &Stanza) -> Option<Self> {
         if !super::may_have_rules(stanza) {
             return None;
@@ -106,12 +106,12 @@ impl Rules {
         Some(Self(rules.collect())).filter(|rules| !rules.0.is_empty())
     }
 
-    /// The first that is met (§2.2.3).
+    /// The first rule that is met (§2.2.3).
     pub(crate) fn met(&self, moment: Moment) -> Option<&Rule> {
         self.0.iter().find(|rule| is_met(rule.condition, moment))
     }
 
-    /// The first that says that the message comes too late.
+    /// The first `expire-at` rule whose time has come.
     pub(crate) fn expired(&self, now: Timestamp) -> Option<&Rule> {
         let is_late = |rule: &&Rule| matches!(rule.condition, Condition::ExpireAt(at) if at <= now);
         self.0.iter().find(is_late)
@@ -122,10 +122,10 @@ impl Rules {
         Self::of(stanza).is_some_and(|rules| rules.expired(now).is_some_and(|rule| rule.action != Action::Notify))
     }
 
-    /// Those that let the sender know something about the recipient (§9).
+    /// The rules whose replies reveal something about the recipient (§9).
     pub(crate) fn telling(&self) -> impl Iterator<Item = &Element> {
-        let tells = |rule: &&Rule| rule.action != Action::Drop;
-        self.0.iter().filter(tells).map(|rule| &rule.element)
+        let reveals = |rule: &&Rule| rule.action != Action::Drop;
+        self.0.iter().filter(reveals).map(|rule| &rule.element)
     }
 }
 
@@ -188,7 +188,7 @@ fn read(rule: &Element) -> Result<Rule, Problem> {
     })
 }
 
-/// What is wrong with these rules, if anything is (§6.1): of the worst kind, all of them.
+/// The error for invalid rules, if there are any (§6.1). It lists all rules with the most serious kind of problem.
 pub(super) fn problem(amp: &Element) -> Option<StanzaError> {
     let problems: Vec<(Problem, &Element)> = amp
         .children()
@@ -228,8 +228,9 @@ mod tests {
         rules(&rule).met(Moment { fate, to_resource, now }).is_some()
     }
 
-    /// §3.3: for each condition, whether it is met for a resource when that gets the message, when another does, when it is stored and
-    /// when nobody gets it; and for an account when a resource gets it, when it is stored and when nobody gets it.
+    /// §3.3: whether each condition is met. For a full JID: when that resource gets the message, when another does,
+    /// when it is stored, and when it is not delivered. For a bare JID: when a resource gets it, when it is stored, and
+    /// when it is not delivered.
     #[test]
     fn when_a_rule_is_met() {
         let table = [
@@ -288,19 +289,19 @@ mod tests {
         assert_eq!(rules.met(moment).map(|rule| rule.action), Some(Action::Notify));
         assert_eq!(rules.expired(NOW).map(|rule| rule.action), Some(Action::Drop));
         assert!(rules.expired(Timestamp(NOW.0 - 1)).is_none());
-        assert_eq!(rules.pending_broadcasts().count(), 2);
+        assert_eq!(rules.telling().count(), 2);
     }
 
     /// §6.1.
     #[test]
     fn rules_that_make_no_sense_are_named() {
         const GOOD: &str = "<rule action='drop' condition='deliver' value='stored'/>";
-        let told = |rules: &str| {
+        let problem_of = |rules: &str| {
             let xml = format!("<amp xmlns='{NS}'>{GOOD}{rules}</amp>");
             let amp = Element::parse(xml, &heronry_xmpp::xml::Limits::trusted()).expect("an element");
             problem(&amp).map(|error| (error.condition.name(), error.application[0].clone()))
         };
-        assert!(told("").is_none());
+        assert!(problem_of("").is_none());
         for (rule, condition, name) in [
             (
                 "<rule action='sing' condition='deliver' value='stored'/>",
@@ -333,7 +334,7 @@ mod tests {
                 "invalid-rules",
             ),
         ] {
-            let (actual, about) = told(rule).expect(rule);
+            let (actual, about) = problem_of(rule).expect(rule);
             assert_eq!(
                 (actual, about.name(), about.children().count()),
                 (condition, name, 1),

@@ -1,5 +1,4 @@
-//! Block list checks. Whether an account wants to hear of somebody (XEP-0191): nearly always yes, and then without
-//! reading a row.
+//! Block list checks (XEP-0191). Most accounts block no address, and then no row is read.
 
 use crate::engine::account::{avatar, blocking};
 use crate::engine::{Engine, Io, SessionIndex};
@@ -12,7 +11,7 @@ impl Engine {
         if self.config.is_barred(other) {
             return true;
         }
-        self.blocks_anybody(account, io) && {
+        self.has_block_list(account, io) && {
             let matched = blocking::matches(&self.overlay.over(io.rows), account, other);
             matched.unwrap_or_else(|error| {
                 tracing::error!(%error, "a block list cannot be read");
@@ -21,23 +20,24 @@ impl Engine {
         }
     }
 
-    /// XEP-0191 §3.3: whether a message that has waited is of somebody whom the account has blocked since.
+    /// XEP-0191 §3.3: whether a message that has waited is from a sender that the account has blocked since.
     pub(crate) fn is_of_blocked(&self, account: &BareJid, stanza: &Stanza, io: &Io<'_>) -> bool {
         let from = stanza.from.as_ref().filter(|_| stanza.kind.is_message());
         from.is_some_and(|from| self.blocks(account, from, io))
     }
 
-    /// A term begins: which of the sessions' accounts block anybody, and what else they use.
+    /// At the start of a term, gives each session what its account's row holds: whether it has a block list, the
+    /// features that it uses, and the avatar hash.
     pub(crate) fn read_blocks(&mut self, io: &Io<'_>) {
         let accounts: Vec<(SessionIndex, BareJid)> = self
             .sessions
             .iter()
-            .map(|(place, session)| (place, session.full.bare()))
+            .map(|(index, session)| (index, session.full.bare()))
             .collect();
-        for (place, account) in accounts {
+        for (index, account) in accounts {
             let row = self.account(&account, io).ok().flatten().unwrap_or_default();
             let uses = self.stored_uses(&account, io).unwrap_or_default();
-            if let Some(session) = self.sessions.get_mut(place) {
+            if let Some(session) = self.sessions.get_mut(index) {
                 session.blocks = row.blocks;
                 session.uses = uses;
                 // The edge has attached the presence as the device wrote it.
@@ -51,9 +51,9 @@ impl Engine {
         }
     }
 
-    fn blocks_anybody(&self, account: &BareJid, io: &Io<'_>) -> bool {
+    fn has_block_list(&self, account: &BareJid, io: &Io<'_>) -> bool {
         let session = self.sessions.of_account(account.as_str()).first();
-        match session.and_then(|place| self.sessions.get(*place)) {
+        match session.and_then(|index| self.sessions.get(*index)) {
             Some(session) => session.blocks,
             None => self.account_blocks(account, io),
         }

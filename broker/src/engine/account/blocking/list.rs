@@ -9,13 +9,13 @@ pub(super) fn blocked_key(account: &BareJid, address: &str) -> Key {
     account_key(Table::Blocked, account.as_str(), address.as_bytes())
 }
 
-/// What the keys of an account's blocked addresses begin with.
+/// The prefix of the keys of an account's blocked addresses.
 pub(super) fn blocked_prefix(account: &BareJid) -> Key {
     account_key(Table::Blocked, account.as_str(), &[])
 }
 
-/// Whether `other` is blocked: itself, its account, its domain with that resource, or its domain (XEP-0191 §6). An account never
-/// blocks its own resources (§5).
+/// Whether `other` is blocked: itself, its account, its domain with that resource, or its domain (XEP-0191 §6). An
+/// account never blocks its own resources (§5).
 pub(crate) fn matches(rows: &dyn Rows, account: &BareJid, other: &Jid) -> Result<bool, RowsError> {
     if other.bare_str() == account.as_str() {
         return Ok(false);

@@ -1,4 +1,4 @@
-//! XEP-0191: Blocking Command. Whom an account blocks it does not hear, and cannot speak to.
+//! Blocking Command (XEP-0191): an account neither receives stanzas from a blocked address nor sends stanzas to it.
 
 pub(crate) mod check;
 mod list;
@@ -53,7 +53,7 @@ impl Feature for Blocking {
         let blocked = blocked_by(context)?;
         let after: BTreeSet<Jid> = match &command {
             Command::List => {
-                // §3.3: whoever has asked for the list hears of its changes.
+                // §3.3: a resource that has requested the list gets pushes of its changes.
                 context.remember(Said::Blocklist);
                 return Ok(Some(heronry_xmpp::xep::blocking::list(&blocked)));
             }
@@ -86,8 +86,8 @@ fn blocked_by(context: &Context<'_>) -> Result<BTreeSet<Jid>, StanzaError> {
     Ok(rows.into_iter().filter_map(|(key, _)| jid(&key)).collect())
 }
 
-/// Stores the list as it is from now on. Who may see the account, or has been shown one of its resources, sees it leave; contacts see it come
-/// back, and are seen again with what they have published (§3.3, §3.4).
+/// Stores the new list (§3.3, §3.4). Blocked subscribers and recipients of directed presence get unavailable presence.
+/// Unblocked contacts get the account's presence again, and the account gets their presence and last items.
 fn change(context: &mut Context<'_>, before: &BTreeSet<Jid>, after: &BTreeSet<Jid>) -> Result<(), StanzaError> {
     let limits = &context.config.limits;
     let max = limits.roster_items_max + limits.subscription_requests_max;
@@ -124,8 +124,8 @@ fn change(context: &mut Context<'_>, before: &BTreeSet<Jid>, after: &BTreeSet<Ji
     Ok(())
 }
 
-/// §6: a single resource of a contact may be blocked, too. What is for the contact as a whole may still reach it: which of its resources get
-/// that is decided by its own account.
+/// §6: a single resource of a contact may be blocked, too. Stanzas to the contact's bare JID may still reach it, since
+/// the contact's own account decides which resources get them.
 fn one_resource(context: &mut Context<'_>, contact: &Jid, before: &BTreeSet<Jid>, after: &BTreeSet<Jid>) {
     let of_contact = |jid: &&Jid| !jid.is_bare() && jid.bare_str() == contact.as_str();
     for jid in after.difference(before).filter(of_contact) {
@@ -136,10 +136,10 @@ fn one_resource(context: &mut Context<'_>, contact: &Jid, before: &BTreeSet<Jid>
     }
 }
 
-/// What somebody who is blocked is told (§3.3): what an account that is not there would say, and to presence nothing.
+/// The reply to a blocked sender (§3.3): the error that an unknown account would give, and none for presence.
 pub(crate) fn answer(stanza: &Stanza) -> Vec<Arc<Stanza>> {
-    let speaks = stanza.kind.is_message() || stanza.kind.is_request();
-    let error = speaks
+    let gets_error = stanza.kind.is_message() || stanza.kind.is_request();
+    let error = gets_error
         .then(|| stanza.error(&StanzaError::service_unavailable()))
         .flatten();
     error.map(Arc::new).into_iter().collect()

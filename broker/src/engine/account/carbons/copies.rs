@@ -11,7 +11,7 @@ use heronry_xmpp::stanza::{Kind, Stanza};
 use heronry_xmpp::xep::carbons::{self, Direction};
 
 impl Engine {
-    /// §6: what a resource sends, for the others.
+    /// §6: copies a message that a resource sends to the account's other resources.
     pub(crate) fn carbons_of_sent(
         &mut self,
         transaction: &mut Transaction,
@@ -27,16 +27,16 @@ impl Engine {
             return;
         }
         let (account, session) = (session.full.bare(), session.id);
-        let mut but = vec![sender];
-        // Of what is for the account itself, some have the original.
+        let mut excluded = vec![sender];
+        // If the message is for the account itself, some resources get the original.
         let own = stanza.to.as_ref().filter(|to| to.bare_str() == account.as_str());
-        if let Some(Disposition::Deliver(places)) = own.map(|to| self.dispose(kind, to, &account, io)) {
-            but.extend(places);
+        if let Some(Disposition::Deliver(indexes)) = own.map(|to| self.dispose(kind, to, &account, io)) {
+            excluded.extend(indexes);
         }
         self.copy(
             transaction,
             &account,
-            &but,
+            &excluded,
             Direction::Sent,
             Origin::Frame { session, frame },
             stanza,
@@ -44,29 +44,29 @@ impl Engine {
         );
     }
 
-    /// §7: what the resources at `places` receive, for the others.
+    /// §7: copies a message that the resources at `indexes` receive to the account's other resources.
     pub(crate) fn carbons_of_received(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        places: &[SessionIndex],
+        indexes: &[SessionIndex],
         forward: &Forward,
         io: &mut Io<'_>,
     ) {
         let Forward {
             session, frame, stanza, ..
         } = forward;
-        // Of what another resource has said to its own account, copies have been made when it said it.
+        // A message from one of the account's own resources was copied when it was sent.
         let own = stanza
             .from
             .as_ref()
             .is_some_and(|from| from.bare_str() == account.as_str());
-        if !own && self.sessions.of_account(account.as_str()).len() > places.len() {
+        if !own && self.sessions.of_account(account.as_str()).len() > indexes.len() {
             let origin = Origin::Frame {
                 session: *session,
                 frame: *frame,
             };
-            self.copy(transaction, account, places, Direction::Received, origin, stanza, io);
+            self.copy(transaction, account, indexes, Direction::Received, origin, stanza, io);
         }
     }
 
@@ -75,23 +75,23 @@ impl Engine {
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        but: &[SessionIndex],
+        excluded: &[SessionIndex],
         direction: Direction,
         origin: Origin,
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let places = self.audience(account, Audience::Carbons);
-        let others: Vec<SessionIndex> = places.into_iter().filter(|place| !but.contains(place)).collect();
+        let indexes = self.audience(account, Audience::Carbons);
+        let others: Vec<SessionIndex> = indexes.into_iter().filter(|index| !excluded.contains(index)).collect();
         if others.is_empty() || !carbons::is_eligible(stanza, direction) {
             return;
         }
-        for place in others {
-            let Some(full) = self.sessions.get(place).map(|session| session.full.clone()) else {
+        for index in others {
+            let Some(full) = self.sessions.get(index).map(|session| session.full.clone()) else {
                 continue;
             };
             let copy = carbons::wrap(stanza, direction, account, &full);
-            self.enqueue(transaction, place, origin, Arc::new(copy), None, io);
+            self.enqueue(transaction, index, origin, Arc::new(copy), None, io);
         }
     }
 }

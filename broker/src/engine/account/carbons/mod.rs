@@ -1,4 +1,5 @@
-//! XEP-0280: Message Carbons. A resource that enabled them gets a copy of what the account's other resources send and receive.
+//! XEP-0280: Message Carbons. A resource that enabled them gets a copy of what the account's other resources send and
+//! receive.
 
 pub(crate) mod copies;
 
@@ -36,7 +37,7 @@ impl Feature for Carbons {
         ]
     }
 
-    /// §4, §5: also when nothing changes.
+    /// §4, §5: succeeds also when nothing changes.
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
         target.own_only()?;
         if request.kind != Kind::Iq(IqType::Set) {

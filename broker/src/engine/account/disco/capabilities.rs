@@ -4,10 +4,11 @@ use crate::engine::Config;
 use crate::engine::account::disco;
 use heronry_xmpp::xep::caps;
 
-/// Names this software to whoever keeps capabilities.
+/// The node that identifies this software in capabilities.
 const SOFTWARE: &str = "urn:heronry";
 
-/// The stream features with the capabilities of a broker with these settings, as XML: clients that know them need not ask.
+/// The stream features with the capabilities of a broker with these settings, as XML: clients that know them need not
+/// ask.
 pub fn stream_features(config: &Config) -> String {
     let info = disco::host_info(config);
     let mut features = String::new();
@@ -20,10 +21,10 @@ pub fn stream_features(config: &Config) -> String {
     features
 }
 
-/// Whether a node of the broker's domain is one of those whose disco#info are its capabilities (XEP-0115 §6.2, XEP-0390 §5.5). As long as a
-/// program runs they do not change, so it knows no earlier ones.
+/// Whether a disco node of the broker's domain stands for its capabilities (XEP-0115 §6.2, XEP-0390 §5.5). They do not
+/// change while the program runs, so no earlier ones are known.
 pub(crate) fn own_node(node: &str, config: &Config) -> bool {
-    // Most nodes that are asked for are none: nothing is hashed for them.
+    // Most requests are for other nodes, and nothing is hashed for them.
     if !node.starts_with(SOFTWARE) && !node.starts_with(caps::NS_2) {
         return false;
     }

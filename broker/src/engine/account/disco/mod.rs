@@ -90,8 +90,8 @@ impl Feature for Disco {
     }
 }
 
-/// What an account answers to who may not know whether it exists, and what is answered for one that does not: nothing is in it (§8), and
-/// nothing is offered (RFC 6121 §8.5.1). `None` when `request` is an answer itself.
+/// The answer for an unknown account, and for a sender that may not know whether an account exists: no items (§8), and
+/// no services (RFC 6121 §8.5.1). `None` when `request` is a response itself.
 pub(crate) fn answer_for_unknown_account(request: &Stanza) -> Option<Stanza> {
     match no_items(request) {
         Some(none) => Some(request.result(Some(&none))),
@@ -106,7 +106,7 @@ fn no_items(request: &Stanza) -> Option<Element> {
     Some(with_node(Element::new("query", NS_ITEMS), query.attr("node")))
 }
 
-/// §4: of a domain, its services.
+/// §4: the items of a domain are its services and components.
 fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&str>) -> Element {
     let query = with_node(Element::new("query", NS_ITEMS), node);
     let domain = request.to.as_ref().filter(|_| target == Target::Host).map(Jid::domain);
@@ -120,7 +120,7 @@ fn items(context: &Context<'_>, target: Target, request: &Stanza, node: Option<&
     query.with_children(services.map(|service| Element::new("item", NS_ITEMS).with_attr("jid", &*service)))
 }
 
-/// What the broker's domain is: the same for every domain.
+/// The disco#info of the broker, which is the same for every domain.
 pub(crate) fn host_info(config: &Config) -> Element {
     info(specs(config, |_| true).flat_map(|spec| spec.host_features))
         .with_children(config.data_policy.as_ref().map(DataPolicy::form))
@@ -139,7 +139,7 @@ fn info(features: impl Iterator<Item = &'static &'static str>) -> Element {
         .with_children(feature_elements(features))
 }
 
-/// What an account is, and what its nodes can do (XEP-0163 §6).
+/// The disco#info of an account, with the features of its nodes (XEP-0163 §6).
 fn account_info(context: &Context<'_>) -> Element {
     // XEP-0175 §5.
     let kind = if is_anonymous(context.account) {
@@ -166,7 +166,7 @@ fn account_info(context: &Context<'_>) -> Element {
         .with_children(feature_elements(features))
 }
 
-/// What is on, and is not a matter of streams alone.
+/// The specifications that are enabled, without those that concern only streams.
 fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Iterator<Item = &'static Spec> {
     let features = config
         .features
@@ -185,7 +185,7 @@ fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Ite
     .chain(features.map(|feature| feature.spec()))
 }
 
-/// Each once, in their order.
+/// The `<feature/>` elements, sorted and without duplicates.
 fn feature_elements(features: impl Iterator<Item = &'static &'static str>) -> impl Iterator<Item = Element> {
     let features: BTreeSet<&str> = features.copied().collect();
     features

@@ -1,7 +1,8 @@
-//! RFC 6121 §4: what a resource shows, and who sees it.
+//! Presence broadcasts and probes (RFC 6121 §4).
 //!
-//! Presence is ephemeral: a resource says it once to its shard, which tells every shard where somebody may see it ([`PresenceBroadcast`]).
-//! A session's last presence is kept by its edge, so a new leader goes on with it and says nothing (`shard::attach`).
+//! Presence is ephemeral: a resource sends it once to its shard, which passes it to every shard with a recipient
+//! ([`PresenceBroadcast`]). A session's last presence is kept by its edge, so a new leader takes it over without a
+//! broadcast (`engine::attach`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Presence without a `to` (§4.2, §4.4, §4.5): the resource becomes available, changes, or becomes unavailable.
     pub(crate) fn own_presence(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         kind: PresenceType,
@@ -34,25 +35,26 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         match kind {
-            PresenceType::Available => self.becomes_available(place, frame, repeat, &presence::shown(stanza), io),
+            PresenceType::Available => self.becomes_available(index, frame, repeat, &presence::shown(stanza), io),
             PresenceType::Unavailable => {
-                let Some(session) = self.engine.sessions.get(place) else {
+                let Some(session) = self.engine.sessions.get(index) else {
                     return;
                 };
                 let (id, account) = (session.id, session.full.bare());
                 let before = self.engine.most_available(&account).filter(|_| !repeat);
                 let mut transaction = Transaction::of(&account);
-                let broadcast = PendingBroadcast::Frame(id, frame);
+                let pending = PendingBroadcast::Frame(id, frame);
                 if repeat {
-                    // The attachment came without the presence that this ends, and the former leader may have told nobody.
-                    if let Some(session) = self.engine.sessions.get_mut(place) {
+                    // The session was attached without the presence that this one ends, and the former leader may not
+                    // have broadcast the change.
+                    if let Some(session) = self.engine.sessions.get_mut(index) {
                         session.presence.get_or_insert_with(|| Arc::clone(stanza));
                     }
                 }
 
                 if !self
                     .engine
-                    .becomes_unavailable(&mut transaction, place, Some(stanza), Some(&broadcast), io)
+                    .becomes_unavailable(&mut transaction, index, Some(stanza), Some(&pending), io)
                 {
                     transaction.effects.push(Effect::Done(id, frame));
                 }
@@ -60,71 +62,71 @@ impl<H: Hooks> Router<'_, H> {
                     .hand_over_unconfirmed(&mut transaction, &account, before, io);
                 self.finish(transaction, io);
             }
-            // §3: subscriptions are always to somebody.
-            _ => self.engine.bounce(place, frame, stanza, StanzaError::bad_request(), io),
+            // §3: subscription stanzas need a `to`.
+            _ => self.engine.bounce(index, frame, stanza, StanzaError::bad_request(), io),
         }
     }
 
     fn becomes_available(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         let before = self.engine.most_available(&account).filter(|_| !repeat);
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         let was_taking = session.takes_bare();
-        // A repeat may be the first that this leader hears of it.
+        // A repeated frame may be new to this leader.
         let initial = session.priority.is_none() || repeat;
         session.priority = Some(presence::priority(stanza));
         let former = session.presence.replace(Arc::clone(stanza)).filter(|_| !initial);
         let (id, takes) = (session.id, session.takes_bare());
         let mut transaction = Transaction::of(&account);
         let contacts = self.engine.contacts_of(&account, io);
-        let broadcast = PendingBroadcast::Frame(id, frame);
-        if !self.broadcast(&mut transaction, place, stanza, &contacts, initial, &broadcast, io) {
+        let pending = PendingBroadcast::Frame(id, frame);
+        if !self.broadcast(&mut transaction, index, stanza, &contacts, initial, &pending, io) {
             transaction.effects.push(Effect::Done(id, frame));
         }
         if initial {
-            self.show_other_resources(&mut transaction, &account, place, io);
-            self.deliver_requests(&mut transaction, &account, place, &contacts, io);
-            self.nodes().session_available(&mut transaction, place, io);
-            self.administration().greet(&mut transaction, place, io);
+            self.show_other_resources(&mut transaction, &account, index, io);
+            self.deliver_requests(&mut transaction, &account, index, &contacts, io);
+            self.nodes().session_available(&mut transaction, index, io);
+            self.administration().greet(&mut transaction, index, io);
         }
-        self.capabilities_announced(&mut transaction, place, former.as_deref(), repeat, io);
+        self.capabilities_announced(&mut transaction, index, former.as_deref(), repeat, io);
         let reads_store = self
             .engine
             .hand_over_unconfirmed(&mut transaction, &account, before, io);
         self.finish(transaction, io);
-        if takes && (!was_taking || repeat) && reads_store != Some(place) {
-            self.engine.drain_stored(&account, place, io);
+        if takes && (!was_taking || repeat) && reads_store != Some(index) {
+            self.engine.drain_stored(&account, index, io);
         }
         if initial {
             self.services().account_wakes(&account, io);
         }
     }
 
-    /// §4.2.2, §4.4.2: to everybody with a subscription to it and to the account's own resources; at first it also asks for the presence of
-    /// everybody the account has a subscription to (§4.3.1). Says whether anybody is told, for which `teller` waits.
+    /// §4.2.2, §4.4.2: sends presence to the account's subscribers and its own resources. Initial presence also probes
+    /// the contacts to which the account is subscribed (§4.3.1). Returns whether `pending` has to wait for any shard.
     #[expect(clippy::too_many_arguments, reason = "who says what to whom, and who waits for it")]
     fn broadcast(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: &Arc<Stanza>,
         contacts: &[(Jid, ContactRow)],
         initial: bool,
-        broadcast: &PendingBroadcast,
+        pending: &PendingBroadcast,
         io: &mut Io<'_>,
     ) -> bool {
-        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
             return false;
         };
         let to = self.engine.presence_subscribers(&account, contacts, io);
@@ -135,36 +137,36 @@ impl<H: Hooks> Router<'_, H> {
             .map(|(contact, _)| contact.to_bare());
         let probes = probes.collect();
         self.engine
-            .to_own_resources(transaction, &account, stanza, Some(place), io);
+            .to_own_resources(transaction, &account, stanza, Some(index), io);
         self.engine
-            .send_presence(transaction, Arc::clone(stanza), to, probes, Some(broadcast), io)
+            .send_presence(transaction, Arc::clone(stanza), to, probes, Some(pending), io)
     }
 
-    /// A new resource sees the account's other ones.
+    /// Sends a new resource the presence of the account's other ones.
     fn show_other_resources(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        place: SessionIndex,
+        index: SessionIndex,
         io: &mut Io<'_>,
     ) {
         for presence in self.available_clients(account.as_str()) {
-            self.engine.show(transaction, place, None, &presence, io);
+            self.engine.show(transaction, index, None, &presence, io);
         }
         for (other, presence) in self.engine.shown_by(account) {
-            if other != place {
-                self.engine.show(transaction, place, None, &presence, io);
+            if other != index {
+                self.engine.show(transaction, index, None, &presence, io);
             }
         }
     }
 
-    /// §3.1.3, rule 4: requests that wait are delivered to every resource that becomes available. Those of somebody who has been blocked
-    /// since go on waiting (XEP-0191 §3.3).
+    /// §3.1.3, rule 4: pending subscription requests are delivered to every resource that becomes available. Those from
+    /// an address that has been blocked since stay pending (XEP-0191 §3.3).
     fn deliver_requests(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        place: SessionIndex,
+        index: SessionIndex,
         contacts: &[(Jid, ContactRow)],
         io: &mut Io<'_>,
     ) {
@@ -176,19 +178,19 @@ impl<H: Hooks> Router<'_, H> {
                 && !self.engine.blocks(account, contact, io)
             {
                 self.engine
-                    .enqueue(transaction, place, Origin::None, Arc::new(request), None, io);
+                    .enqueue(transaction, index, Origin::None, Arc::new(request), None, io);
             }
         }
     }
 
-    /// A presence for accounts of this shard.
-    pub(crate) fn broadcast_arrives(&mut self, from: ShardId, tell: PresenceBroadcast, io: &mut Io<'_>) {
+    /// Delivers a presence to its recipients in this shard, and answers its probes.
+    pub(crate) fn broadcast_arrives(&mut self, from: ShardId, broadcast: PresenceBroadcast, io: &mut Io<'_>) {
         let PresenceBroadcast {
             number,
             presence,
             to,
             probes,
-        } = tell;
+        } = broadcast;
         let Some(sender) = presence.from.clone() else { return };
         for to in to {
             if self.engine.config.is_foreign(&to) {
@@ -207,14 +209,14 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 self.engine.forget_directed_to(&to, &sender, io);
             }
-            let places = self.engine.shown_to(&to);
-            // Most are for somebody who is away: no row is read for them.
-            if places.is_empty() || self.engine.blocks(&account, &sender, io) {
+            let indexes = self.engine.shown_to(&to);
+            // Most recipients are offline, and no row is read for them.
+            if indexes.is_empty() || self.engine.blocks(&account, &sender, io) {
                 continue;
             }
             let mut transaction = Transaction::of(&account);
-            for place in places {
-                self.engine.show(&mut transaction, place, Some(&to), &presence, io);
+            for index in indexes {
+                self.engine.show(&mut transaction, index, Some(&to), &presence, io);
             }
             self.finish(transaction, io);
         }
@@ -236,8 +238,8 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// §4.3.2: a server asks on behalf of somebody who has a subscription, as it believes. To silence the prober has an answer already: it
-    /// saw nobody.
+    /// §4.3.2: answers a probe that a server sends for a presumed subscriber. An account without an available resource
+    /// sends nothing, since the prober already takes it to be unavailable.
     fn probed(&mut self, transaction: &mut Transaction, account: &BareJid, prober: &Jid, io: &mut Io<'_>) {
         if self.engine.blocks(account, prober, io) {
             return;
@@ -251,7 +253,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
             }
             Ok(_) => {
-                // The two rosters do not agree: the prober's is put right.
+                // The two rosters disagree, so the prober's is corrected.
                 let unsubscribed = Stanza::presence(PresenceType::Unsubscribed, [])
                     .with_from(account)
                     .with_to(prober.to_bare());
@@ -261,7 +263,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// §4.3.2, §4.6.6: what is answered to a probe that a device sends itself.
+    /// §4.3.2, §4.6.6: the answers to a probe that a device sends itself.
     pub(crate) fn probe(&self, to: &Jid, probe: &Stanza, io: &Io<'_>) -> Vec<Arc<Stanza>> {
         let (account, Some(prober)) = (to.to_bare(), probe.from.as_ref()) else {
             return Vec::new();
@@ -273,17 +275,17 @@ impl<H: Hooks> Router<'_, H> {
                 .state_between(&account, prober, io)
                 .is_ok_and(|state| state.discloses());
         let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
-        let places = match self.engine.blocks(&account, prober, io) {
+        let indexes = match self.engine.blocks(&account, prober, io) {
             true => &[][..],
             false => self.engine.sessions.of_account(account.as_str()),
         };
-        let sessions = places.iter().filter_map(|place| self.engine.sessions.get(*place));
+        let sessions = indexes.iter().filter_map(|index| self.engine.sessions.get(*index));
         let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
             sessions
                 .filter_map(|session| session.presence.as_deref().cloned())
                 .collect()
         } else {
-            // Mere availability, of that very resource.
+            // Only the availability of the addressed resource is revealed.
             let shown = sessions
                 .filter(asked)
                 .filter(|session| (sees && session.presence.is_some()) || session.shows_itself_to(prober));
@@ -302,8 +304,8 @@ impl<H: Hooks> Router<'_, H> {
             answers
         } else if sees {
             let unavailable = echo(probe, PresenceType::Unavailable, to);
-            // Rule 3: since when, if nobody is connected at all.
-            let left = match places {
+            // Rule 3: add the time of the last logout, if the account has no session at all.
+            let left = match indexes {
                 [] => last_activity::left_at(&self.engine.overlay.over(io.rows), &account),
                 _ => None,
             };
@@ -322,24 +324,24 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
-    /// The resource shows itself no more: it says so, or has nothing left to say it with (§4.5.2). Says whether anybody is told, for
-    /// which `teller` waits.
+    /// Makes a resource unavailable, because it has sent `stanza` or its session ends (§4.5.2). Returns whether
+    /// `pending` has to wait for any shard.
     pub(super) fn becomes_unavailable(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
-        said: Option<&Arc<Stanza>>,
-        broadcast: Option<&PendingBroadcast>,
+        index: SessionIndex,
+        stanza: Option<&Arc<Stanza>>,
+        pending: Option<&PendingBroadcast>,
         io: &mut Io<'_>,
     ) -> bool {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return false;
         };
         let was_available = session.presence.take().is_some();
         session.priority = None;
         let account = session.full.bare();
         let (id, full) = (session.id, session.full.clone());
-        let frame = match broadcast {
+        let frame = match pending {
             Some(PendingBroadcast::Frame(_, frame)) => Some(*frame),
             _ => None,
         };
@@ -352,7 +354,7 @@ impl Engine {
             frame,
             is_last,
         });
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return false;
         };
         let directed = session
@@ -362,19 +364,20 @@ impl Engine {
         if !was_available && directed.is_empty() {
             return false;
         }
-        self.remember(transaction, place, |flags| {
+        self.remember(transaction, index, |flags| {
             flags.directed.clear();
             flags.interests = None;
         });
-        let Some(unavailable) = said.cloned().or_else(|| self.unavailable(place)) else {
+        let Some(unavailable) = stanza.cloned().or_else(|| self.unavailable(index)) else {
             return false;
         };
         let to = self.unavailable_recipients(&account, was_available, directed, io);
-        self.to_own_resources(transaction, &account, &unavailable, said.map(|_| place), io);
-        self.send_presence(transaction, unavailable, to, Vec::new(), broadcast, io)
+        self.to_own_resources(transaction, &account, &unavailable, stanza.map(|_| index), io);
+        self.send_presence(transaction, unavailable, to, Vec::new(), pending, io)
     }
 
-    /// Who has seen a resource that leaves: those with a subscription, if it was available, and those it has shown itself to.
+    /// The recipients of a resource's unavailable presence: the subscribers, if it was available, and the recipients of
+    /// its directed presence.
     pub(super) fn unavailable_recipients(
         &self,
         account: &BareJid,
@@ -413,7 +416,7 @@ impl Engine {
         to
     }
 
-    /// An account sees its own resources (§4.2.2); `also` gets it whether it is available or not.
+    /// Sends presence to the account's available resources (§4.2.2); `also` gets it whether it is available or not.
     fn to_own_resources(
         &mut self,
         transaction: &mut Transaction,
@@ -422,10 +425,10 @@ impl Engine {
         also: Option<SessionIndex>,
         io: &mut Io<'_>,
     ) {
-        let mut places = self.audience(account, Audience::Available);
-        places.extend(also.filter(|place| !places.contains(place)));
-        for place in places {
-            self.show(transaction, place, None, stanza, io);
+        let mut indexes = self.audience(account, Audience::Available);
+        indexes.extend(also.filter(|index| !indexes.contains(index)));
+        for index in indexes {
+            self.show(transaction, index, None, stanza, io);
         }
     }
 
@@ -433,27 +436,27 @@ impl Engine {
     fn show(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         to: Option<&Jid>,
         presence: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(full) = self.sessions.get(place).map(|session| Jid::from(&session.full)) else {
+        let Some(full) = self.sessions.get(index).map(|session| Jid::from(&session.full)) else {
             return;
         };
         let presence = presence.clone().with_to(to.cloned().unwrap_or(full));
-        self.enqueue(transaction, place, Origin::None, Arc::new(presence), None, io);
+        self.enqueue(transaction, index, Origin::None, Arc::new(presence), None, io);
     }
 
-    /// Has a presence told to these addresses, and these accounts asked for theirs. Says whether there are any; then `teller` waits
-    /// until they have been told.
+    /// Sends a presence to these addresses, and probes to these accounts. Returns whether any is routable; then
+    /// `pending` waits until their shards have acknowledged.
     pub(crate) fn send_presence(
         &mut self,
         transaction: &mut Transaction,
         presence: Arc<Stanza>,
         to: Vec<Jid>,
         probes: Vec<BareJid>,
-        broadcast: Option<&PendingBroadcast>,
+        pending: Option<&PendingBroadcast>,
         io: &mut Io<'_>,
     ) -> bool {
         let mut by_shard: BTreeMap<ShardId, (Vec<Jid>, Vec<BareJid>)> = BTreeMap::new();
@@ -469,8 +472,8 @@ impl Engine {
                 .push(account);
         }
         let shards = by_shard.len();
-        if let Some(broadcast) = broadcast.filter(|_| shards > 0) {
-            *self.pending_broadcasts.entry(broadcast.clone()).or_default() += shards;
+        if let Some(pending) = pending.filter(|_| shards > 0) {
+            *self.pending_broadcasts.entry(pending.clone()).or_default() += shards;
         }
         for (shard, (to, probes)) in by_shard {
             let number = self.stamp(io).0;
@@ -483,7 +486,7 @@ impl Engine {
                     to,
                     probes,
                 },
-                broadcast.cloned(),
+                pending.cloned(),
             ));
         }
         shards > 0
@@ -516,7 +519,7 @@ impl Engine {
     }
 }
 
-/// An answer that has no stanza of a device to repeat carries the id of the probe (§4.3.2.1).
+/// An answer that is not a device's own stanza, and therefore carries the id of the probe (§4.3.2.1).
 fn echo(probe: &Stanza, kind: PresenceType, from: &Jid) -> Stanza {
     let mut answer = Stanza::presence(kind, []).with_from(from.clone());
     answer.id.clone_from(&probe.id);
@@ -529,7 +532,7 @@ impl<H: Hooks> Router<'_, H> {
         self.hooks.client_index().presences(address, PresenceType::Available)
     }
 
-    /// Sends somebody a presence of this type from each connected client of an account.
+    /// Sends `to` a presence of this type from each connected client of an account.
     pub(crate) fn show_clients(
         &mut self,
         transaction: &mut Transaction,

@@ -1,6 +1,7 @@
-//! RFC 6121 §4.6: to whom a resource has shown itself of its own accord.
+//! Directed presence (RFC 6121 §4.6).
 //!
-//! The session keeps a list ([`SessionFlags::directed`](crate::link::SessionFlags)). Its edge has it, too, and its row while it has no socket.
+//! The session keeps a list of the recipients ([`SessionFlags::directed`](crate::link::SessionFlags)). Its edge has a
+//! copy, and so has its row while it has no socket.
 
 use prost::Message;
 
@@ -12,18 +13,18 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 
 impl Engine {
-    /// Directed presence (§4.6.3): the session notes to whom it has shown itself. Says whether it has done so for the first time.
+    /// Notes the recipient of directed presence in the session (§4.6.3). Returns whether the recipient is new.
     pub(crate) fn directed(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) -> Result<bool, StanzaError> {
         let (Kind::Presence(kind), Some(to)) = (stanza.kind, stanza.to.clone()) else {
             return Ok(false);
         };
-        let Some(session) = self.sessions.get(place).filter(|session| !session.is_domain()) else {
+        let Some(session) = self.sessions.get(index).filter(|session| !session.is_domain()) else {
             return Ok(false);
         };
         match kind {
@@ -42,11 +43,11 @@ impl Engine {
                     return Err(StanzaError::resource_constraint()
                         .with_text("presence was sent to too many addresses (limits.shard.directed_presence_max)"));
                 }
-                self.remember(transaction, place, |flags| flags.directed.push(to));
+                self.remember(transaction, index, |flags| flags.directed.push(to));
                 return Ok(true);
             }
             PresenceType::Unavailable => {
-                self.remember(transaction, place, |flags| {
+                self.remember(transaction, index, |flags| {
                     flags.directed.retain(|known| *known != to);
                 });
             }
@@ -55,9 +56,10 @@ impl Engine {
         Ok(false)
     }
 
-    /// Whether a request may be given to a session (§8.5.3.1): its account or itself shows presence to who asks.
-    pub(crate) fn shares_presence(&self, place: SessionIndex, other: &Jid, io: &Io<'_>) -> bool {
-        let Some(session) = self.sessions.get(place) else {
+    /// Whether a request from `other` may be given to a session (§8.5.3.1): the session or its account shares presence
+    /// with it.
+    pub(crate) fn shares_presence(&self, index: SessionIndex, other: &Jid, io: &Io<'_>) -> bool {
+        let Some(session) = self.sessions.get(index) else {
             return false;
         };
         session.full.bare_str() == other.bare_str()
@@ -67,26 +69,28 @@ impl Engine {
                 .is_ok_and(|state| state.discloses())
     }
 
-    /// §4.6.1: `who` leaves, and this account or one of its resources hears of it. Whoever has shown itself to `who` owes it no farewell any
-    /// more. To a bare JID it still does: other resources may be there.
-    pub(crate) fn forget_directed_to(&mut self, to: &Jid, who: &Jid, io: &mut Io<'_>) {
-        let places: Vec<SessionIndex> = match to.resource() {
+    /// §4.6.1: `to`, an account or one of its resources, gets unavailable presence from `departed`. Its sessions that
+    /// have sent directed presence to `departed` need not send it unavailable presence any more. A bare JID stays in
+    /// their lists, since it may have other resources.
+    pub(crate) fn forget_directed_to(&mut self, to: &Jid, departed: &Jid, io: &mut Io<'_>) {
+        let indexes: Vec<SessionIndex> = match to.resource() {
             Some(resource) => self.sessions.of_resource(to.bare_str(), resource).into_iter().collect(),
             None => self.sessions.of_account(to.as_str()).to_vec(),
         };
-        if places.is_empty() {
+        if indexes.is_empty() {
             return;
         }
         let mut transaction = Transaction::of(&to.to_bare());
-        for place in places {
-            self.take_back(&mut transaction, place, |shown| shown == who, io);
+        for index in indexes {
+            self.remove_directed(&mut transaction, index, |shown| shown == departed, io);
         }
         if !transaction.writes.is_empty() || !transaction.effects.is_empty() {
             self.finish(transaction, io);
         }
     }
 
-    /// XEP-0191 §3.3: an address is blocked, and sees those leave that have shown themselves to it, or to whom it stands for.
+    /// XEP-0191 §3.3: an address has been blocked. The recipients of directed presence that it covers get unavailable
+    /// presence.
     pub(crate) fn withdraw(
         &mut self,
         transaction: &mut Transaction,
@@ -94,43 +98,43 @@ impl Engine {
         blocked: &Jid,
         io: &mut Io<'_>,
     ) {
-        // §5: nobody blocks his own resources.
+        // §5: an account cannot block its own resources.
         let is_over = |shown: &Jid| shown.bare_str() != account.as_str() && blocking::covers(blocked, shown);
-        for place in self.sessions.of_account(account.as_str()).to_vec() {
-            let shown = self.take_back(transaction, place, is_over, io);
-            self.leave(transaction, place, shown, io);
+        for index in self.sessions.of_account(account.as_str()).to_vec() {
+            let shown = self.remove_directed(transaction, index, is_over, io);
+            self.send_unavailable_to(transaction, index, shown, io);
         }
     }
 
-    fn leave(&mut self, transaction: &mut Transaction, place: SessionIndex, to: Vec<Jid>, io: &mut Io<'_>) {
-        if let Some(unavailable) = self.unavailable(place).filter(|_| !to.is_empty()) {
+    fn send_unavailable_to(&mut self, transaction: &mut Transaction, index: SessionIndex, to: Vec<Jid>, io: &mut Io<'_>) {
+        if let Some(unavailable) = self.unavailable(index).filter(|_| !to.is_empty()) {
             self.send_presence(transaction, unavailable, to, Vec::new(), None, io);
         }
     }
 
-    /// The session forgets that it has shown itself to those; says who they are.
-    fn take_back(
+    /// Removes the matching recipients of directed presence from a session's list, and returns them.
+    fn remove_directed(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         is_over: impl Fn(&Jid) -> bool,
         io: &Io<'_>,
     ) -> Vec<Jid> {
-        let flags = self.sessions.get(place).and_then(|session| session.flags.as_ref());
+        let flags = self.sessions.get(index).and_then(|session| session.flags.as_ref());
         let shown = flags.iter().flat_map(|flags| &flags.directed);
         let over: Vec<Jid> = shown.filter(|shown| is_over(shown)).cloned().collect();
         if !over.is_empty() {
-            self.remember(transaction, place, |flags| {
+            self.remember(transaction, index, |flags| {
                 flags.directed.retain(|shown| !over.contains(shown));
             });
-            self.remember_in_row(transaction, place, io);
+            self.remember_in_row(transaction, index, io);
         }
         over
     }
 
-    /// What a session without a socket keeps in mind is in its row: no edge has it for the next leader.
-    fn remember_in_row(&self, transaction: &mut Transaction, place: SessionIndex, io: &Io<'_>) {
-        let Some(session) = self.sessions.get(place).filter(|session| !session.is_attached()) else {
+    /// Writes the flags of a session without a socket to its row, since no edge keeps them for the next leader.
+    fn remember_in_row(&self, transaction: &mut Transaction, index: SessionIndex, io: &Io<'_>) {
+        let Some(session) = self.sessions.get(index).filter(|session| !session.is_attached()) else {
             return;
         };
         let key = session_key(&session.full.bare(), session.id);
@@ -143,25 +147,25 @@ impl Engine {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// A contact may no longer see the account's resources: they are unavailable to it, also those that have only shown themselves to it
-    /// (§3.2.2, §4.6.1).
+    /// A contact may no longer see the account's presence: it gets unavailable presence from all resources, including
+    /// those that have only sent it directed presence (§3.2.2, §4.6.1).
     pub(crate) fn hide(&mut self, transaction: &mut Transaction, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
         if self.engine.blocks(account, contact, io) {
-            // It has seen them leave.
+            // It got unavailable presence when it was blocked.
             return;
         }
         self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
-        for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
+        for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
             let shown = self
                 .engine
-                .take_back(transaction, place, |shown| blocking::covers(contact, shown), io);
+                .remove_directed(transaction, index, |shown| blocking::covers(contact, shown), io);
             let is_available = self
                 .engine
                 .sessions
-                .get(place)
+                .get(index)
                 .is_some_and(|session| session.presence.is_some());
             let to = if is_available { vec![contact.clone()] } else { shown };
-            self.engine.leave(transaction, place, to, io);
+            self.engine.send_unavailable_to(transaction, index, to, io);
         }
     }
 }

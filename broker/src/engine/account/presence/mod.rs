@@ -1,4 +1,4 @@
-//! RFC 6121 §4: what a presence says about a resource.
+//! Presence (RFC 6121 §4). This file reads a resource's priority.
 
 pub(crate) mod broadcast;
 pub(crate) mod directed;
@@ -14,8 +14,8 @@ pub(crate) fn priority(presence: &Stanza) -> i8 {
     given(presence).unwrap_or_default()
 }
 
-/// The presence as it is shown to others. What cannot be a priority counts as none, and then nobody is told it either: all are to see the
-/// priority that messages are delivered by.
+/// The presence as others get it. An invalid priority counts as absent and is removed, so that recipients see the
+/// priority by which messages are delivered.
 pub(crate) fn shown(presence: &Arc<Stanza>) -> Arc<Stanza> {
     match given(presence) {
         Some(_) => Arc::clone(presence),
@@ -23,7 +23,7 @@ pub(crate) fn shown(presence: &Arc<Stanza>) -> Arc<Stanza> {
     }
 }
 
-/// `None` when it is no byte, or there are several.
+/// The priority; `None` if it is not a signed byte, or if there are several.
 fn given(presence: &Stanza) -> Option<i8> {
     // Most presences have none: they are not parsed.
     if !presence.mentions("priority") {

@@ -1,6 +1,6 @@
-//! A session that ends says farewell to whoever saw it. That it has is noted in the batch that ends it (`Table::Farewell`), until
-//! everybody has been told: whoever leads next says it again. A node that is alone needs no such note, for there those who
-//! see end with those who are seen.
+//! Unavailable presence for sessions that end. The batch that ends a session also writes a row (`Table::Unavailable`),
+//! which stays until all recipients have the presence, so the next leader can send it again. A single node needs no
+//! such row: there the recipients' sessions end together with the sender's.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use heronry_xmpp::stanza::{PresenceType, Stanza};
 struct UnavailableRow {
     #[prost(string, tag = "1")]
     resource: String,
-    /// Those with a subscription saw it.
+    /// Whether it was available, and so visible to presence subscribers.
     #[prost(bool, tag = "2")]
     was_available: bool,
-    /// It had shown itself to these of its own accord.
+    /// The recipients of its directed presence.
     #[prost(string, repeated, tag = "3")]
     directed: Vec<String>,
 }
@@ -31,14 +31,14 @@ fn unavailable_key(account: &BareJid, session: SessionId) -> Key {
 }
 
 impl Engine {
-    /// The session is about to end: whoever saw its resource is told.
+    /// Sends unavailable presence for a session that is about to end, to all that have seen its resource.
     pub(crate) fn broadcast_unavailable(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         let (account, id) = (session.full.bare(), session.id);
@@ -48,14 +48,15 @@ impl Engine {
             was_available: session.presence.is_some(),
             directed: directed.map(|jid| jid.as_str().to_owned()).collect(),
         };
-        let broadcast = (!self.alone).then(|| PendingBroadcast::Unavailable(account.clone(), id));
-        let told = self.becomes_unavailable(transaction, place, None, broadcast.as_ref(), io);
-        if told && broadcast.is_some() {
+        let pending = (!self.alone).then(|| PendingBroadcast::Unavailable(account.clone(), id));
+        let is_sent = self.becomes_unavailable(transaction, index, None, pending.as_ref(), io);
+        if is_sent && pending.is_some() {
             transaction.put(unavailable_key(&account, id), &row);
         }
     }
 
-    /// A resource without an XMPP session is available, or is not any more because its connection has `ended`.
+    /// Broadcasts the presence of a resource without an XMPP session: available, or unavailable if its connection has
+    /// `ended`.
     pub(crate) fn announce_resource(
         &mut self,
         transaction: &mut Transaction,
@@ -74,8 +75,8 @@ impl Engine {
                 .map(|_| Jid::from(&account)),
         );
         let noted = ended.filter(|_| !self.alone);
-        let broadcast = noted.map(|id| PendingBroadcast::Unavailable(account.clone(), id));
-        if self.send_presence(transaction, presence, to, Vec::new(), broadcast.as_ref(), io)
+        let pending = noted.map(|id| PendingBroadcast::Unavailable(account.clone(), id));
+        if self.send_presence(transaction, presence, to, Vec::new(), pending.as_ref(), io)
             && let Some(id) = noted
         {
             let row = UnavailableRow {
@@ -87,23 +88,23 @@ impl Engine {
         }
     }
 
-    /// One of those that are told of a presence has been.
-    pub(crate) fn broadcast_done(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
-        let Some(left) = self.pending_broadcasts.get_mut(&broadcast) else {
+    /// One of the shards that a broadcast waits for has delivered it.
+    pub(crate) fn broadcast_done(&mut self, pending: PendingBroadcast, io: &mut Io<'_>) {
+        let Some(left) = self.pending_broadcasts.get_mut(&pending) else {
             return;
         };
         *left -= 1;
         if *left > 0 {
             return;
         }
-        self.pending_broadcasts.remove(&broadcast);
-        match broadcast {
+        self.pending_broadcasts.remove(&pending);
+        match pending {
             PendingBroadcast::Frame(session, frame) => {
                 // The account may have something in flight that the frame has caused.
-                let Some(place) = self.sessions.find(session) else {
+                let Some(index) = self.sessions.find(session) else {
                     return;
                 };
-                let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+                let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
                     return;
                 };
                 let mut transaction = Transaction::of(&account);
@@ -121,20 +122,20 @@ impl Engine {
         }
     }
 
-    /// A shard has had no leader for so long that it is not waited for. A frame is accepted all the same; a farewell is said again
-    /// when there is one.
-    pub(crate) fn broadcast_expired(&mut self, broadcast: PendingBroadcast, io: &mut Io<'_>) {
-        if let PendingBroadcast::Unavailable(account, session) = &broadcast
+    /// A shard has had no leader for so long that the broadcast stops waiting for it. A frame is accepted all the same;
+    /// the unavailable presence of an ended session is sent again when there is a leader.
+    pub(crate) fn broadcast_expired(&mut self, pending: PendingBroadcast, io: &mut Io<'_>) {
+        if let PendingBroadcast::Unavailable(account, session) = &pending
             && self.late_unavailable.len() < self.config.limits.forwards_max
         {
             self.late_unavailable.insert((account.clone(), *session));
         }
-        self.broadcast_done(broadcast, io);
+        self.broadcast_done(pending, io);
     }
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// A former leader may not have told everybody that this session has ended.
+    /// Sends the unavailable presence of an ended session again, since it may not have reached all recipients.
     pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
         let key = unavailable_key(account, session);
         let row = self.engine.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
@@ -145,9 +146,9 @@ impl<H: Hooks> Router<'_, H> {
         let row = UnavailableRow::decode(row).ok();
         let full = row.as_ref().and_then(|row| account.with_resource(&row.resource).ok());
         let mut transaction = Transaction::of(account);
-        let mut told = false;
+        let mut is_sent = false;
         if let (Some(row), Some(full)) = (row, full)
-            // What its successor shows has been seen since.
+            // A new session or client with the same resource must not appear unavailable.
             && self.engine.sessions.of_resource(account.as_str(), full.resource()).is_none()
             && self.available_clients(full.as_str()).is_empty()
         {
@@ -156,18 +157,18 @@ impl<H: Hooks> Router<'_, H> {
                 .engine
                 .unavailable_recipients(account, row.was_available, directed, io);
             let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
-            let broadcast = PendingBroadcast::Unavailable(account.clone(), session);
-            told = self
+            let pending = PendingBroadcast::Unavailable(account.clone(), session);
+            is_sent = self
                 .engine
-                .send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&broadcast), io);
+                .send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&pending), io);
         }
-        if !told {
+        if !is_sent {
             transaction.delete(key);
         }
         self.finish(transaction, io);
     }
 
-    /// Some shard has a leader again.
+    /// A shard has a leader again: repeats the unavailable presence whose broadcast had expired.
     pub(crate) fn broadcast_late_unavailable(&mut self, io: &mut Io<'_>) {
         for (account, session) in std::mem::take(&mut self.engine.late_unavailable) {
             self.repeat_unavailable(&account, session, io);
