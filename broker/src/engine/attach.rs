@@ -1,6 +1,6 @@
-//! Session attachment. How a term begins (docs/design.md §4.5): session rows say which edges held sessions; each of
-//! them attaches what it still holds or counts as dead. Until then nothing is evaluated, so nobody is told that a
-//! device is gone that is not.
+//! Session attachment at the beginning of a term (docs/design.md §4.5). Session rows name the edges that held sessions;
+//! each of them attaches the sessions that it still holds or counts as dead. Nothing is evaluated until then, so no
+//! connected device is reported as gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use heronry_xmpp::stream::StreamError;
 /// How many rows are read at a time when a term begins.
 const PAGE: usize = 1024;
 
-/// What is known while the edges attach.
+/// The state of a shard while its edges attach.
 #[derive(Debug)]
 pub(super) struct CatchingUp {
     /// When the edges that have not attached count as dead.
     deadline: Duration,
-    /// Up to when edges that live move the deadline.
+    /// The latest time to which live edges can extend the deadline.
     deadline_max: Duration,
     /// Edges that session rows name and that have not attached yet.
     waiting: BTreeSet<EdgeId>,
@@ -38,15 +38,16 @@ pub(super) struct CatchingUp {
     rows: BTreeMap<SessionId, Found>,
     /// Sessions that have rows in their queue.
     queued: BTreeSet<SessionId>,
-    /// Sessions that ended, and of which not everybody may have heard that.
+    /// Ended sessions whose unavailable presence may not have reached all recipients.
     unavailables: Vec<(BareJid, SessionId)>,
-    /// Connections that will ask for their bind or resume again.
+    /// Connections that will repeat their bind or resume request.
     asking: BTreeSet<(EdgeId, Conn)>,
-    /// What edges hold for sessions that have ended.
+    /// Deliveries that edges hold for sessions that have ended.
     left: Vec<(FullJid, Vec<Delivery>)>,
-    /// Former leaders that have said what they had under way, and keep it until they hear that it is safe.
+    /// Former leaders that have reported their deliveries in flight. They keep these until they receive
+    /// [`ToReplica::Safe`].
     pub(super) former: Vec<EdgeId>,
-    /// What they say of sessions whose edge does not attach them.
+    /// Their attachments for sessions that no edge attaches.
     pub(super) former_leaders: FormerLeaders,
     /// Sessions that had been lost to an earlier term, and whose edge is back.
     regained: Vec<SessionIndex>,
@@ -91,17 +92,17 @@ impl CatchingUp {
         missing.map(|(session, found)| (found.edge(), *session))
     }
 
-    /// Waits no longer.
+    /// Stops waiting for edges.
     pub(super) fn give_up(&mut self) {
         self.waiting.clear();
     }
 
-    /// That replica has said what it had under way when it led.
+    /// Notes a former leader that has reported all of its deliveries in flight.
     pub(super) fn told_by(&mut self, former: EdgeId) {
         self.former.push(former);
     }
 
-    /// That edge will not attach.
+    /// Stops waiting for an edge.
     pub(super) fn edge_died(&mut self, edge: EdgeId) {
         self.waiting.remove(&edge);
     }
@@ -170,7 +171,7 @@ impl<H: Hooks> Router<'_, H> {
         Ok(())
     }
 
-    /// An edge says what it holds.
+    /// Takes the sessions that an edge holds.
     pub(super) fn attach(
         &mut self,
         edge: EdgeId,
@@ -190,8 +191,8 @@ impl<H: Hooks> Router<'_, H> {
                 found.edge() == edge && found.conn() == attachment.conn && may_attach
             });
             if !held {
-                // The edge has not heard of what became of it. One that has another socket stays there; the device of any
-                // other may come again.
+                // The edge's view of the session is stale. A session that has another socket stays there; the device of
+                // any other may reconnect.
                 let row = catching_up.rows.get(&id).map(|found| &found.row);
                 let elsewhere = row.is_some_and(|row| row.detached_until == 0);
                 if row.is_none() {
@@ -215,7 +216,7 @@ impl<H: Hooks> Router<'_, H> {
             let was_lost = found.is_lost();
             let queued = catching_up.queued.contains(&id);
             for delivery in &attachment.unreleased {
-                // Whatever is accepted from now on comes later.
+                // Stanzas that are accepted from now on get later stamps.
                 self.engine.clock = self.engine.clock.max(delivery.at.0);
             }
             let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
@@ -223,8 +224,8 @@ impl<H: Hooks> Router<'_, H> {
             session.handed_over = found.row.handed_over;
             session.bound_at = found.row.bound_at;
             session.drain = queued.then(|| Box::new(Drain::inherited()));
-            let place = self.engine.sessions.insert(session, io.elapsed);
-            catching_up.regained.extend(was_lost.then_some(place));
+            let index = self.engine.sessions.insert(session, io.elapsed);
+            catching_up.regained.extend(was_lost.then_some(index));
         }
         if last {
             catching_up.edge_died(edge);
@@ -232,8 +233,8 @@ impl<H: Hooks> Router<'_, H> {
         self.try_to_lead(io);
     }
 
-    /// An edge attaches that was not waited for any longer. Sessions that are not its own any more have ended, or are elsewhere: their
-    /// devices have to come again.
+    /// Takes the attachment of an edge that is no longer awaited. Sessions that it no longer owns have ended or moved,
+    /// so their devices have to reconnect.
     pub(super) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
         for attachment in sessions {
             let (session, conn) = (attachment.session, attachment.conn);
@@ -251,8 +252,8 @@ impl<H: Hooks> Router<'_, H> {
                 message,
             });
             match self.lost_at(session, edge, conn) {
-                // The device can go on with it.
-                Some(place) => self.recover(place, attachment, io),
+                // The device can resume the session.
+                Some(index) => self.recover(index, attachment, io),
                 None if self.engine.sessions.find(session).is_none() => {
                     self.left_at_edge(&attachment.full, attachment.unreleased, io);
                 }
@@ -261,7 +262,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Leads, once nobody is waited for.
+    /// Begins to lead once no edge and no former leader is awaited.
     pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
@@ -304,16 +305,17 @@ impl<H: Hooks> Router<'_, H> {
         for (id, mut found) in rows {
             let asking = found.row.detached_until == 0 && asking.contains(&(found.edge(), found.conn()));
             if asking {
-                // Its connection does not know of it yet: until it asks again, nothing can be delivered there.
+                // The connection does not know the session yet, so nothing can be delivered until it repeats its
+                // request.
                 found.row.detached_until = grace;
             }
-            let place = self
+            let index = self
                 .engine
                 .sessions
                 .insert(unattached(id, found, io.elapsed), io.elapsed);
-            match self.engine.sessions.get(place).and_then(Session::detached_until) {
-                Some(until) => self.engine.sessions.ends_at(place, until),
-                None => lost.push(place),
+            match self.engine.sessions.get(index).and_then(Session::detached_until) {
+                Some(until) => self.engine.sessions.ends_at(index, until),
+                None => lost.push(index),
             }
         }
         if self.engine.sessions.len() > 0 {
@@ -332,8 +334,8 @@ impl<H: Hooks> Router<'_, H> {
             message: ToEdge::Leading,
         });
         io.out.push(Output::AllPeers { term: self.engine.term });
-        for place in lost {
-            let Some(session) = self.engine.sessions.get(place) else {
+        for index in lost {
+            let Some(session) = self.engine.sessions.get(index) else {
                 continue;
             };
             if session.is_resumable() {
@@ -344,14 +346,14 @@ impl<H: Hooks> Router<'_, H> {
                     .attachment(id, edge)
                     .filter(|known| known.conn == conn);
                 if let Some(attachment) = here.or_else(|| former_leaders.attachment(id, conn)) {
-                    self.recover(place, attachment, io);
+                    self.recover(index, attachment, io);
                     continue;
                 }
             }
-            self.end_unattached(place, io);
+            self.end_unattached(index, io);
         }
-        for place in regained {
-            let Some(session) = self.engine.sessions.get(place) else {
+        for index in regained {
+            let Some(session) = self.engine.sessions.get(index) else {
                 continue;
             };
             let account = session.full.bare();
@@ -377,23 +379,23 @@ impl<H: Hooks> Router<'_, H> {
         self.resume_drains(io);
     }
 
-    /// Drains again what a former leader was draining.
+    /// Continues the drains of a former leader.
     fn resume_drains(&mut self, io: &mut Io<'_>) {
-        let places: Vec<_> = self
+        let indexes: Vec<_> = self
             .engine
             .sessions
             .iter()
             .filter(|(_, session)| session.is_attached())
             .map(|(p, _)| p)
             .collect();
-        for place in places {
-            let Some(session) = self.engine.sessions.get(place) else {
+        for index in indexes {
+            let Some(session) = self.engine.sessions.get(index) else {
                 continue;
             };
             let (id, drains, takes) = (session.id, session.drain.is_some(), session.takes_bare());
             let account = session.full.bare();
             if takes {
-                self.engine.drain_stored(&account, place, io);
+                self.engine.drain_stored(&account, index, io);
             }
             if drains {
                 let mut transaction = Transaction::of(&account);
@@ -418,19 +420,20 @@ impl Engine {
     }
 }
 
-/// RFC 6120 §4.9.3.16: everything is to be negotiated again, from which a `conflict` would keep some devices.
+/// RFC 6120 §4.9.3.16: the stream has to be negotiated again. Some devices would not reconnect after a `conflict`.
 fn given_up() -> StreamError {
     StreamError::reset().with_text("the session was given up")
 }
 
-/// A session no edge holds: detached, or bound by a connection that will ask again, or lost.
+/// A session that no edge holds: detached, lost, or bound by a connection that will repeat its request.
 fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
     let (edge, conn) = (found.edge(), found.conn());
     let Found { full, row } = found;
     let base = row.managed.as_ref().map_or(0, |managed| managed.delivery_base);
     let detached = (row.detached_until != 0).then_some(row.detached_until);
     let presence = row.presence.and_then(|presence| Stanza::decode(presence).ok());
-    // Whether it was available died with its edge: whoever may have seen it is told that it is not.
+    // Only the dead edge knew whether the session was available. It counts as available, so that its end sends
+    // unavailable presence.
     let lost = || Stanza::presence(PresenceType::Available, []).with_from(&full);
     let presence = presence.or_else(|| detached.is_none().then(lost)).map(Arc::new);
     let mut outbound = Outbound::after(row.released, base, row.acknowledged);
@@ -496,7 +499,7 @@ fn for_each_unavailable(rows: &dyn Rows, slot: u16, mut each: impl FnMut(BareJid
     }
 }
 
-/// Names each session that has rows in its queue, reading one row of each.
+/// Visits each session that has rows in its queue, reading one row of each.
 fn for_each_queue(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId)) -> Result<(), RowsError> {
     let prefix = table_prefix(slot, Table::Queue);
     let mut from = prefix.clone();
@@ -508,7 +511,7 @@ fn for_each_queue(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId)) -
             .ok_or_else(|| broken(&key))?;
         let (_, id) = split_session_key(queue).ok_or_else(|| broken(&key))?;
         each(id);
-        // No order reaches this: on to the next session's queue.
+        // This key is beyond every order, so the scan continues with the next session's queue.
         let mut next = BytesMut::from(queue);
         next.put_slice(&[0xff; 9]);
         from = next.freeze();

@@ -1,24 +1,25 @@
-//! Audit events. What an operator may want to read later: who did what to whom. Never what somebody said.
+//! Audit events: the actor, action and subject of operations that an operator may review later. They never contain the
+//! content of messages.
 
 use heronry_xmpp::jid::Jid;
 
 /// A line of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Audit {
-    /// Who did it.
+    /// The address that acted.
     pub actor: Jid,
-    /// What.
+    /// The action.
     pub act: Act,
-    /// To whom or what: an address in most cases.
+    /// The target of the action, in most cases an address.
     pub subject: Box<str>,
 }
 
-/// What was done.
+/// An audited action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// Somebody was reported for unwanted messages (XEP-0377).
+    /// An address was reported for spam (XEP-0377).
     ReportSpam,
-    /// Somebody was reported for abuse (XEP-0377).
+    /// An address was reported for abuse (XEP-0377).
     ReportAbuse,
     /// An account was made.
     AddAccount,
@@ -32,9 +33,9 @@ pub enum Act {
     Stop,
     /// An account was removed, with everything it had.
     DeleteAccount,
-    /// Nobody can log in to an account any more.
+    /// Logins to an account were disabled.
     DisableAccount,
-    /// Its owner can again.
+    /// Logins to an account were enabled again.
     EnableAccount,
     /// An account's password was changed.
     SetPassword,
@@ -42,16 +43,16 @@ pub enum Act {
     EndSessions,
     /// An account's roster was read.
     ReadRoster,
-    /// It was read when an account has logged in, or what else is known of it.
+    /// An account's last login or other details were read.
     ReadAccount,
     /// Accounts were counted or listed.
     ListAccounts,
-    /// Something was said to everybody who is available.
+    /// An announcement was sent to all available users.
     Announce,
 }
 
 impl Act {
-    /// How logs and metrics name it.
+    /// The name in logs and metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::ReportSpam => "report-spam",

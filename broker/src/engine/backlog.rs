@@ -1,4 +1,4 @@
-//! Backlog of a shard: what it has yet to pass on. A backup waits for it (`docs/decisions/0008-backup.md`).
+//! Backlog of a shard: the work that it has yet to pass on. A backup waits for it (`docs/decisions/0008-backup.md`).
 //!
 //! Shards are read at different moments, so a message between two of them may be in both or in neither. One that has
 //! come to rest in its recipient's shard is read once. A backup therefore asks all shards for their lanes, waits until
@@ -15,7 +15,7 @@ use crate::link::ShardId;
 /// each collection above its node adds one; the rest is for aggregators, chained nodes and errors.
 pub const HOPS_MAX: usize = extensions::COLLECTION_DEPTH_MAX as usize + 8;
 
-/// Sessions that one step looks at.
+/// The most sessions that one step examines.
 const SESSIONS: u32 = 2048;
 
 /// Bytes of rows after which a step ends. A session adds no more than its credit.
@@ -34,7 +34,7 @@ pub struct Lane {
 }
 
 impl Lane {
-    /// Whether a shard's lanes have passed all that was in them `earlier`.
+    /// Whether a shard's lanes have finished all the work that they held `earlier`.
     pub fn have_passed(lanes: &[Self], earlier: &[Self]) -> bool {
         lanes.iter().zip(earlier).all(|(now, then)| now.done >= then.last)
     }
@@ -52,8 +52,8 @@ impl<H: Hooks> Router<'_, H> {
         logs.chain(outboxes).collect()
     }
 
-    /// Gives rows to the messages that are under way to devices and would be stored if their session ended. Returns the
-    /// number of the session with which the next step begins.
+    /// Writes rows for the messages that are in flight to devices and would be stored if their session ended. Returns
+    /// the number of the session with which the next step begins.
     pub(super) fn keep_unconfirmed(&mut self, from: u32, io: &mut Io<'_>) -> Option<u32> {
         let (mut number, mut bytes) = (from, 0);
         while number - from < SESSIONS && bytes < KEPT_BYTES && self.engine.sessions.is_beyond(number) {
@@ -64,8 +64,8 @@ impl<H: Hooks> Router<'_, H> {
                 .next()
                 .map(|found| found.id);
             number += 1;
-            let place = id.and_then(|id| self.engine.sessions.find(id));
-            let Some(session) = place.and_then(|place| self.engine.sessions.get_mut(place)) else {
+            let index = id.and_then(|id| self.engine.sessions.find(id));
+            let Some(session) = index.and_then(|index| self.engine.sessions.get_mut(index)) else {
                 continue;
             };
             let (full, counted) = (&session.full, session.managed.is_some());

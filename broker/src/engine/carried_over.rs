@@ -1,12 +1,14 @@
-//! Deliveries in flight across terms: what was under way to devices when a shard starts over, here or elsewhere.
+//! Deliveries in flight across terms: they are carried over when a shard starts over, on this replica or another.
 //!
-//! A message that an edge on another node has confirmed is safe with two: that edge, and the shard (docs/design.md §4.2). Neither may
-//! forget it alone. So a shard that begins another round of its term keeps what was under way until each edge has attached, and one that
-//! follows keeps it until whoever leads next says that it is safe: that one is told it while it catches up, in time for the sessions whose edge
-//! does not attach. What an edge, or a former leader, still holds of a session that has ended meanwhile is treated as undelivered.
+//! A message that an edge on another node has confirmed is safe because it has two copies, at that edge and in the
+//! shard (docs/design.md §4.2). Neither side may drop its copy alone. A shard that begins another round of its term
+//! therefore keeps its deliveries in flight until each edge has attached. A replica that becomes a follower keeps them
+//! until the next leader reports them safe. It sends them to that leader during the catch-up, in time for the sessions
+//! whose edge does not attach. Deliveries that an edge or a former leader still holds for a session that has ended
+//! meanwhile are treated as undelivered.
 //!
-//! Sessions themselves are kept as long: rows do not say how far their devices had come, and an edge that dies before it has attached cannot
-//! ([`former_leader`](super::former_leader)).
+//! The sessions are kept equally long: rows do not record a device's progress, and an edge that dies before it has
+//! attached cannot report it ([`former_leader`](super::former_leader)).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,28 +18,30 @@ use crate::engine::session::{Queued, Session};
 use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
 
-/// Bytes of stanzas in one part of what a successor is told, about.
+/// Approximate bytes of stanzas in one part of a report to a successor.
 const PART_BYTES: usize = 128 << 10;
 
-/// What was under way in earlier rounds and terms, by session.
+/// The deliveries in flight of earlier rounds and terms, by session.
 #[derive(Debug, Default)]
 pub(super) struct CarriedOver {
     under_way: BTreeMap<SessionId, Vec<Delivery>>,
-    /// Once this batch is committed, rows have what nobody attached.
+    /// Once this batch is committed, the deliveries of all unattached sessions are in rows.
     until: Option<BatchNo>,
-    /// Who leads next, as far as it is known here, and in which term.
+    /// The next leader and its term, as far as this replica knows.
     successor: Option<(EdgeId, Term)>,
-    /// Sessions that ended or were lost as this term began because their edge did not attach: a former leader may know more of them.
+    /// Sessions that ended or were lost at the beginning of this term because their edge did not attach. A former
+    /// leader may still report deliveries for them.
     lost: HashMap<SessionId, FullJid>,
     /// The sessions of the last round in which this replica led, as they were at its end.
     sessions: Sessions,
-    /// What had been under way to those of them that had lost their socket when that was not committed yet.
+    /// The deliveries in flight of those sessions whose detachment was not yet committed.
     detaching: HashMap<SessionId, Vec<Queued>>,
 }
 
 impl CarriedOver {
-    /// Keeps what is under way in a round that is over, and its sessions if this replica `led` in it. What an earlier one kept of sessions that
-    /// no edge has attached since stays. `uncommitted` is what was to be in rows when a session lost its socket, or ended, and is not.
+    /// Keeps the deliveries in flight of a finished round, and its sessions if this replica `led` in it. Deliveries of
+    /// earlier rounds stay if no edge has attached their session since. `uncommitted` are the deliveries of sessions
+    /// whose detachment or end was not committed, so that their rows are missing.
     pub(super) fn keep<'s>(
         &mut self,
         sessions: Sessions,
@@ -70,7 +74,7 @@ impl CarriedOver {
         }
     }
 
-    /// What this replica knew, when it led, of a session that could be resumed and was at that edge.
+    /// The state of a resumable session at that edge, as this replica knew it when it led.
     pub(super) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<Attachment> {
         let session = self.sessions.get(self.sessions.find(session)?)?;
         if session.edge != edge || !session.is_resumable() {
@@ -83,7 +87,7 @@ impl CarriedOver {
         Some(session.attachment(unreleased))
     }
 
-    /// Whether stanzas were under way to a session that are in no row.
+    /// Whether a session had deliveries in flight that are in no row.
     pub(super) fn has_under_way(&self, session: SessionId) -> bool {
         self.under_way.contains_key(&session)
     }
@@ -93,13 +97,13 @@ impl CarriedOver {
         self.successor.is_some_and(|(_, successor)| successor > term)
     }
 
-    /// Another replica has led since this one did.
+    /// Drops the sessions, which are stale once another replica has led.
     pub(super) fn forget_sessions(&mut self) {
         self.sessions = Sessions::default();
         self.detaching = HashMap::new();
     }
 
-    /// Adds what a former leader had under way to a session.
+    /// Adds a former leader's deliveries in flight to a session.
     fn add(&mut self, UnderWay { session, deliveries }: UnderWay) {
         let under_way = self.under_way.entry(session).or_default();
         under_way.extend(deliveries);
@@ -114,7 +118,7 @@ impl CarriedOver {
         }
     }
 
-    /// Everything that was under way is safe elsewhere.
+    /// Drops everything, once all deliveries are safe elsewhere.
     pub(super) fn forget(&mut self) {
         self.until = None;
         self.under_way = BTreeMap::new();
@@ -122,16 +126,16 @@ impl CarriedOver {
     }
 }
 
-/// What of this is at an edge and here, and nowhere else.
+/// The deliveries whose only copies are at an edge and in this shard's memory.
 fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Delivery> {
     let safe = under_way.filter(|queued| queued.is_safe_without_row());
     safe.map(|queued| queued.delivery.clone()).collect()
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// The session's edge is gone: what was under way to it in an earlier round is so again, and ends with it.
-    pub(super) fn restore_carried_over(&mut self, place: SessionIndex) {
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+    /// Gives a session whose edge is gone its deliveries from earlier rounds, so that its end handles them.
+    pub(super) fn restore_carried_over(&mut self, index: SessionIndex) {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         for delivery in self
@@ -149,7 +153,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Every session without an edge has been dealt with: when that is committed, nothing needs to be kept.
+    /// Keeps the carried-over state only until the batches that handle the unattached sessions are committed.
     pub(super) fn keep_until_committed(&mut self) {
         let until = self.engine.pipeline.waits_for(None);
         self.engine.carried_over.until = Some(until);
@@ -163,25 +167,25 @@ impl<H: Hooks> Router<'_, H> {
         if term > self.engine.term && self.engine.carried_over.successor.is_none_or(|(_, known)| known < term) {
             let former = self.engine.carried_over.successor.replace((replica, term));
             if former.is_some_and(|(_, former)| former > self.engine.term && former.term < term.term) {
-                // That one may have led, and knows better.
+                // The previous successor may have led, and then has newer state.
                 self.engine.carried_over.forget_sessions();
             }
             self.report_to_successor(io);
         }
     }
 
-    /// Tells whoever leads next what was under way here, once it is over here.
+    /// Reports the deliveries in flight to the next leader, once this replica follows.
     pub(super) fn report_to_successor(&mut self, io: &mut Io<'_>) {
         let successor = self
             .engine
             .carried_over
             .successor
             .filter(|(_, term)| *term > self.engine.term);
-        let has_kept = !self.engine.carried_over.under_way.is_empty() || self.engine.carried_over.sessions.len() > 0;
-        let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_kept) else {
+        let has_state = !self.engine.carried_over.under_way.is_empty() || self.engine.carried_over.sessions.len() > 0;
+        let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_state) else {
             return;
         };
-        let mut say = |sessions, last| {
+        let mut send = |sessions, last| {
             io.out.push(Output::Replica {
                 to: Some(to),
                 term,
@@ -197,14 +201,14 @@ impl<H: Hooks> Router<'_, H> {
             });
             if bytes >= PART_BYTES {
                 bytes = 0;
-                say(std::mem::take(&mut part), false);
+                send(std::mem::take(&mut part), false);
             }
         }
-        say(part, true);
+        send(part, true);
     }
 
-    /// A former leader of the shard says what it had under way. As long as edges attach it is kept for the sessions of those that do not;
-    /// afterwards it is for those that ended without it.
+    /// Takes a former leader's deliveries in flight. While edges attach, they are kept for the sessions that no edge
+    /// attaches. Afterwards they apply to the sessions that have ended or were lost without them.
     pub(super) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
         match &mut self.engine.role {
             Role::Following => return,
@@ -225,10 +229,10 @@ impl<H: Hooks> Router<'_, H> {
                 continue;
             };
             match self.engine.sessions.find(session) {
-                Some(place) if self.engine.sessions.get(place).is_some_and(Session::is_lost) => {
-                    self.add_under_way(place, &deliveries, io);
+                Some(index) if self.engine.sessions.get(index).is_some_and(Session::is_lost) => {
+                    self.add_under_way(index, &deliveries, io);
                 }
-                // Whoever has said since what the session had, had this, too.
+                // The attachment that recovered the session included these deliveries.
                 Some(_) => {}
                 None => self.left_at_edge(&full, deliveries, io),
             }
@@ -238,21 +242,23 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Lets a former leader forget what it had under way, once everything that came of it is committed.
+    /// Lets a former leader drop its deliveries in flight, once all resulting writes are committed.
     pub(super) fn report_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         transaction.effects.push(Effect::Safe(former));
         self.finish(transaction, io);
     }
 
-    /// An edge still holds these stanzas for a session that has ended without it: what nobody has taken care of is undelivered.
+    /// Takes stanzas that an edge still holds for a session that has ended without it. Those not noted as executed are
+    /// treated as undelivered.
     pub(super) fn left_at_edge(&mut self, full: &FullJid, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
         let account = full.bare();
         let unattended: Vec<Delivery> = unreleased
             .into_iter()
             .filter(|delivery| match delivery.origin {
                 Origin::Frame { session, frame } => self.engine.executed(&account, session, frame, io).is_none(),
-                // Answers are for who asked and is gone; what has a row comes from it; what has a serial is never stored.
+                // An answer is only for the ended session, a stanza with a row is delivered from that row, and a
+                // notification with a serial is never stored.
                 Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
             })
             .collect();
@@ -287,7 +293,7 @@ mod tests {
     use heronry_rows::Timestamp;
     use heronry_xmpp::stanza::{MessageType, Stanza};
 
-    /// docs/design.md §4.6: that an earlier leader has everything safe says nothing of what came to be under way since.
+    /// docs/design.md §4.6: `Safe` from an earlier leader does not cover later deliveries.
     #[test]
     fn only_who_leads_later_lets_a_leader_forget_what_was_under_way() {
         let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));

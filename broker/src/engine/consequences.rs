@@ -1,4 +1,4 @@
-//! Consequences as effects: what an evaluation of an account causes, in the words of sessions, shards and edges.
+//! Consequences of an account's evaluation, translated into effects on sessions, shards and edges.
 
 use std::sync::Arc;
 
@@ -12,24 +12,25 @@ use heronry_xmpp::stanza::{IqType, PresenceType, Stanza};
 use heronry_xmpp::xml::Element;
 
 impl<H: Hooks> Router<'_, H> {
-    /// Adds to the turn what an evaluation of `account` causes; `asking` is the session of the device that asked, if one did.
+    /// Adds the consequences of an evaluation of `account` to the transaction. `requester` is the session that sent the
+    /// request, if any.
     pub(crate) fn carry_out(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        asking: Option<SessionIndex>,
+        requester: Option<SessionIndex>,
         consequences: Vec<Consequence>,
         io: &mut Io<'_>,
     ) {
         for consequence in consequences {
             match consequence {
                 Consequence::Push(to, content) => {
-                    self.engine.push_change(transaction, account, asking, to, &content, io)
+                    self.engine.push_change(transaction, account, requester, to, &content, io)
                 }
-                Consequence::Deliver(to, stanza) => self.engine.address(transaction, account, asking, to, &stanza, io),
-                Consequence::Remember(said) => {
-                    if let Some(place) = asking {
-                        self.engine.remember(transaction, place, |flags| match said {
+                Consequence::Deliver(to, stanza) => self.engine.address(transaction, account, requester, to, &stanza, io),
+                Consequence::Remember(flag) => {
+                    if let Some(index) = requester {
+                        self.engine.remember(transaction, index, |flags| match flag {
                             Said::Roster => flags.roster = true,
                             Said::Blocklist => flags.blocklist = true,
                             Said::Carbons(wanted) => flags.carbons = wanted,
@@ -67,7 +68,7 @@ impl<H: Hooks> Router<'_, H> {
                     self.engine
                         .request_last_items_of_contact(transaction, account, &contact, io)
                 }
-                // Taken out by whoever can answer later.
+                // Callers that can defer their answer remove these beforehand.
                 Consequence::Gather(_)
                 | Consequence::PublishAvatar(_)
                 | Consequence::ReadRoster(_)
@@ -81,8 +82,8 @@ impl<H: Hooks> Router<'_, H> {
                 Consequence::Registration(effect) => self.engine.enqueue_registration(transaction, *effect, io),
                 Consequence::Blocks(any) => {
                     self.engine.note_blocks(transaction, account, any, io);
-                    for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
-                        if let Some(session) = self.engine.sessions.get_mut(place) {
+                    for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+                        if let Some(session) = self.engine.sessions.get_mut(index) {
                             session.blocks = any;
                         }
                     }
@@ -98,58 +99,58 @@ impl Engine {
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        asking: Option<SessionIndex>,
+        requester: Option<SessionIndex>,
         to: Audience,
         change: &Element,
         io: &mut Io<'_>,
     ) {
         let Timestamp(id) = self.stamp(io);
         let push = Stanza::iq(IqType::Set, format!("push-{id:x}"), Some(change));
-        self.address(transaction, account, asking, to, &push, io);
+        self.address(transaction, account, requester, to, &push, io);
     }
 
-    /// Gives a stanza to those resources of the account that want such, committed with the turn.
+    /// Gives a stanza to the account's resources in the audience, committed with the transaction.
     fn address(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        asking: Option<SessionIndex>,
+        requester: Option<SessionIndex>,
         to: Audience,
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let places: Vec<SessionIndex> = match to {
-            Audience::Origin => asking.into_iter().collect(),
+        let indexes: Vec<SessionIndex> = match to {
+            Audience::Origin => requester.into_iter().collect(),
             to => self.audience(account, to),
         };
-        for place in places {
-            let Some(session) = self.sessions.get(place) else {
+        for index in indexes {
+            let Some(session) = self.sessions.get(index) else {
                 continue;
             };
             let mut stanza = stanza.clone();
-            // What has a recipient keeps it (RFC 6121 §8.5.2.1.2).
+            // An existing `to` is not rewritten (RFC 6121 §8.5.2.1.2).
             if stanza.to.is_none() {
                 stanza.to = Some(Jid::from(&session.full));
             }
-            self.enqueue_durably(transaction, place, Arc::new(stanza), io);
+            self.enqueue_durably(transaction, index, Arc::new(stanza), io);
         }
     }
 
-    /// The sessions of an account that hear of something.
+    /// The sessions of an account that are in the audience.
     pub(crate) fn audience(&self, account: &BareJid, audience: Audience) -> Vec<SessionIndex> {
-        let places = self.sessions.of_account(account.as_str()).iter().copied();
-        let is_in = |place: &SessionIndex| self.sessions.get(*place).is_some_and(|session| session.is_in(audience));
-        places.filter(is_in).collect()
+        let indexes = self.sessions.of_account(account.as_str()).iter().copied();
+        let is_in = |index: &SessionIndex| self.sessions.get(*index).is_some_and(|session| session.is_in(audience));
+        indexes.filter(is_in).collect()
     }
 
-    /// Changes what a session keeps in mind, and has its edge keep it too.
+    /// Changes a session's flags and sends its edge a copy.
     pub(crate) fn remember(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         change: impl FnOnce(&mut SessionFlags),
     ) {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let before = session.flags.as_deref().cloned().unwrap_or_default();
@@ -167,15 +168,15 @@ impl Engine {
 
     /// The presence of each available resource of an account.
     pub(crate) fn shown_by(&self, account: &BareJid) -> Vec<(SessionIndex, Arc<Stanza>)> {
-        let places = self.sessions.of_account(account.as_str()).iter();
-        places
-            .filter_map(|place| Some((*place, Arc::clone(self.sessions.get(*place)?.presence.as_ref()?))))
+        let indexes = self.sessions.of_account(account.as_str()).iter();
+        indexes
+            .filter_map(|index| Some((*index, Arc::clone(self.sessions.get(*index)?.presence.as_ref()?))))
             .collect()
     }
 
-    /// What is said of a resource that has nothing to say itself.
-    pub(crate) fn unavailable(&self, place: SessionIndex) -> Option<Arc<Stanza>> {
-        let full = &self.sessions.get(place)?.full;
+    /// The unavailable presence that the broker sends on behalf of a resource.
+    pub(crate) fn unavailable(&self, index: SessionIndex) -> Option<Arc<Stanza>> {
+        let full = &self.sessions.get(index)?.full;
         Some(Arc::new(
             Stanza::presence(PresenceType::Unavailable, []).with_from(full),
         ))

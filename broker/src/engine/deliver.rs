@@ -1,5 +1,5 @@
-//! Delivery. From an account to its device: the session's queue, its credit, and rows when the device cannot take a
-//! stanza now.
+//! Delivery from an account to its device: the session's queue, its credit, and rows for stanzas that the device cannot
+//! take now.
 
 use std::sync::Arc;
 
@@ -17,67 +17,68 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
 impl Engine {
-    /// Gives a session a stanza. `owed` is who wants to hear that it is safe, and up to where that sender's frames are settled.
+    /// Gives a session a stanza. `awaited` is the receipt to answer when the stanza is safe, with the number up to
+    /// which the sender's frames are settled.
     pub(crate) fn enqueue(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         origin: Origin,
         stanza: Arc<Stanza>,
-        owed: Option<(Receipt, u64)>,
+        awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
         if self
             .sessions
-            .get(place)
+            .get(index)
             .is_some_and(|session| is_for_inbox(session, &stanza))
         {
-            return self.put_into_inbox(transaction, place, &stanza, owed, io);
+            return self.put_into_inbox(transaction, index, &stanza, awaited, io);
         }
         let at = self.stamp(io);
         // A stanza that causes a push notification is committed with it, so that a repeat causes no other.
-        let is_pushed = self.pushes().wake_session(transaction, place, &stanza, io);
-        let Some(session) = self.sessions.get_mut(place) else {
+        let is_pushed = self.pushes().wake_session(transaction, index, &stanza, io);
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
-        // One stanza may go beyond: whatever is small enough to be sent is small enough to be delivered.
+        // One stanza may exceed the credit, so that every stanza that may be sent can also be delivered.
         session.queue_beyond(session.credit(&self.config.limits));
         if session.drain.is_some() {
-            return self.wait_in_row(transaction, place, &Item { origin, at, stanza }, owed, io);
+            return self.wait_in_row(transaction, index, &Item { origin, at, stanza }, awaited, io);
         }
-        let Some((receipt, settled)) = owed else {
-            return self.deliver(transaction, place, Item { origin, at, stanza }, None, None);
+        let Some((receipt, settled)) = awaited else {
+            return self.deliver(transaction, index, Item { origin, at, stanza }, None, None);
         };
         let edge_is_elsewhere = session.edge.node != self.config.node;
         if self.alone && !is_pushed {
-            self.deliver(transaction, place, Item { origin, at, stanza }, None, None);
+            self.deliver(transaction, index, Item { origin, at, stanza }, None, None);
             transaction.answer(receipt, Vec::new());
         } else if edge_is_elsewhere && !is_pushed {
-            // Safe once two machines have it: this one, and the edge's when it says so.
-            self.deliver(transaction, place, Item { origin, at, stanza }, None, Some(receipt));
+            // The stanza is safe once two machines have it: this one, and the edge's when it confirms.
+            self.deliver(transaction, index, Item { origin, at, stanza }, None, Some(receipt));
         } else {
-            self.deliver_from_row(transaction, place, Item { origin, at, stanza });
-            self.safe_in_row(transaction, place, receipt, settled, io);
+            self.deliver_from_row(transaction, index, Item { origin, at, stanza });
+            self.safe_in_row(transaction, index, receipt, settled, io);
         }
     }
 
-    /// As [`Self::enqueue`]; but of what comes from one pubsub node while the session cannot take it, only the newest waits.
+    /// As [`Self::enqueue`], but only the newest notification of a pubsub node waits while the session cannot take it.
     pub(crate) fn enqueue_newest(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         node: &NodeAddress,
         origin: Origin,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
         let at = self.stamp(io);
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         session.queue_beyond(session.credit(&self.config.limits));
         let Some(drain) = &mut session.drain else {
-            return self.enqueue(transaction, place, origin, stanza, None, io);
+            return self.enqueue(transaction, index, origin, stanza, None, io);
         };
         let newest = (queue_key(&session.full, session.id, WAITING | at.0), stanza.size());
         if let Some((former, bytes)) = drain.newest.insert(node.clone(), newest)
@@ -89,26 +90,27 @@ impl Engine {
             let full = session.full.clone();
             self.count_loss(Loss::Superseded, full.as_str(), 1, io);
         }
-        self.pushes().wake_session(transaction, place, &stanza, io);
-        self.wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
+        self.pushes().wake_session(transaction, index, &stanza, io);
+        self.wait_in_row(transaction, index, &Item { origin, at, stanza }, None, io);
     }
 
-    /// Whether the session has been given a stanza that its sender says it may have sent before. Then `owed` hears that it is safe, or will.
+    /// Whether the session already has a stanza that is marked as a possible repeat. If so, `awaited` is answered as
+    /// soon as the stanza is safe.
     pub(crate) fn absorb_repeat(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         origin: Origin,
-        owed: Option<(Receipt, u64)>,
+        awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) -> bool {
         let (alone, node) = (self.alone, self.config.node);
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return false;
         };
         let edge_is_elsewhere = session.edge.node != node;
         if session.given.as_ref().is_some_and(|given| given.contains(origin)) {
-            if let Some((receipt, _)) = owed {
+            if let Some((receipt, _)) = awaited {
                 transaction.answer(receipt, Vec::new());
             }
             return true;
@@ -117,17 +119,17 @@ impl Engine {
         let Some((queued, edge_has_it)) = session.outbound.find(origin) else {
             return false;
         };
-        let Some((receipt, settled)) = owed else { return true };
+        let Some((receipt, settled)) = awaited else { return true };
         if alone || queued.row.is_some() || (edge_is_elsewhere && edge_has_it) {
             transaction.answer(receipt, Vec::new());
         } else if edge_is_elsewhere {
             queued.receipt = Some(receipt);
         } else {
-            // A former leader gave it to this node's edge; nobody else has it now.
+            // A former leader gave the stanza to this node's edge, so no other node has a copy now.
             let key = queue_key(&full, id, queued.delivery.seq);
             queued.row = Some(key.clone());
             transaction.put(key, &QueueRow::new(&Item::of(&queued.delivery, &full), counted));
-            self.safe_in_row(transaction, place, receipt, settled, io);
+            self.safe_in_row(transaction, index, receipt, settled, io);
         }
         true
     }
@@ -136,21 +138,21 @@ impl Engine {
     pub(crate) fn enqueue_durably(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         if session.drain.is_some() || !session.has_credit(&self.config.limits) || is_for_inbox(session, &stanza) {
-            self.enqueue(transaction, place, Origin::None, stanza, None, io);
+            self.enqueue(transaction, index, Origin::None, stanza, None, io);
         } else {
             let at = self.stamp(io);
-            self.pushes().wake_session(transaction, place, &stanza, io);
+            self.pushes().wake_session(transaction, index, &stanza, io);
             self.deliver_from_row(
                 transaction,
-                place,
+                index,
                 Item {
                     origin: Origin::None,
                     at,
@@ -163,12 +165,12 @@ impl Engine {
     pub(super) fn deliver(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         item: Item,
         row: Option<Key>,
         receipt: Option<Receipt>,
     ) {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let delivery = session.outbound.push(item, row, receipt);
@@ -181,12 +183,12 @@ impl Engine {
         );
     }
 
-    fn deliver_from_row(&mut self, transaction: &mut Transaction, place: SessionIndex, mut item: Item) {
-        let Some(session) = self.sessions.get(place) else {
+    fn deliver_from_row(&mut self, transaction: &mut Transaction, index: SessionIndex, mut item: Item) {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         let order = match session.outbound.has_waited() {
-            // Whoever leads next reads those rows later, and must not find this one before.
+            // The next leader reads the waiting rows last, and must not find this row before them.
             true => WAITING | item.at.0,
             false => session.outbound.last() + 1,
         };
@@ -195,37 +197,37 @@ impl Engine {
         if item.origin == Origin::None {
             item.origin = Origin::Stored { stamp: item.at.0 };
         }
-        self.deliver(transaction, place, item, Some(key), None);
+        self.deliver(transaction, index, item, Some(key), None);
     }
 
-    /// The session is detached, or rows are before this stanza: it becomes one too.
+    /// Queues a stanza as a row, because the session is detached or earlier stanzas wait in rows.
     pub(crate) fn wait_in_row(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         item: &Item,
-        owed: Option<(Receipt, u64)>,
+        awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
         let stanza = &item.stanza;
         let large = Drain::if_large(stanza.size());
-        let max = self.queue_bytes_max(place, large);
-        let Some(session) = self.sessions.get_mut(place) else {
+        let max = self.queue_bytes_max(index, large);
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let is_component = session.is_domain();
         let Some(drain) = &mut session.drain else { return };
         if is_component && drain.queued_bytes + stanza.size() > self.config.limits.component.queue_bytes_max {
-            // To end the session would cut off everything that is behind it.
+            // Ending the session would cut off all entities behind the component.
             io.count_refusal(RefusalReason::ComponentQueueFull);
             let error = StanzaError::resource_constraint()
                 .with_text("the component does not keep up (limits.component.queue_bytes_max)");
-            return self.return_to_sender(transaction, stanza, owed, &error, io);
+            return self.return_to_sender(transaction, stanza, awaited, &error, io);
         }
         if !is_component && drain.queued_bytes + stanza.size() > max {
             io.count_refusal(RefusalReason::SessionQueueFull);
-            // Whatever was left out, the device would count on having got everything (XEP-0198 §5).
-            return self.overwhelmed(transaction, place, stanza, owed, io);
+            // No stanza can be skipped: the device would assume that it had received all of them (XEP-0198 §5).
+            return self.overwhelmed(transaction, index, stanza, awaited, io);
         }
         drain.queued_bytes += stanza.size();
         drain.large_bytes += large;
@@ -234,68 +236,70 @@ impl Engine {
         let row = QueueRow::new(item, false);
         transaction.put(queue_key(&session.full, session.id, WAITING | item.at.0), &row);
         transaction.effects.push(Effect::RowWaits(session.id));
-        if let Some((receipt, settled)) = owed {
-            self.safe_in_row(transaction, place, receipt, settled, io);
+        if let Some((receipt, settled)) = awaited {
+            self.safe_in_row(transaction, index, receipt, settled, io);
         }
     }
 
     /// Bytes that a session's queue may have when `large` bytes of large stanzas are added. These have room of their
     /// own, so that a few of them fit and the number of rows stays small.
-    pub(super) fn queue_bytes_max(&self, place: SessionIndex, large: usize) -> usize {
+    pub(super) fn queue_bytes_max(&self, index: SessionIndex, large: usize) -> usize {
         let limits = &self.config.limits;
         if self.feature_level < crate::levels::SIZES {
             return limits.session_queue_bytes_max;
         }
-        let drain = self.sessions.get(place).and_then(|session| session.drain.as_ref());
+        let drain = self.sessions.get(index).and_then(|session| session.drain.as_ref());
         let large = large + drain.map_or(0, |drain| drain.large_bytes);
         limits.session_queue_bytes_max + large.min(limits.session_queue_large_bytes_max)
     }
 
-    /// The turn commits the stanza: that is noted against repeats, and then it is safe.
+    /// Notes the frame as executed in the transaction that commits its stanza, and answers the receipt after the
+    /// commit.
     pub(crate) fn safe_in_row(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         receipt: Receipt,
         settled: u64,
         io: &mut Io<'_>,
     ) {
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         self.note_executed(transaction, &account, receipt.session, receipt.frame, settled, &[], io);
         transaction.answer(receipt, Vec::new());
     }
 
-    /// A device does not read, or does not come back, and no more is kept for it: its session ends, what it did not get is stored.
+    /// Ends a session whose queue is full because its device does not read or does not resume. Undelivered messages are
+    /// stored.
     pub(crate) fn overwhelmed(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: &Stanza,
-        owed: Option<(Receipt, u64)>,
+        awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         let text = "the client does not keep up (limits.shard.session_queue_bytes_max)";
         self.expel(
             transaction,
-            place,
+            index,
             StreamError::resource_constraint().with_text(text),
             "too-slow",
             io,
         );
         let at = self.stamp(io);
-        let kept = is_storable(stanza) && self.store(transaction, &account, stanza, at, io);
-        if kept {
+        let stored = is_storable(stanza) && self.store(transaction, &account, stanza, at, io);
+        if stored {
             self.offer_stored(transaction, &account);
-        } else if owed.is_none() {
+        } else if awaited.is_none() {
             self.count_lost_stanza(&account, stanza, io);
         }
-        let Some((receipt, settled)) = owed else { return };
-        if kept {
+        let Some((receipt, settled)) = awaited else { return };
+        if stored {
             self.note_executed(transaction, &account, receipt.session, receipt.frame, settled, &[], io);
             transaction.answer(receipt, Vec::new());
         } else {
@@ -304,11 +308,11 @@ impl Engine {
         }
     }
 
-    /// Deletes rows of what has reached its device, or is kept elsewhere now.
+    /// Deletes the rows of stanzas that have reached their device or are now kept elsewhere.
     pub(super) fn remove_keys(&mut self, transaction: &mut Transaction, account: &BareJid, keys: &[Key], io: &Io<'_>) {
         let (mut unstored, mut bytes) = (0, 0);
         for key in keys {
-            // One that is gone already went to a device that has come back since.
+            // A row that is already deleted went to a device that has since reconnected.
             if is_stored(key)
                 && let Some(row) = self.row_after(transaction, key, io)
             {
@@ -331,17 +335,17 @@ impl Engine {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// The edge tells how far deliveries have come.
+    /// Takes an edge's report on the progress of a session's deliveries.
     pub(super) fn progress(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         received: u64,
         released: u64,
         voided: &[u64],
         io: &mut Io<'_>,
     ) {
         self.nodes().edge_keeps_up();
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         for seq in voided {
@@ -352,9 +356,9 @@ impl<H: Hooks> Router<'_, H> {
         let (id, account) = (session.id, session.full.bare());
         let more = session.drain.as_ref().is_some_and(|drain| drain.reading.is_none());
         if !self.engine.alone {
-            // On one node what was answered is known to have been: sender and recipient share its fate.
+            // A single node needs no such record: sender and recipient fail together with it.
             let given = done.iter().map(|queued| queued.delivery.origin);
-            self.engine.sessions.note_given(place, given, io.elapsed);
+            self.engine.sessions.note_given(index, given, io.elapsed);
         }
         let mut transaction = Transaction::of(&account);
         for receipt in receipts
@@ -379,10 +383,11 @@ pub(super) fn is_stored(key: &Key) -> bool {
 }
 
 impl Engine {
-    /// As whom a session can share in a message to its edge, if nothing is in the way: nothing of its account waits to be committed,
-    /// nothing waits in rows, and its device reads fast enough.
-    pub(crate) fn can_share(&self, place: SessionIndex, jid: &Jid) -> Option<Addressee> {
-        let session = self.sessions.get(place)?;
+    /// How a session is addressed in a delivery that it shares with others at its edge. `None` if its account has
+    /// uncommitted batches, its stanzas wait in rows, its device reads too slowly or needs waking, or its edge may not
+    /// support shared deliveries.
+    pub(crate) fn can_share(&self, index: SessionIndex, jid: &Jid) -> Option<Addressee> {
+        let session = self.sessions.get(index)?;
         let to = addressee(jid, &session.full)?;
         let understands = session.edge.node == self.config.node || self.feature_level >= crate::levels::FANOUT;
         let held = !self
@@ -393,7 +398,7 @@ impl Engine {
     }
 }
 
-/// How a device of that address is addressed by this one; `None` when it gets what is for another resource.
+/// How `jid` addresses the device; `None` if it names another resource.
 fn addressee(jid: &Jid, device: &FullJid) -> Option<Addressee> {
     if jid.is_bare() {
         Some(Addressee::Account)

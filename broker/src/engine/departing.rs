@@ -1,7 +1,7 @@
 //! Removed accounts: services forget them in every shard before the address can be used again.
 //!
-//! The account's shard tells all shards in the batch that removes the account. Each notes that in a row, and has its
-//! services forget the account in slices. Until then, requests from that address are refused with `wait`.
+//! The account's shard notifies all shards in the batch that removes the account. Each notes the removal in a row, and
+//! has its services forget the account in slices. Until then, requests from that address are refused with `wait`.
 
 use bytes::Bytes;
 
@@ -14,11 +14,11 @@ use heronry_xmpp::jid::BareJid;
 /// The entities that forget an account in one step.
 const ENTITIES: usize = 64;
 
-/// Accounts that are being forgotten and that a new leader reads: far more than are removed in the time that takes.
+/// The most pending removals that a new leader reads: far more than can accumulate while they are processed.
 const ACCOUNTS: usize = 1 << 20;
 
 impl Engine {
-    /// An account is removed: all shards hear of it.
+    /// Notifies all shards that an account is removed.
     pub(crate) fn announce_removal(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
         if self.feature_level < crate::levels::PEP {
             return;
@@ -29,7 +29,7 @@ impl Engine {
         }
     }
 
-    /// An account is gone. Part of the turn that notes it.
+    /// Notes in the transaction that services have to forget a removed account.
     pub(crate) fn departs(&mut self, transaction: &mut Transaction, account: BareJid) {
         transaction
             .writes
@@ -38,7 +38,8 @@ impl Engine {
         self.departing.insert(account);
     }
 
-    /// A backup says that nodes of some shard had yet to forget an account: now all do. `None`: it does not say which.
+    /// Restores a removal that was pending in some shard of a backup; all shards now repeat it. Returns `None` if the
+    /// key names no account.
     pub(crate) fn restore_departing(&mut self, transaction: &mut Transaction, key: &Key) -> Option<()> {
         let account = BareJid::parse(std::str::from_utf8(key.get(3..)?).ok()?).ok()?;
         self.departs(transaction, account);
@@ -50,7 +51,7 @@ impl Engine {
         !self.departing.is_empty() && BareJid::parse(account).is_ok_and(|account| self.departing.contains(&account))
     }
 
-    /// A term begins: who was being forgotten is forgotten on.
+    /// Reads the pending removals at the beginning of a term.
     pub(crate) fn load_departing(&mut self, io: &Io<'_>) {
         let prefix = shard_key(Table::PubsubDeparting, self.id.0, &[]);
         match self.overlay.over(io.rows).scan(&prefix, &prefix, ACCOUNTS) {

@@ -1,8 +1,9 @@
 //! Session detachment: how sessions lose their socket, and how they end.
 //!
-//! A session that may be resumed commits its queue and goes on without a socket: until its device is back, every stanza
-//! for it is a row before it is accepted (docs/design.md §4.4). Any other session ends: its row goes, and what its device did not get
-//! is treated as for a resource that is gone (XEP-0198 §4): messages are stored, requests are answered with an error.
+//! A resumable session commits its queue and continues without a socket: until its device is back, every stanza for it
+//! is a row before it is accepted (docs/design.md §4.4). Any other session ends: its row is deleted, and its
+//! undelivered stanzas are treated as for an unavailable resource (XEP-0198 §4). Messages are stored, and requests are
+//! answered with an error.
 
 use std::sync::Arc;
 
@@ -23,11 +24,11 @@ use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{Kind, Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
-/// Rows of a session's queue that are looked at when it ends; `session_queue_bytes_max` keeps them far fewer.
+/// The most queue rows that are read when a session ends; `session_queue_bytes_max` allows far fewer.
 const QUEUE_ROWS: usize = 65_536;
 
 impl<H: Hooks> Router<'_, H> {
-    /// The edge says that a session's socket is gone.
+    /// Detaches or ends a session whose edge reports that the socket is closed.
     pub(super) fn socket_gone(&mut self, detach: &Detach, io: &mut Io<'_>) {
         let Detach {
             edge,
@@ -37,7 +38,7 @@ impl<H: Hooks> Router<'_, H> {
             ref voided,
             clean,
         } = *detach;
-        let Some(place) = self.engine.sessions.at(session, edge, conn) else {
+        let Some(index) = self.engine.sessions.at(session, edge, conn) else {
             let message = ToEdge::Detached { conn };
             return io.out.push(Output::Edge {
                 to: edge,
@@ -45,77 +46,77 @@ impl<H: Hooks> Router<'_, H> {
                 message,
             });
         };
-        self.progress(place, 0, released, voided, io);
-        let Some(session) = self.engine.sessions.get(place) else {
+        self.progress(index, 0, released, voided, io);
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
-        let goes_on = session.is_resumable() && !clean;
-        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
-        if goes_on {
-            self.engine.detach(&mut transaction, place, io);
+        let survives = session.is_resumable() && !clean;
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
+        if survives {
+            self.engine.detach(&mut transaction, index, io);
         } else {
             self.engine
-                .end(&mut transaction, place, if clean { "closed" } else { "lost" }, io);
+                .end(&mut transaction, index, if clean { "closed" } else { "lost" }, io);
         }
         self.report_departures(&mut transaction, io);
-        let (urgent, concerns_nobody) = (self.engine.pipeline.urgent, clean && transaction.effects.is_empty());
+        let (urgent, can_wait) = (self.engine.pipeline.urgent, clean && transaction.effects.is_empty());
         transaction.to_edge(edge, ToEdge::Detached { conn });
         self.finish(transaction, io);
-        if concerns_nobody {
+        if can_wait {
             self.engine.pipeline.urgent = urgent;
         }
     }
 
-    /// The edge is gone, and the socket with it.
-    pub(super) fn socket_lost(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get(place) else {
+    /// Detaches or ends a session whose edge has died.
+    pub(super) fn socket_lost(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
-        let goes_on = session.is_resumable();
-        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
-        if goes_on {
-            self.engine.detach(&mut transaction, place, io);
+        let survives = session.is_resumable();
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
+        if survives {
+            self.engine.detach(&mut transaction, index, io);
         } else {
-            self.engine.end(&mut transaction, place, "edge-lost", io);
+            self.engine.end(&mut transaction, index, "edge-lost", io);
         }
         self.finish(transaction, io);
     }
 
-    /// Another connection binds the session's resource: what its device has not confirmed waits for that one.
-    pub(super) fn replace(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        self.engine.close(transaction, place, StreamError::conflict());
+    /// Ends a session whose resource another connection binds. Unconfirmed messages wait for the new session.
+    pub(super) fn replace(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+        self.engine.close(transaction, index, StreamError::conflict());
         self.engine
-            .end_for(transaction, place, "replaced", Heir::SameResource, io);
+            .end_for(transaction, index, "replaced", Heir::SameResource, io);
     }
 
-    /// No edge has attached a session to this term, and nobody knows how far it had come.
-    pub(super) fn give_up_session(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+    /// Gives up a session that no edge has attached to this term and whose progress is unknown.
+    pub(super) fn give_up_session(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         if let Some(drain) = &mut session.drain {
             drain.detached_until = None;
         }
         if session.is_resumable() && self.engine.alone {
-            return self.lose(place, io);
+            return self.lose(index, io);
         }
         let mut transaction = Transaction::of(&session.full.bare());
-        self.restore_carried_over(place);
-        self.engine.end(&mut transaction, place, "edge-lost", io);
+        self.restore_carried_over(index);
+        self.engine.end(&mut transaction, index, "edge-lost", io);
         self.finish(transaction, io);
     }
 
-    /// Ends a detached session whose time is over; says whether there was one.
+    /// Ends one detached session whose resumption time has expired, and returns whether there was one.
     pub(super) fn end_overdue(&mut self, io: &mut Io<'_>) -> bool {
-        let place = self.engine.sessions.overdue(io.now.0);
-        let Some((place, session)) = place.and_then(|place| Some((place, self.engine.sessions.get(place)?))) else {
+        let index = self.engine.sessions.overdue(io.now.0);
+        let Some((index, session)) = index.and_then(|index| Some((index, self.engine.sessions.get(index)?))) else {
             return false;
         };
         self.engine.gone.note(session);
         let mut transaction = Transaction::of(&session.full.bare());
-        self.engine.end(&mut transaction, place, "not-resumed", io);
+        self.engine.end(&mut transaction, index, "not-resumed", io);
         self.finish(transaction, io);
         true
     }
@@ -127,10 +128,10 @@ impl Engine {
         self.pipeline.urgent
     }
 
-    /// The session goes on without a socket.
-    pub(super) fn detach(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
+    /// Keeps a session without a socket, with its deliveries in rows.
+    pub(super) fn detach(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
         let now = self.stamp(io).0;
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let max = session.managed.as_ref().map_or(0, |managed| u64::from(managed.max));
@@ -156,7 +157,7 @@ impl Engine {
         session.drain = Some(Box::new(Drain {
             detached_until: Some(until),
             stored,
-            // Their commits are still heard of, and counted off.
+            // Pending commits will still decrement these counters.
             uncommitted,
             stored_soon,
             last_row_at: if under_way.is_empty() { last_row_at } else { now },
@@ -168,7 +169,7 @@ impl Engine {
         row.acknowledged = acknowledged;
         transaction.put(session_key(&session.full.bare(), session.id), &row);
         let (account, full, id) = (session.full.bare(), session.full.clone(), session.id);
-        self.sessions.ends_at(place, until);
+        self.sessions.ends_at(index, until);
         self.remove_superseded_rows(transaction, &account, &under_way, &full, id, io);
         self.note_under_way(transaction, &account, &under_way, io);
         for queued in under_way {
@@ -182,7 +183,8 @@ impl Engine {
         }
     }
 
-    /// The senders of what was under way may not have heard that it is safe, and send it again: perhaps they lose their edge as well.
+    /// Notes the frames of deliveries in flight as executed. Their senders may have missed the acknowledgement, for
+    /// example by losing their edge as well, and then repeat them.
     fn note_under_way(
         &mut self,
         transaction: &mut Transaction,
@@ -191,14 +193,14 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         if is_anonymous(account) {
-            // Nothing is left of it that could come twice.
+            // Nothing remains of an anonymous account, so it cannot receive a duplicate.
             return;
         }
         let origins = under_way.iter().map(|queued| queued.delivery.origin);
         self.note_delivered(transaction, account, origins, io);
     }
 
-    /// What was under way is kept under its delivery's number from now on.
+    /// Deletes the former rows of deliveries in flight, which are keyed by their delivery numbers from now on.
     fn remove_superseded_rows(
         &mut self,
         transaction: &mut Transaction,
@@ -208,9 +210,9 @@ impl Engine {
         id: SessionId,
         io: &Io<'_>,
     ) {
-        let handed_over = self.sessions.find(id).and_then(|place| self.sessions.get(place));
+        let handed_over = self.sessions.find(id).and_then(|index| self.sessions.get(index));
         let handed_over = handed_over.map_or(0, |session| session.handed_over);
-        // Whoever has taken the session's place may not have read it yet.
+        // The session that has taken over may not have read the row yet.
         let is_awaited = |queued: &Queued, row: &Key| is_stored(row) && queued.delivery.at.0 <= handed_over;
         let superseded = |queued: &&Queued| {
             queued.row.as_ref().is_some_and(|row| {
@@ -225,21 +227,21 @@ impl Engine {
         self.remove_keys(transaction, account, &rows, io);
     }
 
-    /// The broker ends a session: its device is told why.
+    /// Ends a session and sends its device a stream error.
     pub(crate) fn expel(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         error: StreamError,
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
-        self.close(transaction, place, error);
-        self.end(transaction, place, reason, io);
+        self.close(transaction, index, error);
+        self.end(transaction, index, reason, io);
     }
 
-    fn close(&mut self, transaction: &mut Transaction, place: SessionIndex, error: StreamError) {
-        let Some(session) = self.sessions.get(place) else {
+    fn close(&mut self, transaction: &mut Transaction, index: SessionIndex, error: StreamError) {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         if session.is_attached() {
@@ -249,38 +251,38 @@ impl Engine {
         self.gone.note(session);
     }
 
-    /// The session is over.
+    /// Ends a session. Its undelivered messages pass to the account.
     pub(super) fn end(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
-        self.end_for(transaction, place, reason, Heir::Account, io);
+        self.end_for(transaction, index, reason, Heir::Account, io);
     }
 
     fn end_for(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         reason: &'static str,
         heir: Heir,
         io: &mut Io<'_>,
     ) {
-        if self.sessions.get(place).is_some_and(Session::is_domain) {
-            return self.end_domain(transaction, place, reason, io);
+        if self.sessions.get(index).is_some_and(Session::is_domain) {
+            return self.end_domain(transaction, index, reason, io);
         }
-        let took = self.sessions.get(place).is_some_and(Session::takes_bare);
-        // Who has never been available has no use for what waits for it, nor has its successor.
+        let took = self.sessions.get(index).is_some_and(Session::takes_bare);
+        // A session that did not take messages for the bare JID reserves none for its successor.
         let heir = if took { heir } else { Heir::Account };
-        let is_succeeded = heir == Heir::Account && self.is_succeeded(place);
-        self.broadcast_unavailable(transaction, place, io);
+        let is_succeeded = heir == Heir::Account && self.is_succeeded(index);
+        self.broadcast_unavailable(transaction, index, io);
 
-        let Some(mut session) = self.sessions.remove(place) else {
+        let Some(mut session) = self.sessions.remove(index) else {
             return;
         };
-        self.accepted.retain(|other| *other != place);
+        self.accepted.retain(|other| *other != index);
         let account = session.full.bare();
         transaction.delete(session_key(&account, session.id));
         transaction.delete(executed_key(&account, session.id));
@@ -294,7 +296,7 @@ impl Engine {
             if let Some(receipt) = queued.receipt {
                 transaction.answer(receipt, Vec::new());
             }
-            // What came out of the account's store is still there; what is in the queue comes with the queue.
+            // A stored message still has its row, and queue rows are handled below.
             if queued.row.is_some() {
                 stored = true;
             } else if !queued.voided {
@@ -309,7 +311,7 @@ impl Engine {
             transaction.delete(key);
         }
         io.out.push(Output::Count(Event::SessionEnded(reason)));
-        // It may have replaced one that left something for it.
+        // The session may have replaced another one that left messages for it.
         stored |= !took
             && !self.sessions.of_account(account.as_str()).is_empty()
             && self.stored_count(transaction, &account, io).messages > 0;
@@ -318,19 +320,19 @@ impl Engine {
         }
     }
 
-    /// A domain session is over: what it has not got passes to the domain's other sessions. That may be more than one batch holds, so each
-    /// stanza is a transaction of its own, before the one that deletes the session's row.
+    /// Ends a domain session and passes its undelivered stanzas to the domain's other sessions. They may exceed one
+    /// batch, so each stanza gets its own transaction, before the one that deletes the session's row.
     fn end_domain(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
-        let Some(mut session) = self.sessions.remove(place) else {
+        let Some(mut session) = self.sessions.remove(index) else {
             return;
         };
-        self.accepted.retain(|other| *other != place);
+        self.accepted.retain(|other| *other != index);
         let domain = session.full.bare();
         transaction.delete(session_key(&domain, session.id));
         transaction.effects.extend(until_in_rows(&session));
@@ -363,7 +365,7 @@ impl Engine {
         io.out.push(Output::Count(Event::SessionEnded(reason)));
     }
 
-    /// XEP-0012: with the last session of an account it is noted when that was.
+    /// XEP-0012: records the time at which the last session of an account ends.
     fn note_last_activity(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
         let is_noted = self.feature_level >= crate::levels::LAST_ACTIVITY
             && self.sessions.of_account(account.as_str()).is_empty()
@@ -380,7 +382,7 @@ impl Engine {
         }
     }
 
-    /// The rows of a session's queue, as the turn leaves them.
+    /// The rows of a session's queue, with the transaction's writes applied.
     pub(crate) fn queue_of(&self, transaction: &Transaction, session: &Session, io: &Io<'_>) -> Vec<(Key, QueueRow)> {
         let prefix = queue_prefix(&session.full, session.id);
         let mut rows = self
@@ -405,7 +407,8 @@ impl Engine {
         rows.into_iter().filter_map(row).collect()
     }
 
-    /// A stanza whose resource is gone: as if it had come for one that is not available (XEP-0198 §4). Says whether it was stored.
+    /// Treats a stanza whose resource is gone as one for an unavailable resource (XEP-0198 §4). Returns whether it was
+    /// stored.
     pub(super) fn undelivered(
         &mut self,
         transaction: &mut Transaction,
@@ -435,7 +438,7 @@ impl Engine {
         false
     }
 
-    /// Whether its sender would hear of it if a stanza came now and were not stored.
+    /// Whether the sender would get an error if the stanza arrived now and were not stored.
     fn is_missed(&self, stanza: &Stanza, io: &Io<'_>) -> bool {
         let (Kind::Message(type_), Some(to)) = (stanza.kind, &stanza.to) else {
             return stanza.kind.is_request();
@@ -447,29 +450,29 @@ impl Engine {
         }
     }
 
-    /// Has stored messages brought to another resource, if there is one that takes them.
+    /// Delivers stored messages to another resource, if one takes them.
     pub(crate) fn offer_stored(&mut self, transaction: &mut Transaction, account: &BareJid) {
-        let places = self.sessions.of_account(account.as_str()).to_vec();
-        let taker = places
+        let indexes = self.sessions.of_account(account.as_str()).to_vec();
+        let taker = indexes
             .into_iter()
             .rev()
-            .find(|place| self.sessions.get(*place).is_some_and(|session| session.takes_bare()));
-        if let Some(place) = taker {
-            self.expect_stored(transaction, place);
+            .find(|index| self.sessions.get(*index).is_some_and(|session| session.takes_bare()));
+        if let Some(index) = taker {
+            self.expect_stored(transaction, index);
         }
     }
 }
 
-/// Who gets the messages that a session leaves.
+/// The recipient of the messages that a session leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Heir {
-    /// Whichever resource of the account takes them.
+    /// Any resource of the account that takes them.
     Account,
     /// The session that is being bound with the same resource, as soon as it is available.
     SameResource,
 }
 
-/// Keeps what is under way to a session until the turn is committed.
+/// The effect that keeps a session's deliveries in flight until the transaction is committed.
 fn until_in_rows(session: &Session) -> Option<Effect> {
     let under_way: Vec<Queued> = session.outbound.unreleased().cloned().collect();
     (!under_way.is_empty()).then_some(Effect::InRows(session.id, under_way))

@@ -1,4 +1,4 @@
-//! Draining. What waits in rows for a session, in its queue and in its account's store, is read in pages and delivered.
+//! Draining of a session's rows: its queue and its account's offline storage are read in pages and delivered.
 
 use std::sync::Arc;
 
@@ -13,25 +13,25 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::payload::message_has_expired;
 
 impl Engine {
-    /// Has the account's stored messages brought to this resource.
-    pub(crate) fn drain_stored(&mut self, account: &BareJid, place: SessionIndex, io: &mut Io<'_>) {
+    /// Delivers the account's stored messages to this resource.
+    pub(crate) fn drain_stored(&mut self, account: &BareJid, index: SessionIndex, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(account);
         if self.stored_count(&mut transaction, account, io).messages == 0 {
             return;
         }
-        self.expect_stored(&mut transaction, place);
+        self.expect_stored(&mut transaction, index);
         self.finish(transaction, io);
     }
 
-    /// From now on the session's stanzas come after what is stored.
-    pub(super) fn expect_stored(&mut self, transaction: &mut Transaction, place: SessionIndex) {
-        if let Some(session) = self.sessions.get(place).filter(|session| session.has_inbox()) {
+    /// Orders the session's further stanzas after the stored messages.
+    pub(super) fn expect_stored(&mut self, transaction: &mut Transaction, index: SessionIndex) {
+        if let Some(session) = self.sessions.get(index).filter(|session| session.has_inbox()) {
             return transaction.effects.push(Effect::BringStored(session.id));
         }
-        if self.retrieves_stored(place) {
+        if self.retrieves_stored(index) {
             return;
         }
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let id = session.id;
@@ -45,10 +45,10 @@ impl Engine {
         transaction.effects.push(Effect::BringStored(id));
     }
 
-    /// What was stored is committed.
+    /// Begins to deliver the stored messages, which are now committed.
     pub(super) fn bring_stored(&mut self, id: SessionId, io: &mut Io<'_>) {
-        let Some(place) = self.sessions.find(id) else { return };
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(index) = self.sessions.find(id) else { return };
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let has_inbox = session.has_inbox();
@@ -58,7 +58,7 @@ impl Engine {
             .filter(|drain| !has_inbox || drain.stored_soon > 0)
         else {
             if has_inbox {
-                self.notify_inbox(place, io);
+                self.notify_inbox(index, io);
             }
             return;
         };
@@ -69,7 +69,7 @@ impl Engine {
 
     /// A row of the session's queue is committed: it can be read.
     pub(super) fn row_waits(&mut self, id: SessionId, io: &mut Io<'_>) {
-        let session = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place));
+        let session = self.sessions.find(id).and_then(|index| self.sessions.get_mut(index));
         let Some(drain) = session.and_then(|session| session.drain.as_mut()) else {
             return;
         };
@@ -79,13 +79,13 @@ impl Engine {
         self.read(id, io);
     }
 
-    /// Asks for the next page, if there is room for it.
+    /// Requests the next page if the session has credit.
     pub(super) fn read(&mut self, id: SessionId, io: &mut Io<'_>) {
         if self.is_queue_paused(id) {
             return;
         }
         let limits = &self.config.limits;
-        let Some(session) = self.sessions.find(id).and_then(|place| self.sessions.get_mut(place)) else {
+        let Some(session) = self.sessions.find(id).and_then(|index| self.sessions.get_mut(index)) else {
             return;
         };
         let room = session.has_credit(limits);
@@ -120,17 +120,17 @@ impl Engine {
         }));
     }
 
-    /// A page has been read.
+    /// Delivers a page of rows.
     pub(super) fn drained(&mut self, id: SessionId, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
         let config = Arc::clone(&self.config);
-        let Some(place) = self.sessions.find(id) else { return };
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(index) = self.sessions.find(id) else { return };
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let account = session.full.bare();
         let attached = session.is_attached();
         let Some(drain) = &mut session.drain else { return };
-        // The session may have lost its socket and found another since the page was asked for.
+        // The session may have moved to another socket since the page was requested.
         if drain.reading.take_if(|awaited| *awaited == ticket).is_none() || !attached {
             return;
         }
@@ -144,7 +144,7 @@ impl Engine {
                 stage_over = true;
                 break;
             }
-            let Some(session) = self.sessions.get_mut(place) else {
+            let Some(session) = self.sessions.get_mut(index) else {
                 return;
             };
             if !session.has_credit(&config.limits) {
@@ -154,10 +154,10 @@ impl Engine {
             if let Some(drain) = &mut session.drain {
                 drain.read = Some(key.clone());
             }
-            self.deliver_row(&mut transaction, place, stage, key, &value, io);
+            self.deliver_row(&mut transaction, index, stage, key, &value, io);
         }
         if !held_up {
-            let Some(session) = self.sessions.get_mut(place) else {
+            let Some(session) = self.sessions.get_mut(index) else {
                 return;
             };
             match if stage_over { next_stage(session) } else { Next::Read } {
@@ -172,13 +172,13 @@ impl Engine {
     fn deliver_row(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stage: Stage,
         key: Key,
         value: &Value,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         let read = match stage {
@@ -220,7 +220,7 @@ impl Engine {
         if is_unwanted {
             return self.remove_keys(transaction, &account, &[key], io);
         }
-        let Some(session) = self.sessions.get_mut(place) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         if session.is_domain()
@@ -231,23 +231,23 @@ impl Engine {
         }
         let seq = session.outbound.last() + 1;
         if stage == Stage::UnderWay && stamp_of(&key) != seq {
-            // The row of what is under way has its delivery's number.
+            // The row of a delivery in flight is keyed by the delivery's number.
             let moved = queue_key(&session.full, session.id, seq);
             transaction.delete(key);
             transaction.writes.push(Write::Put(moved.clone(), value.clone()));
-            return self.deliver(transaction, place, item, Some(moved), None);
+            return self.deliver(transaction, index, item, Some(moved), None);
         }
-        self.deliver(transaction, place, item, Some(key), None);
+        self.deliver(transaction, index, item, Some(key), None);
     }
 }
 
-/// What comes after a stage has been read to its end.
+/// The next step of a drain after a page.
 enum Next {
     /// There may be more rows.
     Read,
-    /// Rows are on their way to the disk.
+    /// More rows are about to be committed.
     Wait,
-    /// That was all.
+    /// The drain is complete.
     Over,
 }
 
@@ -276,7 +276,7 @@ fn successor(key: &Key) -> Key {
 }
 
 impl Engine {
-    /// The replay begins.
+    /// Pauses the draining queues while inherited notifications are replayed.
     pub(crate) fn pause_queues(&mut self) {
         let sessions = self.sessions.iter().map(|(_, session)| session);
         let draining = sessions.filter(|session| session.is_attached() && session.drain.is_some());
@@ -288,14 +288,14 @@ impl Engine {
         self.paused.contains(&session)
     }
 
-    /// Every inherited notification has had its turns.
+    /// Ends the replay of inherited notifications. The queues resume when it is committed.
     pub(crate) fn end_replay(&mut self, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         transaction.effects.push(Effect::ResumeQueues);
         self.finish(transaction, io);
     }
 
-    /// The replay is committed.
+    /// Resumes the paused queues after the replay is committed.
     pub(crate) fn resume_queues(&mut self) {
         let paused = std::mem::take(&mut self.paused);
         self.ready.extend(paused.into_iter().map(Effect::Read));

@@ -1,10 +1,11 @@
-//! Endings: connections and sessions that end take turns with the shard's other work, however many end at once.
+//! Endings of connections and sessions: they alternate with the shard's other work, however many come at once.
 //!
-//! An ending is carried out when it comes, until a *slice* of work is done. Those that follow wait until the slice is committed, so another
-//! client's request has at most one slice before it, in the shard and in the log. Sessions whose time is over are ended in the same slices.
+//! Endings are carried out as they arrive, until a *slice* of work is done. Further ones wait until the slice is
+//! committed, so another client's request has at most one slice before it, in the shard and in the log. Expired
+//! sessions are ended in the same slices.
 //!
-//! Meanwhile a session is as it was before the shard heard of its end. Whatever its client does next first carries out what waits for it. A new
-//! leader learns all of it again: from edges, from rows, and from requests that got no answer.
+//! A session is unchanged while its ending waits. The next action of its client first carries out its waiting endings.
+//! A new leader reconstructs the endings from edges, rows and unanswered requests.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use heronry_xmpp::jid::BareJid;
 /// Rows read, rows written and messages sent in one slice; its last ending may go beyond.
 const SLICE: usize = 512;
 
-/// What ends.
+/// The target of an ending.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
     /// A session of XMPP.
@@ -32,10 +33,10 @@ pub(crate) enum Subject {
     Account(Arc<str>),
 }
 
-/// What is to be done.
+/// A unit of work in the queue of endings.
 #[derive(Debug)]
 pub(crate) enum Ending {
-    /// The edge says that the session's socket is gone.
+    /// The edge reports that the session's socket is closed.
     Detach(Box<Detach>),
     /// The edge of this connection of the session has died.
     EdgeLost(SessionId, EdgeId, Conn),
@@ -67,14 +68,14 @@ pub(crate) struct Detach {
 /// The endings that wait: a few for each connection at most.
 #[derive(Debug, Default)]
 pub(super) struct Endings {
-    /// The subject of each, oldest first. One that was carried out before its turn leaves its entry.
+    /// The subject of each ending, oldest first. An ending that is carried out early leaves its entry behind.
     order: VecDeque<Subject>,
     waiting: HashMap<Subject, Vec<Ending>>,
     /// The work done in this slice.
     work: usize,
     /// The last batch of the slice.
     batch: BatchNo,
-    /// Since the last tick, not all sessions whose time is over have been ended.
+    /// Whether expired sessions may remain since the last tick.
     may_be_overdue: bool,
 }
 
@@ -99,7 +100,7 @@ impl Endings {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Carries out endings in their turn.
+    /// Queues endings and carries out as many as the slice allows.
     pub(crate) fn end_in_turn(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
         self.engine.queue_endings(endings);
         self.continue_endings(io);
@@ -111,7 +112,7 @@ impl<H: Hooks> Router<'_, H> {
         self.continue_endings(io);
     }
 
-    /// Carries out at once what waits for a subject.
+    /// Carries out a subject's waiting endings at once.
     pub(super) fn end_now(&mut self, subject: &Subject, io: &mut Io<'_>) {
         for ending in self.engine.endings.waiting.remove(subject).unwrap_or_default() {
             self.carry_out_ending(ending, io);
@@ -124,14 +125,15 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.endings.waiting.is_empty() {
             return;
         }
-        for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
-            if let Some(session) = self.engine.sessions.get(place) {
+        for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+            if let Some(session) = self.engine.sessions.get(index) {
                 self.end_now(&Subject::Session(session.id), io);
             }
         }
     }
 
-    /// An MQTT connection wants something. Its end takes its turn; a new one follows what waits for its client.
+    /// Takes a request of an MQTT connection. A disconnect is queued; a new connection first carries out the waiting
+    /// endings of its client.
     pub(super) fn mqtt_request(&mut self, edge: EdgeId, conn: Conn, request: Box<Request>, io: &mut Io<'_>) {
         if matches!(request.action, Some(Action::Disconnect(_))) {
             let client = Subject::Client(request.client.as_str().into());
@@ -145,14 +147,14 @@ impl<H: Hooks> Router<'_, H> {
         self.clients().request(edge, conn, *request, io);
     }
 
-    /// A term begins, and no edge has attached a session. If it must wait for its turn, it has no socket meanwhile.
-    pub(super) fn end_unattached(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+    /// Ends a session that no edge has attached to the new term. It counts as detached while its ending waits.
+    pub(super) fn end_unattached(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         let id = session.id;
         if self.engine.carried_over.has_under_way(id) {
-            // Former leaders are about to hear that this is safe.
+            // Former leaders are about to receive `Safe` for these deliveries.
             return self.carry_out_ending(Ending::Unattached(id), io);
         }
         session.drain.get_or_insert_default().detached_until = Some(u64::MAX);
@@ -168,7 +170,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Time has passed: sessions may be overdue, and a slice that wrote nothing hears of no commit.
+    /// Continues on a tick: sessions may have expired, and no commit follows a slice that wrote nothing.
     pub(super) fn tick_endings(&mut self, io: &mut Io<'_>) {
         if self.engine.pipeline.is_committed(self.engine.endings.batch) {
             self.engine.endings.work = 0;
@@ -177,7 +179,8 @@ impl<H: Hooks> Router<'_, H> {
         self.continue_endings(io);
     }
 
-    /// Does a slice. Within an effect the work of an ending would be done later and not be counted: it waits for the tick.
+    /// Carries out one slice. During an effect the work of an ending would be deferred and not counted, so it waits for
+    /// the tick.
     pub(super) fn continue_endings(&mut self, io: &mut Io<'_>) {
         self.perform_ready(io);
         while !self.engine.performing && !self.engine.endings.is_full() {
@@ -204,12 +207,12 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.endings.batch = self.engine.pipeline.waits_for(None);
         }
         if self.engine.endings.is_full() {
-            // Logouts may share the commit of a later batch, but not while others wait for it.
+            // Logouts may share the commit of a later batch, but not while other endings wait for that commit.
             self.engine.pipeline.urgent = self.engine.pipeline.urgent.max(self.engine.endings.batch);
         }
     }
 
-    /// Nothing waits: the memory of a crowd is given back.
+    /// Frees the memory of a burst once the queue is empty.
     fn release_endings(&mut self) {
         self.engine.endings.may_be_overdue = false;
         self.engine.endings.order.shrink_to(16);
@@ -220,13 +223,13 @@ impl<H: Hooks> Router<'_, H> {
         match ending {
             Ending::Detach(detach) => self.socket_gone(&detach, io),
             Ending::EdgeLost(session, edge, conn) => {
-                if let Some(place) = self.engine.sessions.at(session, edge, conn) {
-                    self.socket_lost(place, io);
+                if let Some(index) = self.engine.sessions.at(session, edge, conn) {
+                    self.socket_lost(index, io);
                 }
             }
             Ending::Unattached(session) => {
-                if let Some(place) = self.engine.sessions.find(session) {
-                    self.give_up_session(place, io);
+                if let Some(index) = self.engine.sessions.find(session) {
+                    self.give_up_session(index, io);
                 }
             }
             Ending::Service(task) => self.services().perform(task, io),

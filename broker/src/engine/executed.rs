@@ -1,6 +1,5 @@
-//! Idempotent frames. What was executed stays executed: a frame whose evaluation wrote something is noted in the same
-//! batch, with its answer. A repeat of the frame after a failover finds the note and gets that answer, so no request is
-//! carried out twice.
+//! Idempotent frames. A frame whose evaluation wrote rows is noted in the same batch, with its answer. A repeat of the
+//! frame after a failover finds the note and gets that answer, so no request is carried out twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use heronry_rows::{Key, Rows, Timestamp, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
-/// Deadlines looked at in one tick.
+/// The most deadlines that one tick examines.
 const DEADLINES: usize = 256;
 
 /// The frames of one session that this account has executed and that may still be repeated.
@@ -39,18 +38,18 @@ struct ExecutedFrame {
     replies: Vec<Bytes>,
 }
 
-/// The key of the note.
+/// The key of an entity's note of the frames of one session.
 pub(super) fn executed_key(entity: impl AsRef<str>, session: SessionId) -> Key {
     account_key(Table::Executed, entity.as_ref(), &session.to_bytes())
 }
 
-/// The key of the note of frames that are archived. They are not executed by that: a repeat is still delivered.
+/// The key of the note of archived frames. Archiving does not count as execution: a repeat is still delivered.
 fn archived_key(account: &BareJid, session: SessionId) -> Key {
     [&executed_key(account, session)[..], b"a"].concat().into()
 }
 
 impl Engine {
-    /// What the entity of that name answered to that frame, if its evaluation wrote something.
+    /// The entity's replies to a frame, if its evaluation wrote rows.
     pub(crate) fn executed(
         &self,
         entity: impl AsRef<str>,
@@ -61,7 +60,8 @@ impl Engine {
         self.noted_replies(&executed_key(entity, session), frame, io)
     }
 
-    /// What this shard answered to its part of a request that changes several shards, if the request is a repeat and the part was done.
+    /// This shard's replies to its part of a request that changes several shards, if the request is a repeat and the
+    /// part was done.
     pub(crate) fn executed_part(&self, request: &Forward, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
         let key = request.repeat.then(|| self.part_key(request.session))?;
         self.noted_replies(&key, request.frame, io)
@@ -97,7 +97,7 @@ impl Engine {
         Some(replies.map(Arc::new).collect())
     }
 
-    /// Notes that `turn` executes that frame. Frames up to `settled` cannot be repeated any more.
+    /// Notes that the transaction executes a frame. Frames up to `settled` cannot be repeated any more.
     #[expect(clippy::too_many_arguments, reason = "who, whose, which, until when, what")]
     pub(crate) fn note_executed(
         &mut self,
@@ -152,7 +152,7 @@ impl Engine {
         let at = self.stamp(io);
         let row = self.executed_row(&key, io);
         if row.is_none() {
-            self.look_again(transaction, at, &key);
+            self.schedule_expiry(transaction, at, &key);
         }
         let mut row = row.unwrap_or_default();
         row.frames.retain(|executed| executed.frame > settled);
@@ -161,8 +161,8 @@ impl Engine {
         transaction.put(key, &row);
     }
 
-    /// Notes that `turn` takes care of these frames, which gave their stanzas to a session of `account`: whoever sends them again gets the
-    /// answer that they are safe. The session is losing its socket, and with it the edge's memory of repeats.
+    /// Notes that the transaction takes responsibility for frames whose stanzas went to a session of `account`, so that
+    /// a repeat is only acknowledged. The session is losing its socket, and with it the edge's duplicate detection.
     pub(super) fn note_delivered(
         &mut self,
         transaction: &mut Transaction,
@@ -181,7 +181,7 @@ impl Engine {
             let at = self.stamp(io);
             let row = self.executed_row(&key, io);
             if row.is_none() {
-                self.look_again(transaction, at, &key);
+                self.schedule_expiry(transaction, at, &key);
             }
             let mut row = row.unwrap_or_default();
             for frame in frames {
@@ -209,7 +209,7 @@ impl Engine {
         ExecutedRow::decode(row).ok()
     }
 
-    fn look_again(&self, transaction: &mut Transaction, at: Timestamp, key: &Key) {
+    fn schedule_expiry(&self, transaction: &mut Transaction, at: Timestamp, key: &Key) {
         let due = at.0 + u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
         transaction
             .writes
@@ -220,7 +220,7 @@ impl Engine {
         Deadlines::key(Table::Deadline, self.id.0, due, key)
     }
 
-    /// Removes notes whose time has come and that have not been added to since.
+    /// Removes expired notes, and postpones the deadline of those that have been extended.
     pub(super) fn forget_executed(&mut self, io: &mut Io<'_>) {
         let prefix = shard_key(Table::Deadline, self.id.0, &[]);
         let (rows, now) = (self.overlay.over(io.rows), io.now.0);

@@ -1,8 +1,9 @@
 //! The former leader of a shard: it attaches sessions in place of an edge that died before it could.
 //!
-//! Rows say that a session exists and not how far its device had come; its edge and its leader know that. When the edge is gone, the next leader
-//! asks the former one ([`ToReplica::Missing`]) before it evaluates anything, so that nobody is notified again of what it has had. Who led has just said what
-//! it had under way, so it answers at once; one that does not costs `attach_timeout` and the sessions.
+//! Rows record that a session exists, but only its edge and its leader know its device's progress. When the edge is
+//! gone, the next leader queries the former one ([`ToReplica::Missing`]) before it evaluates anything, so that no
+//! device receives a notification twice. The former leader has just reported its deliveries in flight, so it answers at
+//! once. A missing answer costs `attach_timeout` and the sessions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -11,39 +12,39 @@ use super::attach::CatchingUp;
 use super::{Hooks, Io, Output, Role, Router};
 use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
 
-/// How long after the beginning of a term a former leader that has not said what it had under way is waited for.
+/// How long a new term waits for a former leader to report its deliveries in flight.
 const UNDER_WAY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Sessions that are asked for in one message.
-const ASKED: usize = 4096;
+/// The most sessions in one query.
+const QUERY_SESSIONS_MAX: usize = 4096;
 
 /// Sessions in one part of an answer at most.
-const ATTACHED: usize = 256;
+const ANSWER_SESSIONS_MAX: usize = 256;
 
-/// Bytes of stanzas in one part of an answer, about.
+/// Approximate bytes of stanzas in one part of an answer.
 const PART_BYTES: usize = 128 << 10;
 
-/// What former leaders say of sessions whose edge is gone.
+/// The answers of former leaders about sessions whose edge is gone.
 #[derive(Debug)]
 pub(super) struct FormerLeaders {
-    /// Until then they may say something.
+    /// The deadline for their reports and answers.
     until: Duration,
-    /// Those that were asked and have not answered completely.
-    asked: Option<usize>,
+    /// The number of incomplete answers; `None` before the query.
+    unanswered: Option<usize>,
     attached: HashMap<SessionId, Attachment>,
 }
 
 impl FormerLeaders {
-    /// A term begins.
+    /// The state at the beginning of a term.
     pub(super) fn at(elapsed: Duration) -> Self {
         Self {
             until: elapsed + UNDER_WAY_TIMEOUT,
-            asked: None,
+            unanswered: None,
             attached: HashMap::new(),
         }
     }
 
-    /// What one of them has said of that session at that connection.
+    /// Takes a former leader's attachment for the session at that connection.
     pub(super) fn attachment(&mut self, session: SessionId, conn: Conn) -> Option<Attachment> {
         self.attached
             .remove(&session)
@@ -52,7 +53,8 @@ impl FormerLeaders {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Whether the shard has to wait for former leaders before it leads: sessions are missing that one of them may know. Asks them.
+    /// Whether the shard has to wait before it leads, because former leaders may know missing sessions. Sends them the
+    /// query.
     pub(super) fn waits_for_former_leaders(&mut self, io: &mut Io<'_>) -> bool {
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return false;
@@ -64,10 +66,10 @@ impl<H: Hooks> Router<'_, H> {
             former, former_leaders, ..
         } = &mut **catching_up;
         let waits = io.elapsed < former_leaders.until;
-        if let Some(unanswered) = former_leaders.asked {
+        if let Some(unanswered) = former_leaders.unanswered {
             return waits && unanswered > 0;
         }
-        // Those that have spoken are asked however long the edges were waited for.
+        // Former leaders that have reported are queried however long the wait for edges took.
         if !waits && former.is_empty() {
             return false;
         }
@@ -82,13 +84,13 @@ impl<H: Hooks> Router<'_, H> {
             return false;
         }
         if !former.is_empty() {
-            catching_up.former_leaders.asked = Some(former.len());
+            catching_up.former_leaders.unanswered = Some(former.len());
             catching_up.former_leaders.until = io.elapsed + self.engine.config.limits.attach_timeout;
         }
         for to in former {
             let parts = missing
                 .iter()
-                .flat_map(|(edge, sessions)| sessions.chunks(ASKED).map(|part| (*edge, part.to_vec())));
+                .flat_map(|(edge, sessions)| sessions.chunks(QUERY_SESSIONS_MAX).map(|part| (*edge, part.to_vec())));
             let mut parts = parts.peekable();
             while let Some((edge, sessions)) = parts.next() {
                 let last = parts.peek().is_none();
@@ -102,7 +104,7 @@ impl<H: Hooks> Router<'_, H> {
         true
     }
 
-    /// Who leads in `term` misses sessions of an edge: says what was known of them here.
+    /// Answers the leader of `term` with this replica's state of the sessions that an edge has not attached.
     pub(super) fn attach_for_edge(
         &self,
         leader: EdgeId,
@@ -112,7 +114,7 @@ impl<H: Hooks> Router<'_, H> {
         last: bool,
         io: &mut Io<'_>,
     ) {
-        let mut say = |sessions, last| {
+        let mut send = |sessions, last| {
             io.out.push(Output::Replica {
                 to: Some(leader),
                 term,
@@ -127,15 +129,16 @@ impl<H: Hooks> Router<'_, H> {
             let under_way = attachment.unreleased.iter().map(|delivery| delivery.stanza.size());
             bytes += under_way.sum::<usize>();
             part.push(attachment);
-            if part.len() >= ATTACHED || bytes >= PART_BYTES {
+            if part.len() >= ANSWER_SESSIONS_MAX || bytes >= PART_BYTES {
                 bytes = 0;
-                say(std::mem::take(&mut part), false);
+                send(std::mem::take(&mut part), false);
             }
         }
-        say(part, last);
+        send(part, last);
     }
 
-    /// A former leader attaches sessions in place of their edge. `last`: it knows of no others. Once this one leads it is too late.
+    /// Takes sessions that a former leader attaches in place of their edge; `last` marks the end of its answer. They
+    /// are ignored once this replica leads.
     pub(super) fn attached_by_former(&mut self, sessions: Vec<Attachment>, last: bool, io: &mut Io<'_>) {
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
@@ -143,13 +146,13 @@ impl<H: Hooks> Router<'_, H> {
         let leaders = &mut catching_up.former_leaders;
         for attachment in sessions {
             for delivery in &attachment.unreleased {
-                // Whatever is accepted from now on comes later.
+                // Stanzas that are accepted from now on get later stamps.
                 self.engine.clock = self.engine.clock.max(delivery.at.0);
             }
             leaders.attached.insert(attachment.session, attachment);
         }
         if last {
-            leaders.asked = leaders.asked.map(|left| left.saturating_sub(1));
+            leaders.unanswered = leaders.unanswered.map(|left| left.saturating_sub(1));
             self.try_to_lead(io);
         }
     }

@@ -1,4 +1,4 @@
-//! The sender's side of a stanza: numbered, given to its own account or forwarded, answered, accepted.
+//! Frames on the sender's side: each stanza is numbered, given to its own account or forwarded, answered and accepted.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
-/// Who deals with a stanza (RFC 6120 §10).
+/// The handler of a stanza (RFC 6120 §10).
 enum Route {
     /// The sender's own account.
     Own,
@@ -32,23 +32,23 @@ enum Route {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Takes a frame's number; says whether the frame is to be evaluated.
-    pub(super) fn number(&mut self, place: SessionIndex, frame: u64, settled: u64, io: &mut Io<'_>) -> bool {
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+    /// Checks a frame's number, and returns whether the frame is to be evaluated.
+    pub(super) fn number(&mut self, index: SessionIndex, frame: u64, settled: u64, io: &mut Io<'_>) -> bool {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return false;
         };
         session.inbound.settled = session.inbound.settled.max(settled);
         match session.inbound.number(frame) {
             Numbered::Next => true,
             Numbered::Known => {
-                self.engine.accepted.push(place);
+                self.engine.accepted.push(index);
                 false
             }
             Numbered::Wrong => {
                 let mut transaction = Transaction::of(&session.full.bare());
                 self.engine.expel(
                     &mut transaction,
-                    place,
+                    index,
                     StreamError::internal_server_error(),
                     "frames-out-of-order",
                     io,
@@ -62,65 +62,65 @@ impl<H: Hooks> Router<'_, H> {
     /// Evaluates the session's next frame.
     pub(super) fn submit(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        // Presence that the former leader heard all of is said once.
-        let said_before = repeat || session.inbound.is_resent(frame);
+        // Presence that the former leader processed completely is not broadcast again.
+        let sent_before = repeat || session.inbound.is_resent(frame);
         let repeat = repeat || session.inbound.is_repeat(frame);
         if repeat && self.engine.gatherings.awaits(session.id, frame) {
-            // Answers of shards name no more than the frame: a second run would take those of the first.
+            // Answers of shards name only the frame, so a second run would take those of the first.
             return;
         }
         if session.is_domain() {
-            return self.domain_sent(place, frame, repeat, stanza, io);
+            return self.domain_sent(index, frame, repeat, stanza, io);
         }
         let stanza = stamped(stanza, &session.full);
         if let Some(error) = anonymous::refusal(&self.engine.config, &session.full, &stanza) {
-            return self.engine.bounce(place, frame, &stanza, error, io);
+            return self.engine.bounce(index, frame, &stanza, error, io);
         }
         if self.engine.config.bars(&stanza) {
             io.count_refusal(RefusalReason::AccessList);
             return self
                 .engine
-                .bounce(place, frame, &stanza, StanzaError::not_allowed(), io);
+                .bounce(index, frame, &stanza, StanzaError::not_allowed(), io);
         }
         if session.blocks
             && let Some(to) = &stanza.to
             && self.engine.blocks(&session.full.bare(), to, io)
         {
-            return self.engine.bounce(place, frame, &stanza, blocking::blocked(), io);
+            return self.engine.bounce(index, frame, &stanza, blocking::blocked(), io);
         }
         if let Some(relayed) = self.engine.relayed(&stanza) {
-            return self.engine.forward_to_address(place, frame, repeat, relayed, io);
+            return self.engine.forward_to_address(index, frame, repeat, relayed, io);
         }
         let stanza = match amp::accepted(stanza) {
             Ok(stanza) => self.engine.with_avatar(stanza, io),
-            Err(refusal) => return self.engine.settle(place, frame, Some(*refusal), io),
+            Err(refusal) => return self.engine.settle(index, frame, Some(*refusal), io),
         };
         match self.route(&stanza) {
             Route::Own => match stanza.kind {
-                Kind::Presence(kind) => self.own_presence(place, frame, said_before, kind, &stanza, io),
-                _ => self.own(place, frame, repeat, Target::Own, &stanza, io),
+                Kind::Presence(kind) => self.own_presence(index, frame, sent_before, kind, &stanza, io),
+                _ => self.own(index, frame, repeat, Target::Own, &stanza, io),
             },
-            Route::Host if multicast::is_request(&stanza) => self.multicast(place, frame, repeat, &stanza, io),
-            Route::Host => self.own(place, frame, repeat, Target::Host, &stanza, io),
+            Route::Host if multicast::is_request(&stanza) => self.multicast(index, frame, repeat, &stanza, io),
+            Route::Host => self.own(index, frame, repeat, Target::Host, &stanza, io),
             Route::Account(account) => match Verb::of(stanza.kind) {
-                // RFC 6121 §3.1.2: a request to a resource is one to its account. So are the other three, which §8.5.3.2.2 would have ignored where
-                // there is no such resource: then the two rosters would not agree.
-                Some(verb) => self.subscription_sent(place, frame, repeat, verb, &account, &stanza, io),
+                // RFC 6121 §3.1.2: a request to a resource is one to its account. So are the other three, which
+                // §8.5.3.2.2 would have ignored where there is no such resource: then the two rosters would not agree.
+                Some(verb) => self.subscription_sent(index, frame, repeat, verb, &account, &stanza, io),
                 None => self
                     .engine
-                    .send::<H::Archives>(place, frame, repeat, &account, stanza, io),
+                    .send::<H::Archives>(index, frame, repeat, &account, stanza, io),
             },
-            Route::Service => self.services().sent(place, frame, repeat, stanza, io),
-            Route::Remote => self.refuse_unroutable(place, frame, &stanza, &StanzaError::remote_server_not_found(), io),
+            Route::Service => self.services().sent(index, frame, repeat, stanza, io),
+            Route::Remote => self.refuse_unroutable(index, frame, &stanza, &StanzaError::remote_server_not_found(), io),
         }
     }
 
@@ -131,7 +131,7 @@ impl<H: Hooks> Router<'_, H> {
                 (Kind::Message(_), Some(from)) => Route::Account(from.to_bare()),
                 // So is a probe, which is never an error (RFC 6121 §4.3).
                 (Kind::Presence(PresenceType::Probe), Some(from)) => Route::Account(from.to_bare()),
-                // XEP-0163 §3: so is what is for its nodes.
+                // XEP-0163 §3: so is a request for the account's nodes.
                 (Kind::Iq(_), Some(from)) if self.engine.is_for_nodes::<H>(stanza) => Route::Account(from.to_bare()),
                 _ => Route::Own,
             };
@@ -159,7 +159,7 @@ impl<H: Hooks> Router<'_, H> {
     /// A request the sender's account answers itself.
     fn own(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         target: Target,
@@ -167,16 +167,16 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         match stanza.kind {
-            Kind::Iq(_) => self.own_iq(place, frame, repeat, target, stanza, io),
-            // RFC 6120 §10.5.1: the domain itself has no use for messages, and for presence none that anybody hears of.
-            Kind::Message(_) => self.refuse_unroutable(place, frame, stanza, &StanzaError::service_unavailable(), io),
-            Kind::Presence(_) => self.engine.settle(place, frame, None, io),
+            Kind::Iq(_) => self.own_iq(index, frame, repeat, target, stanza, io),
+            // RFC 6120 §10.5.1: the domain itself refuses messages and silently ignores presence.
+            Kind::Message(_) => self.refuse_unroutable(index, frame, stanza, &StanzaError::service_unavailable(), io),
+            Kind::Presence(_) => self.engine.settle(index, frame, None, io),
         }
     }
 
     fn own_iq(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         target: Target,
@@ -184,24 +184,24 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         if !stanza.kind.is_request() {
-            // RFC 6120 §10.3.3: a result nobody waits for is ignored.
+            // RFC 6120 §10.3.3: an unexpected result is ignored.
             let Some((id, account)) = self
                 .engine
                 .sessions
-                .get(place)
+                .get(index)
                 .map(|session| (session.id, session.full.bare()))
             else {
                 return;
             };
             let mut transaction = Transaction::of(&account);
             if target == Target::Own {
-                self.capabilities_answered(&mut transaction, place, stanza, io);
+                self.capabilities_answered(&mut transaction, index, stanza, io);
             }
             self.engine.pushes().route_push_answer(&mut transaction, stanza, io);
             transaction.effects.push(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let (id, settled, full) = (session.id, session.inbound.settled, session.full.clone());
@@ -215,33 +215,33 @@ impl<H: Hooks> Router<'_, H> {
             && roster::is_request(stanza)
             && let Some(replies) = self.engine.executed(&account, id, frame, io)
         {
-            // Whoever led before may not have heard that all nodes know of it.
+            // The former leader may not have received the confirmation of all pubsub nodes.
             let mut transaction = Transaction::of(&account);
             let (answer, late) = (Effect::Answer(receipt, replies), revocation_timed_out(receipt, stanza));
             self.engine.answer_after_all_effects(&mut transaction, answer, late, io);
             return self.finish(transaction, io);
         }
-        if repeat && self.engine.answer_again(place, frame, &account, io) {
+        if repeat && self.engine.answer_again(index, frame, &account, io) {
             return;
         }
         let mut transaction = Transaction::of(&account);
         if self.engine.config.registration && by_owner::is_removal(&full, stanza) {
-            return self.registrar().remove_own(place, frame, stanza, io);
+            return self.registrar().remove_own(index, frame, stanza, io);
         }
         let (reply, writes, mut consequences) = self.engine.evaluate(&full.into(), &account, target, stanza, io);
         let mut replies = Vec::new();
         match consequences.pop() {
-            Some(Consequence::Gather(asked)) => {
-                return self.administration().order(place, frame, repeat, *asked, stanza, io);
+            Some(Consequence::Gather(gather)) => {
+                return self.administration().order(index, frame, repeat, *gather, stanza, io);
             }
             Some(Consequence::ReadRoster(reading)) => {
-                return self.engine.read_roster(place, frame, *reading, stanza, io);
+                return self.engine.read_roster(index, frame, *reading, stanza, io);
             }
             Some(Consequence::Results(results)) => replies = results,
             Some(Consequence::PublishAvatar(image)) => {
                 let published = self.nodes().publish_photo(&account, image.as_ref(), io);
                 if let Err(error) = published {
-                    return self.engine.bounce(place, frame, stanza, error, io);
+                    return self.engine.bounce(index, frame, stanza, error, io);
                 }
             }
             last => consequences.extend(last),
@@ -260,7 +260,7 @@ impl<H: Hooks> Router<'_, H> {
             );
         }
         if self.nodes().lose_access(&account, &consequences, io) {
-            self.carry_out(&mut transaction, &account, Some(place), consequences, io);
+            self.carry_out(&mut transaction, &account, Some(index), consequences, io);
             let (answer, late) = (
                 Effect::Answer(receipt, vec![reply]),
                 revocation_timed_out(receipt, stanza),
@@ -269,8 +269,8 @@ impl<H: Hooks> Router<'_, H> {
             return self.finish(transaction, io);
         }
         replies.push(reply);
-        self.engine.answers_to(&mut transaction, place, frame, replies, io);
-        self.carry_out(&mut transaction, &account, Some(place), consequences, io);
+        self.engine.answers_to(&mut transaction, index, frame, replies, io);
+        self.carry_out(&mut transaction, &account, Some(index), consequences, io);
         transaction.effects.push(Effect::Done(id, frame));
         self.finish(transaction, io);
     }
@@ -280,17 +280,17 @@ impl<H: Hooks> Router<'_, H> {
         let Some((session, replies)) = self.collect(session, frame, replies, io) else {
             return;
         };
-        let Some(place) = self.engine.sessions.find(session) else {
+        let Some(index) = self.engine.sessions.find(session) else {
             return;
         };
         if replies.is_empty() {
-            return self.engine.settle(place, frame, None, io);
+            return self.engine.settle(index, frame, None, io);
         }
-        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         let mut transaction = Transaction::of(&account);
-        self.engine.answers_to(&mut transaction, place, frame, replies, io);
+        self.engine.answers_to(&mut transaction, index, frame, replies, io);
         transaction.effects.push(Effect::Done(session, frame));
         self.finish(transaction, io);
     }
@@ -298,21 +298,21 @@ impl<H: Hooks> Router<'_, H> {
 
 impl Engine {
     /// Answers a frame as it was answered before, if it was carried out then.
-    pub(crate) fn answer_again(&mut self, place: SessionIndex, frame: u64, account: &BareJid, io: &mut Io<'_>) -> bool {
-        let Some(id) = self.sessions.get(place).map(|session| session.id) else {
+    pub(crate) fn answer_again(&mut self, index: SessionIndex, frame: u64, account: &BareJid, io: &mut Io<'_>) -> bool {
+        let Some(id) = self.sessions.get(index).map(|session| session.id) else {
             return false;
         };
         let Some(replies) = self.executed(account, id, frame, io) else {
             return false;
         };
         let mut transaction = Transaction::of(account);
-        self.answers_to(&mut transaction, place, frame, replies, io);
+        self.answers_to(&mut transaction, index, frame, replies, io);
         transaction.effects.push(Effect::Done(id, frame));
         self.finish(transaction, io);
         true
     }
 
-    /// Lets the features answer a request: the reply, what it writes, and what it causes besides.
+    /// Lets the features answer a request. Returns the reply, the writes and the other consequences.
     pub(crate) fn evaluate(
         &mut self,
         origin: &Jid,
@@ -344,33 +344,33 @@ impl Engine {
     /// Gives the stanza to the account it is for.
     pub(crate) fn send<A: Archives>(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         account: &BareJid,
         mut stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         if stanza.to.is_none() {
             Arc::make_mut(&mut stanza).to = Some(account.clone().into());
         }
         let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
-        // Whatever refuses the stanza comes before the turn causes anything: its effects would be lost with it.
+        // All refusals come before the transaction gets effects, which would be lost with it.
         let to = self.config.shard_of_jid(&account.into());
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
-            return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
+            return self.bounce(index, frame, &stanza, StanzaError::resource_constraint(), io);
         }
         let mut transaction = Transaction::of(&from);
-        let shows_itself = match self.directed(&mut transaction, place, &stanza, io) {
+        let shows_itself = match self.directed(&mut transaction, index, &stanza, io) {
             Ok(is_first) => is_first,
-            Err(error) => return self.bounce(place, frame, &stanza, error, io),
+            Err(error) => return self.bounce(index, frame, &stanza, error, io),
         };
-        let archived = A::sent(self, &mut transaction, place, (frame, repeat), &stanza, io);
-        self.carbons_of_sent(&mut transaction, place, frame, archived.as_ref().unwrap_or(&stanza), io);
+        let archived = A::sent(self, &mut transaction, index, (frame, repeat), &stanza, io);
+        self.carbons_of_sent(&mut transaction, index, frame, archived.as_ref().unwrap_or(&stanza), io);
         transaction.effects.push(Effect::Forward(
             to,
             Forward {
@@ -383,7 +383,7 @@ impl Engine {
             },
         ));
         if shows_itself {
-            self.request_last_items_of_recipient(&mut transaction, place, account.clone(), io);
+            self.request_last_items_of_recipient(&mut transaction, index, account.clone(), io);
         }
         self.finish(transaction, io);
     }
@@ -391,20 +391,20 @@ impl Engine {
     /// Gives a stanza to the entity at its address, wherever that is.
     pub(crate) fn forward_to_address(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some((session, to)) = self.sessions.get(place).zip(stanza.to.as_ref()) else {
+        let Some((session, to)) = self.sessions.get(index).zip(stanza.to.as_ref()) else {
             return;
         };
         let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
         let to = self.config.shard_of_jid(to);
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
-            return self.bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
+            return self.bounce(index, frame, &stanza, StanzaError::resource_constraint(), io);
         }
         let mut transaction = Transaction::of(&from);
         let forward = Forward {
@@ -419,21 +419,21 @@ impl Engine {
         self.finish(transaction, io);
     }
 
-    /// Answers a frame with an error, as far as it may have one.
+    /// Answers a frame with an error, if its stanza may have one.
     pub(crate) fn bounce(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         stanza: &Stanza,
         error: StanzaError,
         io: &mut Io<'_>,
     ) {
-        self.settle(place, frame, stanza.error(&error), io);
+        self.settle(index, frame, stanza.error(&error), io);
     }
 
     /// A frame is done, perhaps with a reply.
-    pub(crate) fn settle(&mut self, place: SessionIndex, frame: u64, reply: Option<Stanza>, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place) else {
+    pub(crate) fn settle(&mut self, index: SessionIndex, frame: u64, reply: Option<Stanza>, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         let id = session.id;
@@ -443,24 +443,25 @@ impl Engine {
         }
         let mut transaction = Transaction::of(&session.full.bare());
         if let Some(reply) = reply {
-            self.answer_to(&mut transaction, place, frame, Arc::new(reply), io);
+            self.answer_to(&mut transaction, index, frame, Arc::new(reply), io);
         }
         transaction.effects.push(Effect::Done(id, frame));
         self.finish(transaction, io);
     }
 
-    /// Gives a session the answers to its own frame. Each has an origin of its own, the last the frame's: edges drop what comes twice.
+    /// Gives a session the answers to its own frame. Edges drop duplicates, so each answer has its own origin; the last
+    /// has the frame's.
     fn answers_to(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         replies: Vec<Arc<Stanza>>,
         io: &mut Io<'_>,
     ) {
-        let replies = self.give_results(transaction, place, frame, replies, io);
+        let replies = self.give_results(transaction, index, frame, replies, io);
         for (left, reply) in (0..replies.len() as u64).rev().zip(replies) {
-            self.answer_to(transaction, place, left << 48 | frame, reply, io);
+            self.answer_to(transaction, index, left << 48 | frame, reply, io);
         }
     }
 
@@ -468,7 +469,7 @@ impl Engine {
     pub(crate) fn answer_to(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         reply: Arc<Stanza>,
         io: &mut Io<'_>,
@@ -476,29 +477,29 @@ impl Engine {
         let mut reply = relay::resolve(&self.config, &reply).unwrap_or(reply);
         if reply.from.is_none() && reply.kind.is_error() {
             // RFC 6120 §10.3, §8.1.2.1: a stanza without `to` is answered on behalf of the sender's account.
-            let account = self.sessions.get(place).map(|session| session.full.bare());
+            let account = self.sessions.get(index).map(|session| session.full.bare());
             Arc::make_mut(&mut reply).from = account.map(Jid::from);
         }
-        if self.sessions.get(place).is_some_and(|session| session.is_domain()) {
-            return self.answer_domain(transaction, place, frame, reply, io);
+        if self.sessions.get(index).is_some_and(|session| session.is_domain()) {
+            return self.answer_domain(transaction, index, frame, reply, io);
         }
-        self.enqueue(transaction, place, Origin::Answer { frame }, reply, None, io);
+        self.enqueue(transaction, index, Origin::Answer { frame }, reply, None, io);
     }
 
     pub(super) fn frame_done(&mut self, session: SessionId, frame: u64) {
-        let Some(place) = self.sessions.find(session) else {
+        let Some(index) = self.sessions.find(session) else {
             return;
         };
         if self
             .sessions
-            .get_mut(place)
+            .get_mut(index)
             .is_some_and(|session| session.inbound.done(frame))
         {
-            self.accepted.push(place);
+            self.accepted.push(index);
         }
     }
 
-    /// Who is to hear that a forwarded frame is safe.
+    /// The receipt that acknowledges a forwarded frame once it is safe.
     pub(crate) fn receipt(shard: ShardId, forward: &Forward) -> Receipt {
         Receipt {
             shard,
@@ -508,14 +509,15 @@ impl Engine {
     }
 }
 
-/// What is answered to a change of the roster that some pubsub nodes have not heard of in good time.
+/// The answer to a roster change that some pubsub nodes have not confirmed in time.
 fn revocation_timed_out(receipt: Receipt, request: &Stanza) -> Effect {
     let text = "it is done, but not all pubsub nodes know yet whom they let in no more";
     let error = request.error(&StanzaError::recipient_unavailable().with_text(text));
     Effect::Answer(receipt, error.map(Arc::new).into_iter().collect())
 }
 
-/// RFC 6120 §8.1.2.1: the stanza says who sent it. The edge has stamped it; an edge is not the one to decide that.
+/// RFC 6120 §8.1.2.1: sets `from` to the sender's address. The edge has already stamped it, but the shard has the
+/// authority.
 fn stamped(mut stanza: Arc<Stanza>, full: &FullJid) -> Arc<Stanza> {
     if stanza.from.as_ref().is_none_or(|from| from.as_str() != full.as_str()) {
         Arc::make_mut(&mut stanza).from = Some(full.clone().into());

@@ -21,11 +21,11 @@ pub(crate) struct Gathering {
     pub(crate) kind: &'static str,
     /// The sender's account, whose earlier transactions are committed before a shard is asked.
     pub(crate) account: BareJid,
-    /// What has been collected.
+    /// The answers so far.
     pub(crate) collector: Collector,
 }
 
-/// The answers so far, and what is needed to go on.
+/// The answers so far, and the state that is needed to continue.
 #[derive(Debug)]
 pub(crate) enum Collector {
     /// The copies of a multicast stanza.
@@ -36,7 +36,7 @@ pub(crate) enum Collector {
     Service(ServiceCollector),
 }
 
-/// What a collector wants after an answer.
+/// The next step of a collector after an answer.
 pub(crate) enum Next {
     /// Another answer.
     Wait(Collector),

@@ -1,7 +1,7 @@
-//! Counters of ended sessions: how many stanzas of its device a session had handled when it ended. Who wants to go on
-//! with it hears that (XEP-0198 §5), and need not send again what came through.
+//! Counters of ended sessions: how many stanzas of its device a session had handled when it ended. A client whose
+//! resumption fails receives the count (XEP-0198 §5), and need not resend those stanzas.
 //!
-//! It is no more than a courtesy, so it is kept in memory: a new leader says only that there is no such session.
+//! The count is optional, so it is kept only in memory: a new leader answers only that there is no such session.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -10,22 +10,22 @@ use sha2::{Digest, Sha256};
 use crate::engine::session::Session;
 use heronry_xmpp::jid::BareJid;
 
-/// Sessions that are remembered. Beyond: the one that ended first is forgotten.
+/// The most sessions that are remembered. Full: the oldest is forgotten.
 const REMEMBERED: usize = 4096;
 
-/// Says which session it was, and whose.
+/// A hash that identifies a session and its account.
 type Name = [u8; 32];
 
 /// Sessions that could have been resumed.
 #[derive(Debug, Default)]
 pub(super) struct Gone {
     handled: HashMap<Name, u32>,
-    /// The one that ended first comes first.
+    /// Oldest first.
     order: VecDeque<Name>,
 }
 
 impl Gone {
-    /// The session ends, and its device has not said that it is done with it.
+    /// Records the count of a resumable session that ends without a clean close by its device.
     pub(super) fn note(&mut self, session: &Session) {
         let Some(managed) = session.managed.as_ref().filter(|managed| managed.resumable) else {
             return;

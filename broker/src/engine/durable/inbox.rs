@@ -1,4 +1,4 @@
-//! Inbox of durable effects: what other shards, and this one itself, have had done here.
+//! Inbox of durable effects: carries out and acknowledges the effects from other shards and from this one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,19 +20,20 @@ use heronry_rows::Key;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 
-/// What another shard, or this one itself, has had done here.
+/// The state of the effects from one sending shard, which may be this one.
 #[derive(Debug, Default)]
 pub(in super::super) struct Inbox {
-    /// The number of the last one that was done, or is being committed; once read.
+    /// The number of the last effect that is done or being committed, once read.
     pub(super) last: Option<u64>,
-    /// On a lone node: those that were done without a row and that their shard may say again. Kept when this shard starts over.
+    /// On a single node: effects that were done without a row and that their shard may resend. Kept when this shard
+    /// starts over.
     at_once: VecDeque<u64>,
-    /// In a cluster: those without a row that edges have yet to confirm, in order. At most the window of their shard.
+    /// In a cluster: effects without a row that edges have yet to confirm, in order. At most the window of their shard.
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
 }
 
 impl Inbox {
-    /// This shard starts over: what remains to be known.
+    /// Takes the state that survives when this shard starts over.
     pub(in super::super) fn over_again(&mut self) -> Self {
         Self {
             at_once: std::mem::take(&mut self.at_once),
@@ -42,7 +43,8 @@ impl Inbox {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// A durable effect of another shard, or of this one, which knows that those up to `done` are done.
+    /// Takes a durable effect from a shard, which may be this one. The sender knows that the effects up to `done` are
+    /// done.
     pub(in super::super) fn durable_arrives(
         &mut self,
         from: ShardId,
@@ -56,7 +58,7 @@ impl<H: Hooks> Router<'_, H> {
             .unwrap_or_else(|| self.engine.last_number(&self.engine.inbox_last_key(from), io))
             .max(done);
         if number > last + 1 {
-            // One before it was lost with a connection; all will be sent again.
+            // An earlier effect was lost with a connection; all will be sent again.
             return;
         }
         let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
@@ -82,7 +84,7 @@ impl<H: Hooks> Router<'_, H> {
             let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
             return inbox.at_once.push_back(number);
         }
-        // The note of this effect says that all before it are done.
+        // The note of this effect implies that all earlier ones are done.
         self.commit_unconfirmed(from, io);
         let mut transaction = match &effect {
             Durable::Stanza(stanza) => stanza.to.as_ref().map_or_else(Transaction::of_shard, |to| {
@@ -111,7 +113,8 @@ impl<H: Hooks> Router<'_, H> {
         self.finish(transaction, io);
     }
 
-    /// Subscription stanzas, errors for the resource that sent a message or request that came back, and messages of pubsub nodes.
+    /// Routes a durable stanza, such as a subscription stanza, the error for a returned message or request, or a
+    /// message of a pubsub node.
     pub(crate) fn route_durable(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
         if self.take_push(transaction, &stanza, io) {
             return;
@@ -133,7 +136,7 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
         let is_of_node = |from: &Jid| {
-            // An account says nothing to another but by its nodes, and by errors for messages of its former resources.
+            // A bare account address sends only messages of its nodes and errors for stanzas to its former resources.
             let of_account = from.is_bare() && self.engine.config.is_account(from);
             extensions::is_service(&self.engine.config, from)
                 || (of_account && !stanza.kind.is_error() && !stanza.kind.is_iq())
@@ -149,26 +152,26 @@ impl<H: Hooks> Router<'_, H> {
         }
         if stanza.kind.is_presence() && stanza.kind.is_error() {
             // RFC 6121 §3.1.2: a subscription request comes back to the bare JID.
-            for place in self.engine.shown_to(to) {
-                self.engine.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
+            for index in self.engine.shown_to(to) {
+                self.engine.enqueue_durably(transaction, index, Arc::clone(&stanza), io);
             }
             return;
         }
-        let place = match stanza.kind {
+        let index = match stanza.kind {
             Kind::Message(kind) => match self.engine.dispose(kind, to, &account, io) {
-                Disposition::Deliver(places) => places.first().copied(),
+                Disposition::Deliver(indexes) => indexes.first().copied(),
                 _ => None,
             },
             Kind::Iq(_) | Kind::Presence(_) => to
                 .resource()
                 .and_then(|resource| self.engine.sessions.of_resource(account.as_str(), resource)),
         };
-        if let Some(place) = place {
-            self.engine.enqueue_durably(transaction, place, stanza, io);
+        if let Some(index) = index {
+            self.engine.enqueue_durably(transaction, index, stanza, io);
         }
     }
 
-    /// Other shards hear of what was done meanwhile, if there is room for more.
+    /// Acknowledges completed effects to their shards, unless a service's log is full.
     pub(in super::super) fn report_done(&mut self, io: &mut Io<'_>) {
         if self.engine.peers.unsaid.is_empty() || self.hooks.logs(self.engine).any(|log| log.is_full) {
             return;
@@ -185,7 +188,7 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
-    /// Says that effects are done when everything in flight is committed, their notes included.
+    /// Acknowledges effects once all pending batches are committed, including the notes of these effects.
     pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         transaction.effects.push(Effect::SayDone(from, number));
@@ -211,9 +214,9 @@ impl Engine {
         let archived = self.archive_and_wake::<A>(transaction, &account, &disposition, stanza, None, io);
         let stanza = archived.as_ref().unwrap_or(stanza);
         match disposition {
-            Disposition::Deliver(places) => {
-                for place in places {
-                    self.enqueue_durably(transaction, place, Arc::clone(stanza), io);
+            Disposition::Deliver(indexes) => {
+                for index in indexes {
+                    self.enqueue_durably(transaction, index, Arc::clone(stanza), io);
                 }
             }
             Disposition::Store if is_storable(stanza) => {
@@ -230,8 +233,8 @@ impl Engine {
         true
     }
 
-    /// What that shard, or this one, has had done up to `number` is committed. It hears of it with the next [`flush`](Shard::flush), unless there
-    /// is too much to do here: until then it sends no more than a window.
+    /// Notes that a shard's effects up to `number` are committed. The next [`flush`](crate::shard::Shard::flush)
+    /// acknowledges them unless a service's log is full; until then the sender stays within its window.
     pub(in super::super) fn note_done(&mut self, to: ShardId, number: u64) {
         let unsaid = self.peers.unsaid.entry(to).or_default();
         *unsaid = number.max(*unsaid);

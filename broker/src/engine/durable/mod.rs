@@ -1,8 +1,9 @@
-//! Durable effects: what a shard has another one do, or itself, exactly once and in order (docs/design.md §4.7).
+//! Durable effects: work that a shard passes to another shard or to itself, done exactly once and in order
+//! (docs/design.md §4.7).
 //!
-//! An effect is a row of its shard's [outbox] with a number per pair of shards, written by the batch that causes it. The target, in its
-//! [inbox], notes the last one it has done in the batch that does it. No more than a window of them is under way: the others wait as rows until
-//! the target says that it is done with some, which it puts off while it has too much to do.
+//! An effect is a row in its shard's [outbox], numbered per pair of shards and written by the batch that causes it. The
+//! target notes the number in its [inbox], in the batch that carries the effect out. At most one window of effects is
+//! in flight. The others wait as rows until the target acknowledges some, which it delays while it is overloaded.
 
 mod inbox;
 mod outbox;
@@ -16,7 +17,7 @@ use heronry_rows::{Key, Rows};
 pub(super) use inbox::Inbox;
 pub(super) use outbox::Outbox;
 
-/// The number of the last durable effect: of the outbox for a shard, or of a shard's that was done here.
+/// The number of the last durable effect in the outbox for a shard, or of the last one from a shard that was done here.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct LastRow {
     #[prost(uint64, tag = "1")]

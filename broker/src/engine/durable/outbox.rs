@@ -1,4 +1,4 @@
-//! Outbox of durable effects: what this shard owes others.
+//! Outbox of durable effects: the effects that this shard sends, kept until they are acknowledged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,40 +23,40 @@ const OUTBOX_ROWS: usize = 256;
 /// Rows that are read at once to be sent.
 const RESENT_ROWS: usize = 16;
 
-/// Bytes of effects that are sent from their rows at once, one more or less. The next ones follow when these are done,
-/// so that large payloads do not fill a link.
+/// Bytes of effects that are sent from their rows at once; the last effect may exceed it. The next ones follow when
+/// these are done, so that large payloads do not fill a link.
 const RESENT_BYTES: usize = 2 << 20;
 
 /// Rows of each outbox that are removed in one tick.
 const REMOVED: u64 = 1024;
 
-/// What this shard owes another one, or itself.
+/// The state of the effects for one target shard, which may be this one.
 #[derive(Debug, Default)]
 pub(in super::super) struct Outbox {
-    /// The number of the last one, once read.
+    /// The number of the last effect, once read.
     last: Option<u64>,
     /// Effects up to this number have been sent.
     sent: u64,
-    /// Some after it have not, and are sent from their rows when there is room.
+    /// Whether later effects wait to be sent from their rows when the window has room.
     unsent: bool,
     /// Nothing more is sent from rows until the effects up to this number are done.
     awaited: u64,
     /// Effects up to this number are done.
     done: u64,
-    /// Since when some are not, and none has been done.
+    /// Since when effects have been outstanding without progress.
     stuck_since: Option<Duration>,
-    /// How long the oldest notification there had waited, and when that was said.
+    /// The delay of the target's oldest notification, and the time of that report.
     behind: (Duration, Duration),
     /// Rows up to this number are removed.
     removed: u64,
 }
 
 impl Outbox {
-    /// How that shard keeps up with what this one owes it.
+    /// How well the target keeps up with this outbox.
     pub(in super::super) fn pressure(&self, elapsed: Duration) -> Pressure {
-        let (behind, said) = self.behind;
-        // It has worked on it since.
-        let behind = behind.saturating_sub(elapsed.saturating_sub(said));
+        let (behind, reported_at) = self.behind;
+        // The target has made progress since its report.
+        let behind = behind.saturating_sub(elapsed.saturating_sub(reported_at));
         let stuck = self
             .stuck_since
             .map_or(Duration::ZERO, |since| elapsed.saturating_sub(since));
@@ -68,13 +68,13 @@ impl Outbox {
 }
 
 impl Engine {
-    /// Has a stanza routed to its `to` exactly once, whatever dies.
+    /// Routes a stanza to its `to` exactly once, across failures.
     pub(crate) fn durably(&mut self, transaction: &mut Transaction, stanza: Arc<Stanza>, io: &mut Io<'_>) {
         if self.pushes().route_push_answer(transaction, &stanza, io) {
             return;
         }
         let stanza = relay::resolve(&self.config, &stanza).unwrap_or(stanza);
-        // A service may wait for it in a shard that its address does not tell.
+        // A service may wait for the stanza in a shard other than that of its address.
         if let Some((to, effect)) = extensions::route_durable(&self.config, self.feature_level, &stanza) {
             return self.enqueue_effect(transaction, to, effect, io);
         }
@@ -99,7 +99,7 @@ impl Engine {
         self.enqueue_durable(transaction, to, effect, row, io);
     }
 
-    /// Has another shard do something exactly once, in order; `row` is what the outbox keeps of it.
+    /// Queues an effect that a shard carries out exactly once, in order. `row` is its form in the outbox.
     pub(crate) fn enqueue_durable(
         &mut self,
         transaction: &mut Transaction,
@@ -125,7 +125,7 @@ impl Engine {
         known.unwrap_or_else(|| self.last_in_outbox(to, io))
     }
 
-    /// The outbox for that shard, as far as its rows are there.
+    /// The lane of the outbox for that shard. An effect counts as done when its row is removed.
     pub(in super::super) fn outbox_lane(&self, to: ShardId, io: &Io<'_>) -> Lane {
         Lane {
             done: self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed),
@@ -138,12 +138,12 @@ impl Engine {
         self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed) < number
     }
 
-    /// Whether that shard has done what it is owed up to `number`.
+    /// Whether that shard has acknowledged the effects up to `number`.
     pub(crate) fn has_done(&self, to: ShardId, number: u64) -> bool {
         self.peers.known.get(&to).map_or(0, |peer| peer.outbox.done) >= number
     }
 
-    /// The number of the last effect for that shard: of its row, unless that is removed, which is noted.
+    /// The number of the last effect for that shard: that of the newest row, or the noted number if the row is removed.
     fn last_in_outbox(&self, to: ShardId, io: &Io<'_>) -> u64 {
         let (prefix, end) = (outbox_prefix(self.id, to), outbox_key(self.id, to, u64::MAX));
         let newest = self.overlay.over(io.rows).scan_back(&prefix, &end, 1);
@@ -206,15 +206,15 @@ impl Engine {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// A durable effect is committed. It is sent at once when it is the next and that shard has not too much of ours to do; otherwise it is
-    /// sent from its row.
+    /// Sends a committed effect at once if it is the next and the target's window has room. Otherwise it is sent later
+    /// from its row.
     pub(in super::super) fn send_durable(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
         let window = self.window();
         let here = to == self.engine.id;
         let peer = self.engine.peers.known.entry(to).or_default();
         let (leads, outbox) = (peer.leads, &mut peer.outbox);
         if number <= outbox.sent {
-            // It went with its row.
+            // The effect was already sent from its row.
             return;
         }
         outbox.stuck_since.get_or_insert(io.elapsed);
@@ -240,7 +240,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Another shard, or this one, has done what it was owed up to `number`. Its oldest notification has waited for so long.
+    /// Takes a shard's acknowledgement of the effects up to `number`. `behind` is the delay of its oldest notification.
     pub(in super::super) fn durables_done(&mut self, peer: ShardId, number: u64, behind: Duration, io: &mut Io<'_>) {
         let window = self.window();
         let known = &mut self.engine.peers.known.entry(peer).or_default().outbox;
@@ -276,15 +276,15 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Sends everything that is not done.
+    /// Sends all unacknowledged effects for a shard again.
     pub(in super::super) fn send_outbox(&mut self, to: ShardId, io: &mut Io<'_>) {
         let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
         (outbox.sent, outbox.awaited) = (outbox.done, 0);
         self.send_rest(to, io);
     }
 
-    /// Sends durable effects from their rows, as many as that shard may have to do. Applied rows only: what is in flight is sent when it is
-    /// committed.
+    /// Sends durable effects from their rows, as many as the window allows. It reads only applied rows: an uncommitted
+    /// effect is sent when it is committed.
     fn send_rest(&mut self, to: ShardId, io: &mut Io<'_>) {
         let window = self.window();
         let (prefix, mut bytes) = (outbox_prefix(self.engine.id, to), 0);
@@ -319,7 +319,8 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Returns the bytes that go to another shard. The row may only refer to them.
+    /// Sends the effect of a row, and returns the bytes that go to another shard. The row may hold only a reference to
+    /// them.
     fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) -> usize {
         let number = number_of(key);
         let effect = self.services().effect_in_row(value, io);

@@ -1,7 +1,8 @@
-//! Notifications that were delivered without a row in a cluster, until their edges confirm them (docs/decisions/0030-stanza-path.md).
+//! Notifications that were delivered without a row in a cluster, until their edges confirm them
+//! (docs/decisions/0030-stanza-path.md).
 //!
-//! Until then their shard does not hear that they are done, so it would send them to the next leader. When waiting would hold up
-//! other effects, they get their rows after all.
+//! Until then they are not acknowledged to the sending shard, which would resend them to the next leader. When waiting
+//! would hold up other effects, they get their rows after all.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ pub(in super::super) const SESSION: SessionId = SessionId {
     shard: u16::MAX,
 };
 
-/// An edge that takes longer than this is not waited for beyond the next tick.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// How long an edge may take to confirm. The next tick after that writes the rows.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A notification that is on its way to edges.
 #[derive(Debug)]
@@ -50,8 +51,8 @@ impl<H: Hooks> Router<'_, H> {
             frame: number,
         };
         let Notified { stamp, mut sessions } = notified;
-        sessions.retain(|place| {
-            let session = self.engine.sessions.get_mut(*place);
+        sessions.retain(|index| {
+            let session = self.engine.sessions.get_mut(*index);
             session.is_some_and(|session| session.outbound.owe_for_last(Timestamp(stamp), receipt))
         });
         let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
@@ -80,7 +81,7 @@ impl<H: Hooks> Router<'_, H> {
         self.retire_confirmed(from, io);
     }
 
-    /// Notifications are done in their order, so that what a next leader delivers again has no gap.
+    /// Completes notifications in order, so that the redelivery by a next leader has no gap.
     fn retire_confirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
         let unconfirmed = &mut self.engine.peers.known.entry(from).or_default().inbox.unconfirmed;
         let count = unconfirmed.iter().take_while(|waiting| waiting.sessions == 0).count();
@@ -92,7 +93,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Writes the rows of a shard's notifications that wait for edges, and waits for those no longer.
+    /// Writes the rows of a shard's unconfirmed notifications, and stops waiting for their edges.
     pub(super) fn commit_unconfirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
         while let Some(waiting) = self
             .engine
@@ -115,7 +116,7 @@ impl<H: Hooks> Router<'_, H> {
     /// An edge that hangs must not keep another shard's window shut.
     pub(in super::super) fn commit_overdue_notifications(&mut self, io: &mut Io<'_>) {
         let overdue = self.engine.peers.known.iter().filter_map(|(from, peer)| {
-            (peer.inbox.unconfirmed.front()?.since + PATIENCE < io.elapsed).then_some(*from)
+            (peer.inbox.unconfirmed.front()?.since + CONFIRM_TIMEOUT < io.elapsed).then_some(*from)
         });
         for from in overdue.collect::<Vec<_>>() {
             self.commit_unconfirmed(from, io);

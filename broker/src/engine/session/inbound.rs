@@ -12,7 +12,7 @@ pub(crate) struct Inbound {
     last: u64,
     /// Bit `n`: the frame `accepted + 1 + n` is done.
     done: u64,
-    /// The edge has heard of acceptance up to here.
+    /// The last frame whose acceptance the edge has received.
     pub(crate) settled: u64,
     /// Frames up to here came on a former socket: they may have been evaluated already.
     evaluated: u64,
@@ -20,12 +20,12 @@ pub(crate) struct Inbound {
     resent: u64,
 }
 
-/// What a frame's number says.
+/// The result of checking a frame's number.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Numbered {
     /// The next one: evaluate it.
     Next,
-    /// It has come before: nothing to do, it will be accepted in its turn.
+    /// A duplicate: nothing is to be done, and the frame will be accepted in order.
     Known,
     /// There is a gap, or more than [`FRAMES_MAX`] are open: the edge broke the rules.
     Wrong,
@@ -67,7 +67,7 @@ impl Inbound {
         frame <= self.evaluated
     }
 
-    /// Whether the device may have sent the frame before, on another socket. Of what an edge sends again it says so itself.
+    /// Whether the device may have sent the frame before, on another socket. An edge marks its own repeats itself.
     pub(crate) fn is_resent(&self, frame: u64) -> bool {
         frame <= self.resent
     }
@@ -88,7 +88,7 @@ impl Inbound {
         Numbered::Next
     }
 
-    /// Marks a frame as done; says whether the accepted prefix grew.
+    /// Marks a frame as done, and returns whether the accepted prefix grew.
     pub(crate) fn done(&mut self, frame: u64) -> bool {
         if frame <= self.accepted || frame > self.last {
             return false;

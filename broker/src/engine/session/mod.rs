@@ -1,7 +1,7 @@
-//! Session. One bound resource of an account: its frames, its deliveries, its row.
+//! Session: one bound resource of an account, with its frames, its deliveries and its row.
 //!
-//! That a session exists is replicated (its row); what it last said is not: its edge keeps a copy and attaches it again
-//! (docs/design.md §4.4). This module is the record; what happens to it is decided in [`crate::engine`].
+//! The existence of a session is replicated as its row. Its latest state is not: its edge keeps a copy and attaches it
+//! again (docs/design.md §4.4). This module is the record; the logic that changes it is in [`crate::engine`].
 
 mod inbound;
 mod outbound;
@@ -29,7 +29,7 @@ pub(crate) use row::{
     ManagedRow, OriginRow, QueueRow, SessionFlagsRow, SessionRow, WAITING, queue_key, queue_prefix, session_key,
 };
 
-/// How much of what its device was given lately goes into a session's row, and with it from one edge to the next.
+/// The most origins of recent deliveries that go into a session's row, and with it from one edge to the next.
 pub(crate) const GIVEN_MAX: usize = 2048;
 
 /// One bound resource.
@@ -47,18 +47,18 @@ pub(crate) struct Session {
     pub(crate) priority: Option<i8>,
     /// The last presence without a `to`, while available.
     pub(crate) presence: Option<Arc<Stanza>>,
-    /// What else the device has said; most say nothing.
+    /// Further settings of the device; most devices have none.
     pub(crate) flags: Option<Arc<SessionFlags>>,
-    /// Whether the account blocks anybody (XEP-0191): else there is no row to look for.
+    /// Whether the account blocks any address (XEP-0191). If not, no row has to be looked up.
     pub(crate) blocks: bool,
     /// When the session was bound, in seconds since the Unix epoch; 0: below feature level 8.
     pub(crate) bound_at: u32,
     /// Which other features the account uses.
     pub(crate) uses: Uses,
-    /// Another session of the account has been given all messages that were accepted up to then and that this one's device has not confirmed; in the
-    /// shard's microseconds, 0: none.
+    /// The time up to which this session's unconfirmed messages have been given to another session of the account, in
+    /// the shard's microseconds; 0: none.
     pub(crate) handed_over: u64,
-    /// What the device has been given lately and has confirmed: for the edge at which the session is resumed.
+    /// Recent deliveries that the device has confirmed, for the edge at which the session is resumed.
     pub(crate) given: Option<Box<Repeats>>,
     /// Set while stanzas for this session are rows first: it is detached, or its queue is being drained.
     pub(crate) drain: Option<Box<Drain>>,
@@ -69,32 +69,34 @@ pub(crate) struct Session {
 pub(crate) struct Drain {
     /// Without a socket until then, in the shard's microseconds; `None` while attached.
     pub(crate) detached_until: Option<u64>,
-    /// What is being read.
+    /// The stage that is being read.
     pub(crate) stage: Stage,
     /// The last row read of that stage.
     pub(crate) read: Option<Key>,
-    /// A page of rows has been asked for, with this ticket.
+    /// The ticket of the pending read.
     pub(crate) reading: Option<u64>,
-    /// Rows were committed after that page was asked for.
+    /// Whether rows were committed after that read was requested.
     pub(crate) written: bool,
     /// Rows of the queue that are evaluated and not committed.
     pub(crate) uncommitted: usize,
-    /// The account's store shall be read.
+    /// Whether the account's stored messages are to be read.
     pub(crate) stored: bool,
-    /// What is in the store is not all committed: it shall be read when it is.
+    /// The number of pending commits after which the stored messages are to be read.
     pub(crate) stored_soon: usize,
-    /// When the last row of the queue was accepted, in the shard's microseconds; the greatest number when a former leader wrote it.
+    /// When the last row of the queue was accepted, in the shard's microseconds; the greatest number when a former
+    /// leader wrote it.
     pub(crate) last_row_at: u64,
     /// Bytes of the rows written to the queue.
     pub(crate) queued_bytes: usize,
     /// Those of them that are of large stanzas.
     pub(crate) large_bytes: usize,
-    /// Of pubsub nodes that want only their newest notification to wait: its row and its bytes. No more than there are rows.
+    /// The row and size of the waiting notification of each pubsub node that queues only its newest. Bounded by the
+    /// number of rows.
     pub(crate) newest: HashMap<NodeAddress, (Key, usize)>,
 }
 
 impl Drain {
-    /// What a stanza of `bytes` adds to [`Self::large_bytes`].
+    /// The amount that a stanza of `bytes` adds to [`Self::large_bytes`].
     pub(crate) fn if_large(bytes: usize) -> usize {
         if bytes > crate::sizes::FORMER_ITEM_BYTES {
             bytes
@@ -103,7 +105,7 @@ impl Drain {
         }
     }
 
-    /// Of a session whose rows a former leader may have written.
+    /// The drain of a session whose rows a former leader may have written.
     pub(crate) fn inherited() -> Self {
         Self {
             last_row_at: u64::MAX,
@@ -111,7 +113,7 @@ impl Drain {
         }
     }
 
-    /// Whether a row of what waits is on its way to the device, or may be in the page that is being read.
+    /// Whether a waiting row is on its way to the device, or may be in the page that is being read.
     pub(crate) fn may_have_read(&self, row: &Key) -> bool {
         let passed = self.stage == Stage::Waiting && self.read.as_ref().is_some_and(|read| read >= row);
         passed || self.reading.is_some()
@@ -121,12 +123,12 @@ impl Drain {
 /// The order in which rows reach a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// What was under way when the session lost its socket, or was made a row before it was sent.
+    /// Deliveries that were in flight when the session lost its socket, or were written to a row before they were sent.
     #[default]
     UnderWay,
-    /// What the account stored while nobody could take it.
+    /// Messages that the account stored while no resource could take them.
     Stored,
-    /// What came for the session while it could not take it.
+    /// Stanzas that arrived while the session could not take them.
     Waiting,
 }
 
@@ -168,7 +170,7 @@ impl Session {
         }
     }
 
-    /// What is known of it here, in place of what its edge would say.
+    /// The shard's state of the session, as a substitute for its edge's attachment.
     pub(crate) fn attachment<'q>(&self, unreleased: impl IntoIterator<Item = &'q Queued>) -> Attachment {
         let addressed = |queued: &Queued| Delivery {
             stanza: queued.delivery.addressed(&self.full),
@@ -190,7 +192,7 @@ impl Session {
         }
     }
 
-    /// Whether it speaks for a whole domain: it is the stream of a component or of another server.
+    /// Whether the session represents a whole domain: it is the stream of a component or of another server.
     pub(crate) fn is_domain(&self) -> bool {
         self.full.local().is_none()
     }
@@ -213,7 +215,8 @@ impl Session {
         self.detached_until().is_none()
     }
 
-    /// What comes from now on waits in rows if `credit` bytes are under way: the device reads, or acknowledges (XEP-0198), more slowly than they come.
+    /// Queues further stanzas in rows if `credit` bytes are in flight: the device reads or acknowledges (XEP-0198) more
+    /// slowly than they arrive.
     pub(crate) fn queue_beyond(&mut self, credit: usize) {
         if self.drain.is_none() && self.outbound.bytes() >= credit {
             self.drain = Some(Box::new(Drain {
@@ -239,7 +242,7 @@ impl Session {
         self.managed.as_ref().is_some_and(|managed| managed.resumable)
     }
 
-    /// Whether it waits for its device and cannot be resumed: nobody knows how far it had come.
+    /// Whether the session waits for its device but cannot be resumed, because its progress is unknown.
     pub(crate) fn is_lost(&self) -> bool {
         !self.is_attached() && self.managed.as_ref().is_some_and(|managed| managed.lost)
     }
@@ -254,11 +257,11 @@ impl Session {
         self.flags.as_ref().is_some_and(|flags| flags.has_inbox)
     }
 
-    /// Whether it asked to hear of changes of that kind.
+    /// Whether the session belongs to the audience.
     pub(crate) fn is_in(&self, audience: Audience) -> bool {
         let flags = self.flags.as_deref();
         match audience {
-            // Only who asks knows which one that is.
+            // Only the caller knows the requesting session.
             Audience::Origin => false,
             Audience::Available => self.priority.is_some(),
             Audience::Interested => flags.is_some_and(|flags| flags.roster),
@@ -267,13 +270,13 @@ impl Session {
         }
     }
 
-    /// Whether it has sent presence of its own accord to `other`, or to the account of `other` (RFC 6121 §4.6).
+    /// Whether the session has sent directed presence to `other`, or to the account of `other` (RFC 6121 §4.6).
     pub(crate) fn shows_itself_to(&self, other: &Jid) -> bool {
         let directed = self.flags.as_ref().map_or(&[][..], |flags| &flags.directed);
         directed.iter().any(|to| to == other || to.as_str() == other.bare_str())
     }
 
-    /// The device has been given these, and has confirmed it.
+    /// Records the origins of deliveries that the device has confirmed.
     pub(crate) fn note_given(&mut self, origins: impl IntoIterator<Item = Origin>, elapsed: Duration) {
         for origin in origins {
             if origin != Origin::None {
@@ -282,19 +285,19 @@ impl Session {
         }
     }
 
-    /// Whether the device has been given lately what stems from there, or it is under way.
+    /// Whether a stanza of that origin was delivered recently or is in flight.
     pub(crate) fn has_had(&self, origin: Origin) -> bool {
         self.given.as_ref().is_some_and(|given| given.contains(origin))
             || self.outbound.origins().any(|under_way| under_way == origin)
     }
 
-    /// Forgets what the device was given when nobody will send it again; says whether there is something left to forget.
+    /// Forgets the recent deliveries once they can no longer be repeated. Returns whether any remain.
     pub(crate) fn forget_given(&mut self, elapsed: Duration) -> bool {
         self.given.take_if(|given| given.is_stale(elapsed));
         self.given.is_some()
     }
 
-    /// What the device has been given lately, no more than a row or a message holds.
+    /// The origins of recent deliveries, at most as many as a row or a message holds.
     pub(crate) fn given(&self) -> Vec<Origin> {
         let mut seen = self.given.as_ref().map(|given| given.seen()).unwrap_or_default();
         seen.drain(..seen.len().saturating_sub(GIVEN_MAX));

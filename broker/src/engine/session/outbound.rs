@@ -1,4 +1,4 @@
-//! The deliveries of one session: numbered here, kept until the edge says they may be forgotten.
+//! Deliveries of one session: numbered here and kept until the edge releases them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::stanza::Stanza;
 
-/// What was given to the edge and not yet released.
+/// The deliveries that were given to the edge and are not yet released.
 #[derive(Debug, Default)]
 pub(crate) struct Outbound {
     last: u64,
-    /// The edge has said that it has deliveries up to this one.
+    /// The last delivery that the edge has confirmed.
     received: u64,
     released: u64,
     /// The delivery after which XEP-0198 counts.
@@ -24,11 +24,11 @@ pub(crate) struct Outbound {
     unreleased: LazyBox<Unreleased>,
 }
 
-/// An idle session has none of this.
+/// The deliveries in flight. An idle session does not allocate this.
 #[derive(Debug, Default)]
 struct Unreleased {
     queue: VecDeque<Queued>,
-    /// Of the stanzas in it.
+    /// The size of the stanzas in the queue.
     bytes: usize,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    /// What is under way to a device of that address.
+    /// The item of a delivery, addressed to that device.
     pub(crate) fn of(delivery: &Delivery, device: &FullJid) -> Self {
         Self {
             origin: delivery.origin,
@@ -83,21 +83,21 @@ pub(crate) struct Queued {
     pub(crate) delivery: Delivery,
     /// The row it was read from or is kept in, to be removed once released.
     pub(crate) row: Option<Key>,
-    /// Who waits to hear that it is at the edge.
+    /// The receipt to answer when the edge has the delivery.
     pub(crate) receipt: Option<Receipt>,
     /// The edge dropped it as a repeat: the device never saw it.
     pub(crate) voided: bool,
 }
 
 impl Queued {
-    /// Whether a device has sent it and no row holds it: once its sender has heard that it is safe, it is here and at the edge, and nowhere
-    /// else.
+    /// Whether a device sent the stanza and no row holds it. Once it is acknowledged to its sender, its only copies are
+    /// here and at the edge.
     pub(crate) fn is_safe_without_row(&self) -> bool {
         self.row.is_none() && !self.voided && matches!(self.delivery.origin, Origin::Frame { .. })
     }
 }
 
-/// Someone who waits for a delivery to be safe.
+/// The frame of a sender that waits until a delivery is safe.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Receipt {
     /// The shard of the sender.
@@ -163,7 +163,7 @@ impl Outbound {
         delivery
     }
 
-    /// Numbers a stanza that many get, and keeps it until it is released; says which number.
+    /// Numbers a stanza that many sessions share, and keeps it until it is released. Returns its number.
     pub(crate) fn push_shared(
         &mut self,
         stanza: &Arc<Stanza>,
@@ -176,7 +176,8 @@ impl Outbound {
         seq
     }
 
-    /// Owes a receipt for the last delivery, if that was accepted at `since` or later and has none. Says whether it does.
+    /// Attaches a receipt to the last delivery, if that was accepted at `since` or later and has none. Returns whether
+    /// it was attached.
     pub(crate) fn owe_for_last(&mut self, since: Timestamp, receipt: Receipt) -> bool {
         let last = self.queued_mut().next_back();
         let last = last.filter(|last| last.delivery.at >= since && last.receipt.is_none());
@@ -193,7 +194,7 @@ impl Outbound {
         });
     }
 
-    /// Takes over a delivery as its edge still holds it; what lies between was dropped as a repeat.
+    /// Restores a delivery that its edge still holds. Gaps in the numbers are deliveries that were dropped as repeats.
     pub(crate) fn restore(&mut self, delivery: Delivery) {
         self.last = self.last.max(delivery.seq);
         self.unreleased.make_mut().push(Queued {
@@ -204,7 +205,7 @@ impl Outbound {
         });
     }
 
-    /// The edge has heard of deliveries up to `received`.
+    /// Notes that the edge has received the deliveries up to `received`.
     pub(crate) fn resume_after(&mut self, received: u64) {
         self.last = self.last.max(received);
         self.received = self.received.max(received);
@@ -218,7 +219,7 @@ impl Outbound {
         Some((queued, there))
     }
 
-    /// Where what is under way stems from.
+    /// The origins of the deliveries in flight.
     pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
         self.unreleased.queue.iter().map(|queued| queued.delivery.origin)
     }
@@ -230,29 +231,29 @@ impl Outbound {
         messages.map(|queued| (queued.delivery.at, queued.delivery.addressed(device)))
     }
 
-    /// Whether something is under way that had waited in a row, and is still there under the key it had.
+    /// Whether a delivery in flight had waited in a row that still has its original key.
     pub(crate) fn has_waited(&self) -> bool {
         let waited = |queued: &Queued| queued.row.as_ref().is_some_and(is_waiting);
         self.unreleased.queue.iter().any(waited)
     }
 
-    /// Whether anything under way is also in a row.
+    /// Whether any delivery in flight also has a row.
     pub(crate) fn has_rows(&self) -> bool {
         self.unreleased.queue.iter().any(|queued| queued.row.is_some())
     }
 
-    /// What the device is to get and has not said that it has.
+    /// The deliveries that the device has not confirmed, except voided ones.
     pub(crate) fn unreleased(&self) -> impl Iterator<Item = &Queued> {
         self.unreleased.queue.iter().filter(|queued| !queued.voided)
     }
 
-    /// What is under way and in no row.
+    /// The deliveries in flight that have no row.
     pub(crate) fn without_rows(&mut self) -> impl Iterator<Item = &mut Queued> {
         self.queued_mut()
             .filter(|queued| !queued.voided && queued.row.is_none())
     }
 
-    /// Notes in which rows that is, as far as it is in any.
+    /// Sets the row of each delivery in flight, if it has one.
     pub(crate) fn find_rows(&mut self, mut row_of: impl FnMut(&Delivery) -> Option<Key>) {
         for queued in self.queued_mut() {
             queued.row = row_of(&queued.delivery);
@@ -261,19 +262,19 @@ impl Outbound {
 
     /// The edge dropped this delivery as a repeat: it will not count.
     pub(crate) fn void(&mut self, seq: u64) {
-        if let Ok(place) = self
+        if let Ok(position) = self
             .unreleased
             .queue
             .binary_search_by_key(&seq, |queued| queued.delivery.seq)
         {
-            self.unreleased.make_mut().queue[place].voided = true;
+            self.unreleased.make_mut().queue[position].voided = true;
         }
     }
 
     /// Whether a row is under way already: it is then removed when that delivery is released.
     pub(crate) fn is_under_way(&mut self, row: &Key, origin: Origin) -> bool {
         let same = |queued: &&mut Queued| match &queued.row {
-            Some(kept) => kept == row,
+            Some(existing) => existing == row,
             None => queued.delivery.origin == origin,
         };
         self.queued_mut()
@@ -282,15 +283,15 @@ impl Outbound {
             .is_some()
     }
 
-    /// The receipts owed for deliveries up to `received`.
+    /// Takes the receipts of the deliveries up to `received`.
     pub(crate) fn received(&mut self, received: u64) -> Vec<Receipt> {
         self.received = self.received.max(received.min(self.last));
-        let heard = self
+        let count = self
             .unreleased
             .queue
             .partition_point(|queued| queued.delivery.seq <= received);
         self.queued_mut()
-            .take(heard)
+            .take(count)
             .filter_map(|queued| queued.receipt.take())
             .collect()
     }

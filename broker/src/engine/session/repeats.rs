@@ -1,8 +1,8 @@
-//! Duplicate detection: what a device has been sent lately, so that a repeat after a failover does not reach it
-//! (docs/design.md §4.7).
+//! Duplicate detection: the origins of a device's recent deliveries, so that a repeat after a failover does not reach
+//! it (docs/design.md §4.7).
 //!
-//! The session's edge drops repeats. What it remembers goes with the session: to a new leader when it attaches, from there into the
-//! session's row when it loses its socket, and to the edge at which it is resumed.
+//! The session's edge drops repeats. Its record moves with the session: to a new leader on attachment, from there into
+//! the session's row when the socket is lost, and to the edge at which the session is resumed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) struct Repeats {
     began: u64,
 }
 
-/// Sorted lists: most devices hear from one or two senders, and numbers mostly come in order.
+/// Sorted lists: most devices have one or two senders, and numbers mostly arrive in order.
 #[derive(Debug, Default)]
 struct Period {
     senders: Vec<(SessionId, Frames)>,
@@ -41,7 +41,8 @@ struct Period {
     serials: LazyBox<VecDeque<Serial>>,
 }
 
-/// Which frames of one sender have come. Of a stream no more than [`FRAMES_MAX`] are open, and only those may be sent again.
+/// Which frames of one sender have come. Of a stream no more than [`FRAMES_MAX`] are open, and only those may be sent
+/// again.
 #[derive(Clone, Copy, Debug, Default)]
 struct Frames {
     /// The last that has come.
@@ -53,7 +54,7 @@ struct Frames {
 const _: () = assert!(FRAMES_MAX <= u32::BITS as u64, "a bit for each open frame");
 
 impl Repeats {
-    /// What somebody else remembered of the session, who told it as [`Self::seen`].
+    /// Rebuilds the record from the [`Self::seen`] of its previous holder; `None` if it is empty.
     pub(crate) fn of(origins: impl IntoIterator<Item = Origin>, elapsed: Duration) -> Option<Box<Self>> {
         let mut repeats = Self {
             began: elapsed.as_nanos() as u64,
@@ -75,7 +76,7 @@ impl Repeats {
         repeat
     }
 
-    /// Reads what [`Self::is_repeat`] looks at for a notification, so that it is in the processor's cache.
+    /// Loads the fields that [`Self::is_repeat`] reads for a notification into the processor's cache.
     pub(crate) fn prefetch(&self) {
         std::hint::black_box((self.began, self.now.senders.len(), self.now.stored.last().copied()));
     }
@@ -91,7 +92,7 @@ impl Repeats {
         self.now.contains(origin) || self.before.as_ref().is_some_and(|before| before.contains(origin))
     }
 
-    /// The stanza is not to count as one that has come.
+    /// Removes a stanza from the record.
     pub(crate) fn retract(&mut self, origin: Origin) {
         self.now.retract(origin);
         if let Some(before) = &mut self.before {
@@ -99,18 +100,18 @@ impl Repeats {
         }
     }
 
-    /// What is remembered, for whoever deals with the session next. The older period comes first.
+    /// The recorded origins, for the next holder of the session. The older period comes first.
     pub(crate) fn seen(&self) -> Vec<Origin> {
         let before = self.before.iter().flat_map(|before| before.origins());
         before.chain(self.now.origins()).collect()
     }
 
-    /// Whether nothing is remembered that still matters.
+    /// Whether the whole record has expired.
     pub(crate) fn is_stale(&self, elapsed: Duration) -> bool {
         elapsed >= self.stale_at()
     }
 
-    /// When nothing that is remembered now matters any more.
+    /// When the current record expires.
     pub(crate) fn stale_at(&self) -> Duration {
         Duration::from_nanos(self.began) + REMEMBER * 2
     }
@@ -190,7 +191,8 @@ impl Period {
         }
     }
 
-    /// Who has room for only some takes the last. So answers, stored stanzas and notifications alternate, and the newest come last.
+    /// The origins of this period. A caller with limited room takes the last ones, so answers, stored stanzas and
+    /// notifications alternate, with the newest last.
     fn origins(&self) -> impl Iterator<Item = Origin> {
         let frames =
             |&(session, frames): &(SessionId, Frames)| frames.each().map(move |frame| Origin::Frame { session, frame });
@@ -232,7 +234,7 @@ impl Frames {
     }
 
     fn contains(&self, frame: u64) -> bool {
-        // What is further back than a stream may have frames open is not sent any more.
+        // A frame that is older than the stream's window is never sent again.
         frame <= self.last && self.bit(frame).is_none_or(|bit| self.come & bit != 0)
     }
 

@@ -1,4 +1,4 @@
-//! The rows of a session: that it exists, and what it could not hand to its device.
+//! Rows of a session: its record, and the stanzas that wait for its device.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use heronry_xmpp::stanza::Stanza;
 
 use super::Item;
 
-/// That a session exists, and where. Written at bind, enable, detach and resume; removed at unbind.
+/// The record of a session and its connection. Written at bind, enable, detach and resume; removed at unbind.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SessionRow {
     #[prost(string, tag = "1")]
@@ -41,7 +41,7 @@ pub(crate) struct SessionRow {
     /// As of the last detach.
     #[prost(message, optional, tag = "12")]
     pub(crate) flags: Option<SessionFlagsRow>,
-    /// What the device had been given lately, as of then.
+    /// The origins of recent deliveries, as of the last detach.
     #[prost(message, repeated, tag = "13")]
     pub(crate) given: Vec<OriginRow>,
     /// As in [`Session`](super::Session). Not below feature level 7.
@@ -58,19 +58,19 @@ pub(crate) struct OriginRow {
     /// The session that sent the stanza; empty when it was no frame of a device.
     #[prost(bytes = "vec", tag = "1")]
     session: Vec<u8>,
-    /// The frame that it was there; without a session, the recipient's own frame that it answers.
+    /// The sender's frame; without a session, the recipient's own frame that the stanza answers.
     #[prost(uint64, tag = "2")]
     frame: u64,
     /// The stamp of a stored stanza.
     #[prost(uint64, tag = "3")]
     stamp: u64,
-    /// In place of all that. Not below feature level 9.
+    /// The serial of a notification, in place of the other fields. Not below feature level 9.
     #[prost(message, optional, tag = "4")]
     serial: Option<Serial>,
 }
 
 impl OriginRow {
-    /// `None` for what is never repeated.
+    /// `None` for a stanza that is never repeated.
     pub(crate) fn new(origin: Origin) -> Option<Self> {
         let row = match origin {
             Origin::Frame { session, frame } => Self {
@@ -120,7 +120,7 @@ pub(crate) struct SessionFlagsRow {
     directed: Vec<String>,
     #[prost(string, repeated, tag = "5")]
     interests: Vec<String>,
-    /// Since when those are known; 0: they are not.
+    /// Since when the interests are known; 0: unknown.
     #[prost(uint64, tag = "6")]
     interested_since: u64,
     #[prost(bool, tag = "45")]
@@ -179,18 +179,19 @@ pub(crate) struct ManagedRow {
     /// The frame after which the device's stanzas count.
     #[prost(uint64, tag = "3")]
     pub(crate) frame_base: u64,
-    /// The delivery after which ours count.
+    /// The delivery after which the broker's stanzas count.
     #[prost(uint64, tag = "4")]
     pub(crate) delivery_base: u64,
     #[prost(bool, tag = "5")]
     pub(crate) resumable: bool,
-    /// It was resumable, and nobody knows how far it had come. Programs that do not know this see a session that cannot be resumed.
+    /// The session was resumable, but its progress is unknown. Versions without this field see a session that cannot be
+    /// resumed.
     #[prost(bool, tag = "6")]
     pub(crate) lost: bool,
 }
 
 impl ManagedRow {
-    /// As it was agreed: it is known how far the session has come.
+    /// Restores the agreed state once the session's progress is known again.
     pub(crate) fn known_again(self) -> Self {
         Self {
             resumable: self.resumable || self.lost,
@@ -215,7 +216,7 @@ pub(crate) struct QueueRow {
     /// The session that sent it.
     #[prost(bytes = "vec", tag = "4")]
     origin_session: Vec<u8>,
-    /// The frame that it was there; without a session, the recipient's own frame that it answers.
+    /// The sender's frame; without a session, the recipient's own frame that the stanza answers.
     #[prost(uint64, tag = "5")]
     origin_frame: u64,
     /// The stamp of a notification, which is brought again after a failover; zero when it is no other than `at`.
@@ -256,7 +257,7 @@ impl QueueRow {
         Stanza::decode(self.stanza.clone()).ok()
     }
 
-    /// What the edge knows the stanza by.
+    /// The origin by which the edge detects a repeat of the stanza.
     pub(crate) fn origin(&self) -> Origin {
         if let Some(serial) = self.serial {
             return Origin::Notification(serial);
@@ -272,11 +273,11 @@ impl QueueRow {
     }
 }
 
-/// Orders from here on are of stanzas that came while the session could not take them.
+/// The first order of stanzas that arrived while the session could not take them.
 pub(crate) const WAITING: u64 = 1 << 63;
 
-/// Whether a row's place is after all that have their delivery's number: it is of the account's store, or of what came while the
-/// session could not take it.
+/// Whether a row is delivered after all rows that are keyed by a delivery number: it is a stored message, or arrived
+/// while the session could not take it.
 pub(crate) fn is_waiting(key: &Key) -> bool {
     let order = key.last_chunk::<8>().map_or(0, |order| u64::from_be_bytes(*order));
     order >= WAITING || key.get(2) == Some(&(Table::Stored as u8))
@@ -287,12 +288,12 @@ pub(crate) fn session_key(account: &BareJid, session: SessionId) -> Key {
     account_key(Table::Session, account.as_str(), &session.to_bytes())
 }
 
-/// What the keys of a session's queue begin with.
+/// The prefix of the keys of a session's queue.
 pub(crate) fn queue_prefix(full: &FullJid, session: SessionId) -> Key {
     account_key(Table::Queue, full.bare_str(), &session.to_bytes())
 }
 
-/// The key of a queue row. What was under way has its delivery number as order; what came later comes after all of those.
+/// The key of a queue row. A delivery in flight has its number as `order`; later stanzas sort after all of those.
 pub(crate) fn queue_key(full: &FullJid, session: SessionId, order: u64) -> Key {
     let mut rest = [0; 22];
     rest[..14].copy_from_slice(&session.to_bytes());
