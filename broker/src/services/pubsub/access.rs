@@ -1,5 +1,4 @@
-//! Access control. Who may do what at a node: affiliations (XEP-0060 §4.1), access models (§4.5, §6.5.1) and publish
-//! models.
+//! Access control: affiliations (XEP-0060 §4.1), access models (§4.5, §6.5.1) and publish models.
 
 use super::config::{AccessModel, Config, PublishModel};
 use super::errors;
@@ -12,12 +11,12 @@ use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
-/// What comes of a wish to subscribe.
+/// The outcome of the access check for a subscription request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
     /// The subscription is in force.
     Subscribed,
-    /// It is in force as long as this owner's roster says such a thing.
+    /// The subscription is in force as long as this owner's roster has this relation to the subscriber.
     Granted(BareJid, RosterRelation),
     /// An owner has to approve it.
     Pending,
@@ -32,7 +31,7 @@ pub(crate) struct Found {
 }
 
 impl Evaluation<'_> {
-    /// What who asks is to the node. Administrators of the broker are owners of every node.
+    /// The requester's affiliation with the node. Administrators of the broker are owners of every node.
     pub(crate) fn asks_as(&self, node: &Node) -> Result<Affiliation, StanzaError> {
         if self.is_admin() {
             return Ok(Affiliation::Owner);
@@ -40,16 +39,16 @@ impl Evaluation<'_> {
         self.affiliation(node, &self.origin.to_bare())
     }
 
-    /// Whether who asks administers the service. Nodes of an account are nobody's business but its own.
+    /// Whether the requester administers the service. The nodes of an account have no administrator.
     pub(crate) fn is_admin(&self) -> bool {
         !self.address.is_of_account() && (self.config.is_admin(self.origin) || self.config.is_operator(self.origin))
     }
 
-    /// Whether who asks may make nodes (§8.1).
+    /// Whether the requester may create nodes (§8.1).
     pub(crate) fn may_create(&self) -> bool {
         let domain = || self.config.domain_of(self.address.service.domain());
         match self.config.pubsub_creators {
-            // XEP-0163 §2.2: its own, and nobody else.
+            // XEP-0163 §2.2: an account creates its own nodes; `new_node` refuses other requesters.
             _ if self.address.is_of_account() => true,
             _ if self.is_admin() => true,
             Creators::Everybody => !self.config.is_remote(self.origin),
@@ -58,7 +57,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Whether who asks may subscribe (§6.1.3).
+    /// Whether the requester may subscribe (§6.1.3).
     pub(crate) fn may_subscribe(&self, node: &Node) -> Result<Entry, Refusal> {
         match self.asks_as(node)? {
             Affiliation::Outcast | Affiliation::PublishOnly => return Err(StanzaError::forbidden().into()),
@@ -78,7 +77,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Whether who asks may have items (§6.5.1, §6.5.9); `subid` is the subscription it names.
+    /// Whether the requester may retrieve items (§6.5.1, §6.5.9); `subid` is the SubID in the request.
     pub(crate) fn may_retrieve(&self, node: &Node, subid: Option<&str>) -> Result<(), Refusal> {
         let entity = self.origin.to_bare();
         let affiliation = self.asks_as(node)?;
@@ -119,7 +118,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Whether who asks may publish; says its affiliation.
+    /// Checks that the requester may publish, and returns its affiliation.
     pub(crate) fn may_publish(&self, node: &Node) -> Result<Affiliation, StanzaError> {
         let affiliation = self.asks_as(node)?;
         match affiliation {
@@ -142,7 +141,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The owner whose roster lets who asks in, and what that says.
+    /// The owner whose roster admits the requester, and the relation in that roster.
     fn let_in_by(&self, node: &Node) -> Result<(BareJid, RosterRelation), Refusal> {
         let owners = node.row.owners.iter().filter_map(|owner| BareJid::parse(owner).ok());
         for owner in owners.filter(|owner| self.config.is_account(&Jid::from(owner))) {
@@ -159,10 +158,11 @@ impl Evaluation<'_> {
         .into())
     }
 
-    /// What an owner's account says about who asks.
+    /// The requester's relation in an owner's roster.
     ///
     /// # Errors
-    /// It has to be asked first, unless the node is its own.
+    /// [`Refusal::Ask`] when the owner's account has to be queried first. That is not needed at the account's own
+    /// nodes.
     pub(crate) fn roster_relation(&self, owner: &BareJid) -> Result<RosterRelation, Refusal> {
         if self.address.is_of_account() && *owner == self.address.service {
             return Ok(self.relation_here(&self.origin.to_bare())?);
@@ -196,7 +196,8 @@ impl Evaluation<'_> {
         let prefix = subscriptions_prefix(self.address, node.incarnation());
         let resources = Key::from([&prefix[..], jid.bare_str().as_bytes(), b"/"].concat());
         let (bare, own) = (key(jid.bare_str()), key(jid.as_str()));
-        // Where a slice ends one after the other, the next is found without passing over those that it has ended.
+        // The scan begins at this address: when a slice ends subscriptions in order, the next one is found without
+        // skipping the rows just deleted.
         for (of, from) in [
             (&resources, (&own).max(&resources)),
             (&bare, &bare),
@@ -209,7 +210,7 @@ impl Evaluation<'_> {
         Ok(false)
     }
 
-    /// Subscriptions that the resources of one account may have together.
+    /// The number of subscriptions that the resources of one account may have together.
     pub(super) fn resource_subscriptions_max(&self) -> usize {
         self.limits().subscriptions_per_jid_max * RESOURCES_MAX
     }
@@ -233,10 +234,10 @@ impl Evaluation<'_> {
         found.collect()
     }
 
-    /// The one subscription of `jid` that is meant.
+    /// The subscription of `jid` with this SubID, or its only one.
     ///
     /// # Errors
-    /// `missing` when there is none; that a SubID is needed, or is not one of them.
+    /// `missing` when there is none; `subid-required` or `invalid-subid` when `subid` does not select one.
     pub(crate) fn subscription(
         &self,
         node: &Node,
@@ -258,8 +259,8 @@ impl Evaluation<'_> {
 }
 
 impl Config {
-    /// Whether `presence` or `roster` access lets somebody in. For `presence` it must be subscribed to an owner's presence; for `roster` it
-    /// must be in one of the groups besides.
+    /// Whether the `presence` or `roster` access model admits a contact. Both require a subscription to an owner's
+    /// presence; `roster` also requires one of the allowed groups.
     pub(crate) fn lets_in(&self, roster_relation: &RosterRelation) -> bool {
         let groups = &self.roster_groups_allowed;
         let in_group = || roster_relation.groups.iter().any(|group| groups.contains(group));
@@ -267,5 +268,6 @@ impl Config {
     }
 }
 
-/// Resources of one account that may have as many subscriptions to a node as one address may have. Beyond: the oldest subscription ends.
+/// Resources of one account that may each have the maximum number of subscriptions to a node. Beyond: the oldest
+/// subscription ends.
 const RESOURCES_MAX: usize = 64;

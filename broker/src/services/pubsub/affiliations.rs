@@ -1,4 +1,4 @@
-//! XEP-0060 §8.9 and §5.7: who is what to a node, seen and changed.
+//! Affiliations: retrieval and modification (XEP-0060 §5.7, §8.9).
 
 use super::evaluation::{Answer, Evaluation, Node, Refusal};
 use super::index::entity_key;
@@ -73,7 +73,7 @@ impl Evaluation<'_> {
         }))
     }
 
-    /// §8.9.2: what can be done is done, what cannot is said (§8.9.2.4).
+    /// §8.9.2: applies the permitted changes and reports the others (§8.9.2.4).
     pub(crate) fn modify_affiliations(&mut self, changes: Vec<(BareJid, Option<Affiliation>)>) -> Answer {
         let mut node = self.owned_node()?;
         let owners = node.row.owners.clone();
@@ -108,7 +108,7 @@ impl Evaluation<'_> {
         Err(Refusal::Partly(StanzaError::not_acceptable(), Box::new(content)))
     }
 
-    /// The state chart of §4.1, and that somebody owns the node.
+    /// Whether the state chart of §4.1 allows the change, and the node keeps an owner.
     fn may_become(&self, node: &Node, jid: &BareJid, from: Affiliation, to: Affiliation) -> bool {
         use Affiliation::{Member, None, Outcast, Owner, PublishOnly, Publisher};
         let limits = self.limits();
@@ -123,7 +123,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// `jid` is `to` the node from now on; the owners' row is the caller's to keep.
+    /// Changes the affiliation of `jid`. The caller stores the node's row, which lists the owners.
     pub(crate) fn affiliate(
         &mut self,
         node: &mut Node,

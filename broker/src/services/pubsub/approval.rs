@@ -1,4 +1,4 @@
-//! XEP-0060 §8.6 and §8.7: owners approve and deny subscriptions.
+//! Approval and denial of subscriptions by owners (XEP-0060 §8.6, §8.7).
 
 use super::address::NodeId;
 use super::evaluation::{Answer, Evaluation};
@@ -8,7 +8,7 @@ use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xep::data_forms::{self, Form, Kind, boolean};
 use heronry_xmpp::xml::CLIENT;
 
-/// What an owner says about a subscription.
+/// An owner's decision on a pending subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
     pub(crate) node: NodeId,
@@ -18,7 +18,7 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    /// Reads a message to the service; `None` when it is something else, or says nothing: a cancelled form leaves things as they are.
+    /// Parses a message to the service; `None` when it holds no decision. A cancelled form changes nothing.
     pub(crate) fn of(message: &Stanza) -> Option<Self> {
         let root = message.root_element().ok()?;
         if root.ns() != CLIENT {
@@ -38,7 +38,7 @@ impl Verdict {
 }
 
 impl Verdict {
-    /// Whether a message says that its sender will not decide now: the request goes on waiting.
+    /// Whether a message cancels the authorization form. The subscription then stays pending.
     pub(crate) fn is_cancelled(message: &Stanza) -> bool {
         let root = message.root_element().ok();
         let x = root.as_ref().and_then(|root| root.child("x", data_forms::NS));
@@ -48,7 +48,7 @@ impl Verdict {
 }
 
 impl Evaluation<'_> {
-    /// §8.6. What has been decided already stays as it was: the first owner decides.
+    /// §8.6. The first owner decides; later verdicts change nothing.
     pub(crate) fn judge(&mut self, verdict: &Verdict) -> Answer {
         let mut node = self.owned_node()?;
         let waiting = self
@@ -65,7 +65,7 @@ impl Evaluation<'_> {
         Ok(None)
     }
 
-    /// §8.7.4: who asks is asked again about all that wait.
+    /// §8.7.4: sends the requester the authorization forms of pending subscriptions again.
     pub(crate) fn ask_again(&mut self) -> Answer {
         let node = self.owned_node()?;
         let owner = Jid::from(self.origin.to_bare());

@@ -1,6 +1,7 @@
 //! XEP-0442: Pubsub Message Archive Management: the items of a node as an archive of its notifications (XEP-0313).
 //!
-//! The archive is what the node keeps: each item once, where it was published last. An item's UID is its place among them.
+//! The archive consists of the node's stored items: each item once, at the time of its last publish. An item's UID is
+//! its [`place`](super::rows::place).
 
 use crate::pubsub::rows::{order_key, order_prefix, read_order};
 use crate::pubsub::{Answer, Evaluation, ItemRow, Node, errors, item_element, items_event};
@@ -14,7 +15,7 @@ use heronry_xmpp::xml::{CLIENT, Element};
 
 /// The namespace of XEP-0313.
 pub const NS: &str = "urn:xmpp:mam:2";
-/// What the namespaces of all its versions begin with.
+/// The common prefix of the namespaces of all its versions.
 pub(crate) const NS_ANY: &str = "urn:xmpp:mam:";
 
 const NS_DELAY: &str = "urn:xmpp:delay";
@@ -29,13 +30,13 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What a service says of it.
+/// The features that a service advertises.
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS];
 
-/// What a message counts besides its item, in bytes.
+/// The bytes counted for a message in addition to its item.
 const ENVELOPE_BYTES: usize = 512;
 
-/// What is asked of an archive.
+/// A query of a node's archive.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Query {
     id: Option<String>,
@@ -48,14 +49,14 @@ impl Query {
     /// Reads `<query/>` (XEP-0313 §4).
     ///
     /// # Errors
-    /// `bad-request`; `feature-not-implemented` for a filter that is none of ours.
+    /// `bad-request`; `feature-not-implemented` for an unsupported filter.
     pub(crate) fn of(query: &Element) -> Result<Self, StanzaError> {
         let form = query.child("x", heronry_xmpp::xep::data_forms::NS);
         let form = form
             .map(Form::parse)
             .transpose()
             .map_err(|_| StanzaError::bad_request())?;
-        let mut asked = Self {
+        let mut parsed = Self {
             id: query.attr("queryid").map(str::to_owned),
             page: Page::of(query)?.unwrap_or_default(),
             ..Self::default()
@@ -67,16 +68,16 @@ impl Query {
                 .and_then(|time| parse_date_time(time))
                 .map(Timestamp);
             match &*field.var {
-                "start" => asked.start = Some(time.ok_or_else(StanzaError::bad_request)?),
-                "end" => asked.end = Some(time.ok_or_else(StanzaError::bad_request)?),
+                "start" => parsed.start = Some(time.ok_or_else(StanzaError::bad_request)?),
+                "end" => parsed.end = Some(time.ok_or_else(StanzaError::bad_request)?),
                 _ => return Err(StanzaError::feature_not_implemented()),
             }
         }
-        Ok(asked)
+        Ok(parsed)
     }
 }
 
-/// The filters there are (XEP-0313 §4.1.5).
+/// The supported filters (XEP-0313 §4.1.5).
 pub(crate) fn filters() -> Element {
     let field = |var| Field::of(FieldType::TextSingle, var, Vec::new());
     let form = Form::new(Kind::Form, NS).with(field("start")).with(field("end"));
@@ -84,7 +85,7 @@ pub(crate) fn filters() -> Element {
 }
 
 impl Evaluation<'_> {
-    /// Answers with a message for each item, and then says that these were all.
+    /// Replies with a message for each item, and answers with `<fin/>`.
     pub(crate) fn archive(&mut self, query: &Query) -> Answer {
         let node = self.node()?;
         self.may_retrieve_at_all(&node)?;
@@ -94,7 +95,7 @@ impl Evaluation<'_> {
         let (read, is_complete) = self.archived(&node, query)?;
         let items: Vec<_> = read.iter().filter(|(_, item)| !self.is_void(item)).collect();
         let uid = |(_, item): &(String, ItemRow)| format!("{:016x}", item.place);
-        // A page of void items counts no result, and says where the next one begins.
+        // A page of only void items has the count 0, and still shows where the next page begins.
         let is_void = items.is_empty() && !read.is_empty();
         let given = Given {
             first: items
@@ -138,14 +139,14 @@ impl Evaluation<'_> {
             .with_child(Element::new("message", CLIENT).with_child(event))
     }
 
-    /// A page of the items of that time, and whether there are no others.
+    /// A page of the items in the queried period, and whether the result is complete.
     fn archived(&self, node: &Node, query: &Query) -> Result<(Vec<(String, ItemRow)>, bool), StanzaError> {
         let from = match query.start {
             Some(start) => self.first_place_since(node, start)?,
             None => 0,
         };
         let end = match query.end {
-            // The end is within (XEP-0313 §4.1.2).
+            // The end is inclusive (XEP-0313 §4.1.2).
             Some(end) => self.first_place_since(node, Timestamp(end.0.saturating_add(1)))?,
             None => u64::MAX,
         };
@@ -155,7 +156,7 @@ impl Evaluation<'_> {
         let prefix = order_prefix(self.address, node.incarnation(), node.state.generation);
         let place = |uid: &str| -> Result<u64, StanzaError> {
             let place = u64::from_str_radix(uid, 16).map_err(|_| StanzaError::item_not_found())?;
-            // XEP-0313 §4.2: what is gone has no place any more.
+            // XEP-0313 §4.2: the UID of a removed item is not found.
             let known = self.rows.read_bytes(&key(place))?;
             known.map(|_| place).ok_or_else(StanzaError::item_not_found)
         };
@@ -168,7 +169,7 @@ impl Evaluation<'_> {
             Position::Before(uid) => (self.rows.scan_back(&prefix, &key(end.min(place(uid)?)), max + 1)?, true),
             Position::Last => (self.rows.scan_back(&prefix, &key(end), max + 1)?, true),
         };
-        // Each is a message to one device, which has so much credit.
+        // Each item becomes a message to one session, whose credit is limited.
         let bytes_max = self.config.limits.session_credit_bytes / 2;
         let (mut items, mut bytes) = (Vec::new(), 0);
         let mut is_complete = true;
@@ -191,7 +192,7 @@ impl Evaluation<'_> {
         Ok((items, is_complete))
     }
 
-    /// Below which place all items are older. Times grow with places, so few of them are looked at.
+    /// The place below which all items are older than `time`. Times grow with places, so this is a binary search.
     fn first_place_since(&self, node: &Node, time: Timestamp) -> Result<u64, StanzaError> {
         let prefix = order_prefix(self.address, node.incarnation(), node.state.generation);
         let (mut low, mut high) = (0, node.state.sequence.saturating_add(1) << 16);

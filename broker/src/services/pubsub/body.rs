@@ -1,5 +1,5 @@
-//! XEP-0060 §12.8: what a payload says, as a text for people whose programs do not know its format. Only formats that are known here have
-//! one; subscribers are offered it at nodes whose payloads are of them.
+//! Message bodies of notifications (XEP-0060 §12.8): a payload as text, for users whose clients do not know its format.
+//! Only known formats have a body, and the option is offered only at nodes of those types.
 
 use crate::pubsub::social_feed;
 use heronry_xmpp::stanza::Stanza;
@@ -9,7 +9,7 @@ use heronry_xmpp::xml::{CLIENT, Element};
 /// The namespace of RFC 4287.
 pub(crate) const ATOM: &str = "http://www.w3.org/2005/Atom";
 
-/// Whether a node of that `pubsub#type` has payloads that can be told as a text.
+/// Whether the payloads of a node with this `pubsub#type` can be rendered as text.
 pub(crate) fn is_known(type_: &str) -> bool {
     type_ == ATOM || social_feed::is_profile(type_)
 }
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_told_by_its_title_or_else_by_its_summary() {
+    fn body_of_an_entry_is_its_title_or_else_its_summary() {
         let entry = |content: &str| format!("<item id='1'><entry xmlns='{ATOM}'>{content}</entry></item>");
         let both = entry("<title>Soliloquy</title><summary>To be</summary>");
         let marked_up = entry("<title type='html'>&lt;b&gt;S&lt;/b&gt;</title><summary>To be</summary>");
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_knows_has_no_text() {
+    fn unknown_payloads_have_no_body() {
         for items in [
             "<item id='1'><e xmlns='urn:e'>1</e></item>",
             "<retract id='1'/>",

@@ -1,16 +1,16 @@
-//! XEP-0060 §12.4: subscribers answer notifications with errors.
+//! Bounces: errors with which subscribers answer notifications (XEP-0060 §12.4).
 
 use super::access::Found;
 use super::evaluation::{Evaluation, Node};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Condition, ErrorType, StanzaError};
 
-/// Errors that come later than this after the last one are counted anew, in microseconds: a day.
+/// The time after the last error at which the count starts again, in microseconds: a day.
 const REMEMBERED: u64 = 24 * 3600 * 1_000_000;
 
 impl Evaluation<'_> {
-    /// Who asks has answered a notification with this error. If that says that there is nobody, the subscriptions of the resource and of its account
-    /// are over; what may pass is counted.
+    /// Handles an error with which the origin has answered a notification. A permanent error ends the subscriptions of
+    /// the resource and of its account; a temporary one is counted.
     pub(crate) fn came_back(&mut self, error: &StanzaError) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
         let is_over = error.type_ == ErrorType::Cancel || error.condition == Condition::Gone;
@@ -23,7 +23,7 @@ impl Evaluation<'_> {
         }
         found.retain(|found| !found.row.pending);
         if found.is_empty() {
-            // Anybody may send errors: for nothing, nothing is written.
+            // Any entity can send errors, so one without a subscription must cause no write.
             return Ok(());
         }
         for found in found {
@@ -37,7 +37,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// One error more. Whoever goes on like that is not notified any more, and hears of it.
+    /// Counts a temporary error. At `bounces_max` the subscription ends, and the subscriber is notified.
     fn count_bounce(&mut self, node: &mut Node, mut found: Found) -> Result<(), StanzaError> {
         let row = &mut found.row;
         let since = self.now.0.saturating_sub(row.bounced_at);

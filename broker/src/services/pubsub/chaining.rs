@@ -1,7 +1,7 @@
 //! XEP-0253: PubSub Chaining. A node subscribes to a node of another domain and repeats its items.
 //!
-//! It subscribes as `SERVICE/NODE`, so notifications and responses find it by their address. Each repetition adds an `ofrom` address to those
-//! that it came with, which ends cycles.
+//! It subscribes as `SERVICE/NODE`, so notifications and responses find it by their address. Each repetition adds an
+//! `ofrom` address to those that it came with, which ends cycles.
 
 use super::address::ID_BYTES_MAX;
 use super::errors;
@@ -24,10 +24,10 @@ pub(crate) const COMMAND: &str = "http://jabber.org/protocol/pubsub#chaining";
 /// The command keeps nothing between its two steps.
 const SESSION: &str = "chaining";
 
-/// Nodes that an item may have passed. Beyond: it is not repeated.
+/// The number of nodes that an item may have passed. Beyond: it is not repeated.
 const HOPS_MAX: usize = 8;
 
-/// Bytes of their addresses. Beyond: likewise.
+/// The size of those nodes' addresses in bytes. Beyond: the item is not repeated.
 const PROVENANCE_BYTES_MAX: usize = 16 << 10;
 
 /// The document.
@@ -46,7 +46,7 @@ pub(crate) struct ChainRow {
     service: String,
     #[prost(string, tag = "2")]
     node: String,
-    /// It is a collection (XEP-0248), and the items of all nodes in it are repeated.
+    /// The remote node is a collection (XEP-0248), and the items of all nodes in it are repeated.
     #[prost(bool, tag = "3")]
     collection: bool,
     /// The id of the subscription request.
@@ -70,9 +70,9 @@ impl ChainRow {
 
 /// A step of the command.
 pub(crate) enum Step {
-    /// The service answers it with this.
+    /// The service answers with this element.
     Answered(Element),
-    /// It is for this node.
+    /// The form was submitted for this node.
     Submitted(NodeId),
 }
 
@@ -210,7 +210,8 @@ impl Evaluation<'_> {
         self.send(Stanza::iq(IqType::Set, id, Some(&pubsub)).with_from(from).with_to(to));
     }
 
-    /// The node and its chain, if the sender is the chained service. The error has that service end the subscription (XEP-0060 §12.4).
+    /// The node and its chain, if the sender is the chained service. The error has that service end the subscription
+    /// (XEP-0060 §12.4).
     fn chained(&self) -> Result<(Node, ChainRow), StanzaError> {
         let node = self.node()?;
         let chain = node
@@ -233,7 +234,7 @@ impl Evaluation<'_> {
         Ok(None)
     }
 
-    /// The remote side has ended the chain: the owners are told why.
+    /// Removes a chain that the remote side has ended, and sends the reason to the owners.
     fn break_chain(&mut self, node: &mut Node, reason: &str) {
         let Some(ChainRow {
             service, node: remote, ..
@@ -311,7 +312,7 @@ impl Evaluation<'_> {
         )
     }
 
-    /// Publishes and retracts as `<items/>` says, as one batch.
+    /// Publishes and retracts the entries of `<items/>`, as one batch.
     fn repeat_items(&mut self, node: &mut Node, items: &Element, prefix: &str) -> Result<(), StanzaError> {
         if items.children().count() > self.limits().batch_items_max {
             return Err(errors::max_items_exceeded());

@@ -1,8 +1,8 @@
-//! XEP-0395: Atomically Compare-And-Publish PubSub Items: nobody overwrites what it has not seen.
+//! XEP-0395: Atomically Compare-And-Publish PubSub Items: a publisher does not overwrite an item that it has not seen.
 //!
-//! The precondition works at every node, and who fails it is told the latest item's value. Other than §3.1 says, retrieved items come with
-//! their values only at nodes that are configured so (`heronry#item_values`): XEP-0060 has nothing but items in `<items/>`, and clients take
-//! each child for one.
+//! The precondition works at every node, and its error carries the latest item's value. Contrary to §3.1, retrieved
+//! items come with their values only at nodes with `heronry#item_values`: XEP-0060 has only items in `<items/>`, and
+//! clients take each child for one.
 
 use crate::pubsub::{Evaluation, ItemRow, Node, errors};
 use heronry_xmpp::spec::Spec;
@@ -22,7 +22,7 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What a service says of it (§2).
+/// The features that a service advertises (§2).
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS];
 
 /// The precondition (§3.2).
@@ -44,7 +44,8 @@ pub(crate) fn values(items: &[(String, ItemRow)]) -> Option<Element> {
 }
 
 impl Evaluation<'_> {
-    /// Whether the node's latest item is the one that who publishes believes it is. Of an empty node the value is empty.
+    /// Checks that the node's latest item has the value that the publisher assumes. The value of an empty node is
+    /// empty.
     ///
     /// # Errors
     /// `conflict`, with the value of the latest item (§3.3).

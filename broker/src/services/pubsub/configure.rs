@@ -1,4 +1,4 @@
-//! XEP-0060 §8.2 and §8.3: a node's configuration, seen and changed.
+//! Node configuration: retrieval and modification (XEP-0060 §8.2, §8.3).
 
 use super::config::{Config, NodeType};
 use super::evaluation::{Answer, Evaluation, Node};
@@ -50,13 +50,13 @@ impl Evaluation<'_> {
         Ok(None)
     }
 
-    /// What follows from a change besides.
+    /// Applies a changed configuration to the node's items and subscriptions.
     pub(crate) fn after_change(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
         self.aggregation_changed(node, before)?;
         if node.config.items_max(self.limits()) == 0 {
             self.drop_items(node)?;
         }
-        // Those above the new number go in slices, also when nobody waits for the answer any more.
+        // Items beyond the new maximum are removed in slices, even if no request waits for that any more.
         self.evict(node, 0)?;
         self.expire_later(node)?;
         if node.config.admits_others_than(before) || node.config.publish_model() != before.publish_model() {

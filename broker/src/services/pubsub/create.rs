@@ -1,4 +1,4 @@
-//! XEP-0060 §8.1: a node is made, by who wants one or by what is published to it (§7.1.4).
+//! Node creation: on request (XEP-0060 §8.1) or by a publish (§7.1.4).
 
 use super::config::{Config, FORM_TYPE, Improper, NodeType};
 use super::errors;
@@ -17,7 +17,7 @@ use heronry_xmpp::xep::pubsub::NS;
 use heronry_xmpp::xml::Element;
 
 impl Evaluation<'_> {
-    /// §8.1.2, §8.1.3; `named` says whether the node's id is the creator's choice.
+    /// §8.1.2, §8.1.3; `named` is whether the creator chose the node's id.
     pub(crate) fn create(&mut self, named: bool, configuration: Option<&Form>) -> Answer {
         if attachments::is_reserved(&self.address.node) {
             // XEP-0470 §4.4.
@@ -49,14 +49,14 @@ impl Evaluation<'_> {
         Ok((!named).then(|| Element::new("pubsub", NS).with_child(created)))
     }
 
-    /// What a node is like before what the form says: as the profile has it that it is to be of (XEP-0472 §5), or as nobody configures it. An
-    /// account's microblog is known by its name (XEP-0472 §5.2).
+    /// The configuration to which a form is applied: that of the requested profile (XEP-0472 §5), or the default. An
+    /// account's microblog is recognized by its name (XEP-0472 §5.2).
     pub(crate) fn default_config_for(&self, form: Option<&Form>) -> Config {
         let config = default_config(&self.address.service, self.limits());
-        let asked = form.and_then(|form| form.value("pubsub#type"));
+        let requested_type = form.and_then(|form| form.value("pubsub#type"));
         let own = self.address.is_of_account().then(|| self.address.node.as_str());
         let is_topic = form.and_then(|form| boolean(form.value(TOPIC_FIELD)?)) == Some(true);
-        match asked.or(own).filter(|type_| social_feed::is_profile(type_)) {
+        match requested_type.or(own).filter(|type_| social_feed::is_profile(type_)) {
             Some(profile) => social_feed::configured(config, profile),
             None if own == Some(vcard4::CONTACTS_NODE) => Config {
                 access_model: super::AccessModel::Whitelist as i32,
@@ -68,7 +68,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The node as a form asks for it (§8.1.3, §8.2.4).
+    /// The configuration with a submitted form applied (§8.1.3, §8.2.4).
     pub(crate) fn configured(&self, config: &Config, form: &Form) -> Result<Config, StanzaError> {
         if form.form_type().is_some_and(|type_| type_ != FORM_TYPE) {
             return Err(StanzaError::bad_request());
@@ -94,11 +94,11 @@ impl Evaluation<'_> {
         }
     }
 
-    /// A node of who asks; nothing of it is kept yet but what finds it.
+    /// A new node that the requester owns; see [`Self::new_node_of`].
     ///
     /// # Errors
-    /// `forbidden` when it would be somebody's who is nobody in particular (XEP-0175 §3), or at somebody else's account (XEP-0163 §2.2);
-    /// `resource-constraint` when there are too many.
+    /// `forbidden` for an anonymous requester (XEP-0175 §3) or at another account (XEP-0163 §2.2);
+    /// `resource-constraint` when there are too many nodes.
     pub(crate) fn new_node(&mut self, config: Config) -> Result<Node, StanzaError> {
         let creator = self.origin.to_bare();
         let is_elsewhere = self.address.is_of_account() && creator != self.address.service;
@@ -108,10 +108,11 @@ impl Evaluation<'_> {
         self.new_node_of(&creator, config)
     }
 
-    /// A node of somebody; nothing of it is kept yet but what finds it.
+    /// A new node that `creator` owns. Writes the node count, the owner's affiliation and its index entry; the caller
+    /// stores the node.
     ///
     /// # Errors
-    /// `resource-constraint` when there are too many.
+    /// `resource-constraint` when there are too many nodes.
     pub(crate) fn new_node_of(&mut self, creator: &BareJid, config: Config) -> Result<Node, StanzaError> {
         let (shard, service) = (self.shard(), &self.address.service);
         let count_key = node_count_key(shard, service);
@@ -156,7 +157,7 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Has the node listed and found as it is now.
+    /// Updates the node's entries in the list of nodes and in the search index.
     pub(crate) fn list(&mut self, node: &Node) -> Result<(), StanzaError> {
         let row = NodeOfShardRow::of(&node.row, &node.config);
         self.put_terms(&row.terms)?;
@@ -164,14 +165,14 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Has it neither listed nor found any more.
+    /// Removes the node from the list of nodes and from the search index.
     pub(crate) fn unlist(&mut self) -> Result<(), StanzaError> {
         self.put_terms(&[])?;
         self.rows.delete(node_of_shard_key(self.shard(), self.address));
         Ok(())
     }
 
-    /// The node is found by these terms and no others.
+    /// Replaces the node's search terms.
     fn put_terms(&mut self, terms: &[String]) -> Result<(), StanzaError> {
         let (shard, address) = (self.shard(), self.address);
         let former: NodeOfShardRow = self.rows.read(&node_of_shard_key(shard, address))?.unwrap_or_default();
@@ -185,7 +186,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// What a node has that nobody configures.
+/// The default configuration of a node of this service or account.
 pub(crate) fn default_config(service: &BareJid, limits: &Limits) -> Config {
     if service.local().is_some() {
         pep::default_config(limits)
@@ -194,7 +195,7 @@ pub(crate) fn default_config(service: &BareJid, limits: &Limits) -> Config {
     }
 }
 
-/// What is said about a configuration that cannot be.
+/// The stanza error for an invalid configuration.
 pub(crate) fn improper(improper: Improper) -> StanzaError {
     match improper {
         Improper::AccessModel => errors::unsupported_access_model(),

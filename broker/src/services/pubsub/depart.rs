@@ -1,4 +1,4 @@
-//! An account is gone: whoever gets its address next is nothing to the node.
+//! Removal of an account from a node, so that the next holder of its address inherits no rights.
 
 use super::evaluation::Evaluation;
 use super::rows::Affiliation;
@@ -6,7 +6,8 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
 impl Evaluation<'_> {
-    /// Ends the subscriptions and the affiliation of `account`. A node that it alone owned is deleted: nobody could ever change it.
+    /// Ends the subscriptions and the affiliation of `account`. A node that it alone owned is deleted, because no owner
+    /// would be left to change it.
     pub(crate) fn depart(&mut self, incarnation: u64, account: &BareJid) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.incarnation() != incarnation {

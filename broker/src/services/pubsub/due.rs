@@ -1,5 +1,5 @@
-//! Expiry. What happens to a node by itself: items and subscriptions end (XEP-0060 §12.19, `pubsub#item_expire`), and
-//! subscribers turn out to be gone or to be let in no more.
+//! Expiry of items and subscriptions (XEP-0060 §12.19, `pubsub#item_expire`), and reports that a subscriber is gone or
+//! has lost access.
 
 use super::config::{AccessModel, SendLast};
 use super::effect::Finding;
@@ -13,20 +13,20 @@ use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
-/// What ends at once, at most; the rest ends a moment later.
+/// The number of items, and of subscriptions, that expire in one evaluation. The rest expires a moment later.
 const ENDING_MAX: usize = 64;
 
 impl Evaluation<'_> {
-    /// Time has come for something of the node to end; `due` is the deadline that says so.
+    /// Handles the node's deadline `due`: ends the items, leases and windows that have expired.
     pub(crate) fn due(&mut self, due: u64) -> Result<(), StanzaError> {
         self.rows.delete(deadline_key(self.shard(), due, self.address));
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.state.next_deadline != due {
-            // An earlier one has taken its place.
+            // An earlier deadline has replaced this one.
             return Ok(());
         }
         node.state.next_deadline = 0;
-        // Where rows have come from a backup, nobody knows it.
+        // After a restore from a backup, the shards do not know yet that the root has subscribers.
         self.announce_rooted(&node);
         self.end_items(&mut node)?;
         self.end_leases(&mut node)?;
@@ -71,7 +71,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Sees to it that the node is looked at when the next thing of it ends.
+    /// Sets the node's deadline to its next expiry.
     pub(crate) fn expire_later(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         let mut next = None;
         if node.config.item_expire > 0 {
@@ -107,7 +107,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// A subscriber's shard has found something out. `incarnation` 0 is the node that there is now.
+    /// Handles a finding of a subscriber's shard. `incarnation` 0 stands for the current node.
     pub(crate) fn hear(
         &mut self,
         incarnation: u64,
@@ -135,7 +135,7 @@ impl Evaluation<'_> {
             }
             Finding::Available { since } => match since {
                 _ if node.config.send_last_published_item() != SendLast::OnSubAndPresence => {}
-                // Its shard has not heard yet that the subscription is over.
+                // The subscriber's shard does not know yet that the subscription has ended.
                 _ if !self.is_subscribed(&node, jid)? => {}
                 0 => self.send_last_item(&node, jid)?,
                 since => self.send_missed_items(&node, jid, Timestamp(since))?,
@@ -151,8 +151,8 @@ impl Evaluation<'_> {
         Ok(found.iter().any(|found| !found.row.pending))
     }
 
-    /// An owner's roster says something else about somebody who is subscribed, perhaps because of that (XEP-0163 §7.1). Who is not let in any
-    /// more is not subscribed any more; another owner may let it in again.
+    /// Handles a change in an owner's roster that may have admitted a subscriber (XEP-0163 §7.1). A contact that has
+    /// lost access loses its subscriptions; another owner's roster may admit it again.
     pub(crate) fn relation_changed(
         &mut self,
         incarnation: u64,

@@ -1,4 +1,4 @@
-//! The errors of XEP-0060 with conditions of its own, each as the section says that describes it.
+//! Errors with application conditions of XEP-0060, each as its section defines it.
 
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
 use heronry_xmpp::xep::pubsub::NS_ERRORS;
@@ -42,13 +42,13 @@ errors! {
     unsupported_access_model not_acceptable Modify "unsupported-access-model" "§8.1.2.";
 }
 
-/// The service or the node does not do this: `feature` says what.
+/// The service or the node does not support `feature`.
 pub(crate) fn unsupported(feature: &'static str) -> StanzaError {
     let condition = Element::new("unsupported", NS_ERRORS).with_attr("feature", feature);
     StanzaError::feature_not_implemented().with_application(condition)
 }
 
-/// The node has moved for good (§6.1.3.11).
+/// The node has moved permanently (§6.1.3.11).
 pub(crate) fn moved(to: &str) -> StanzaError {
     StanzaError::gone().with_type(ErrorType::Modify).with_address(to)
 }

@@ -1,4 +1,5 @@
-//! Node evaluation. One evaluation by a pubsub node: all it may see and cause, and the use cases by what is asked.
+//! Node evaluation: the inputs and effects of one evaluation of a pubsub node, and the dispatch of requests to their
+//! use cases.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,48 +24,49 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
-/// The world of one evaluation. Its own writes show.
+/// The context of one evaluation. Reads see the evaluation's own writes.
 pub(crate) struct Evaluation<'a> {
-    /// Who asks; authenticated.
+    /// The authenticated requester.
     pub(crate) origin: &'a Jid,
     /// The node that evaluates: its rows are the ones to read and write.
     pub(crate) address: &'a NodeAddress,
     /// The shard's time, which no other evaluation of the shard has.
     pub(crate) now: Timestamp,
     pub(crate) config: &'a Config,
-    /// What owners' accounts have said about who asks.
+    /// The requester's relations in the rosters of owners, as far as they have been queried.
     pub(crate) relations: &'a HashMap<BareJid, RosterRelation>,
     pub(crate) rows: EvaluationRows<'a>,
     pub(crate) effects: Vec<NodeEffect>,
-    /// What who asks gets before the answer.
+    /// Stanzas that the requester gets before the answer.
     pub(crate) replies: Vec<Stanza>,
     /// The addresses that its notifications carry when they repeat those of a remote node (XEP-0253 §3).
     pub(super) provenance: Option<Element>,
-    /// Messages made so far: their ids differ.
+    /// The number of messages made so far, which keeps their ids distinct.
     messages: u64,
-    /// How the shards of subscribers keep up.
+    /// The backlog towards a shard of subscribers.
     pub(crate) pressure: &'a dyn Fn(ShardId) -> Pressure,
-    /// Why it refuses to notify, when they do not: a name for metrics.
+    /// The reason for a refusal because of that backlog, for metrics.
     pub(crate) strained: Option<RefusalReason>,
     /// The cluster's feature level.
     pub(crate) feature_level: u32,
-    /// Which root collection the service has, if anybody is subscribed to it.
+    /// The incarnation of the service's root collection, if that has subscribers.
     pub(crate) rooted: Option<u64>,
-    /// Devices that show themselves to the account whose node it is without having a subscription (§9.1.3).
+    /// Devices without a subscription that have sent directed presence to the node's account (§9.1.3).
     pub(crate) directed_presence: Option<&'a BTreeSet<Jid>>,
-    /// What other nodes have said about becoming this one's child or collection.
+    /// The answers of other nodes about becoming this one's child or collection.
     pub(crate) relatives: Relatives,
     /// The order of the items, once that has been read.
     pub(crate) order: Option<Arc<[InOrder]>>,
     /// The node is left with more items than it may have: the answer waits until they are gone.
     pub(crate) has_surplus: bool,
-    /// The node lets in others than before, and not all who are subscribed have been looked at: nobody may be notified until then.
+    /// The access model has changed and some subscriptions are not rechecked yet. No notification may be sent until
+    /// they are.
     pub(crate) is_closing: bool,
     /// The earliest deadline that it has written; `u64::MAX`: none.
     pub(crate) deadline: u64,
     /// Through how many running totals of aggregators a publish has come here, this one included.
     pub(crate) totals: u32,
-    /// What it means for MQTT.
+    /// The node's part as an MQTT topic.
     pub(crate) topic: AsTopic<'a>,
     /// The checks that a publish is spared.
     pub(crate) waiver: Waiver,
@@ -82,7 +84,8 @@ pub(crate) enum Waiver {
 }
 
 impl Waiver {
-    /// By how much a count of nodes or items may pass its limit. The windows of publishers bound what is acknowledged.
+    /// By how much a count of nodes or items may pass its limit. The windows of publishers bound the acknowledged
+    /// messages.
     pub(super) fn excess_max(self) -> u64 {
         match self {
             Self::None => 0,
@@ -92,16 +95,17 @@ impl Waiver {
     }
 }
 
-/// What an evaluation causes besides its rows and its answer, in the order in which it was said.
+/// An effect of an evaluation besides its rows and its answer. Effects keep the order in which they were added.
 #[derive(Clone, Debug)]
 pub(crate) enum NodeEffect {
-    /// A message is routed to its `to` exactly once, whatever dies.
+    /// A message is routed to its `to` exactly once, even across failures.
     Send(Stanza),
-    /// Everybody who is subscribed is notified: in these shards.
+    /// The subscribers in these shards are notified.
     Notify(Notify, Vec<ShardId>),
-    /// These are notified as far as they are interested: all devices of an account, or one; `true`: some of them may be subscribed, too.
+    /// These contacts are notified if they are interested: all devices of an account, or one. `true`: some of them may
+    /// also be subscribers.
     NotifyContacts(Notify, Vec<Jid>, bool),
-    /// A subscriber's shard does its part.
+    /// A durable effect for another shard, or for this one.
     Durable(ShardId, PubsubEffect),
 }
 
@@ -110,13 +114,13 @@ pub(crate) enum NodeEffect {
 pub(crate) enum Refusal {
     /// It is not carried out at all.
     Error(StanzaError),
-    /// It is carried out in part; these elements say what was not (§8.8.2.4, §8.9.2.4).
+    /// It is carried out in part; the element lists the changes that were not made (§8.8.2.4, §8.9.2.4).
     Partly(StanzaError, Box<Element>),
-    /// This account has to say first what it thinks of who asks.
+    /// This account has to be queried first for its roster relation to the requester.
     Ask(BareJid),
-    /// This node has to say first whether it wants to be a relative.
+    /// This node has to agree first to become a relative.
     AskNode(NodeId, Role),
-    /// The order of the node's items has to be read first, which are many.
+    /// The node has many items, whose order has to be read first.
     ReadOrder(OrderReading),
 }
 
@@ -126,7 +130,7 @@ impl From<StanzaError> for Refusal {
     }
 }
 
-/// What is answered: the content of a result, if there is any.
+/// The answer to a request: the content of its result, if any.
 pub(crate) type Answer = Result<Option<Element>, Refusal>;
 
 /// A node that exists.
@@ -183,12 +187,13 @@ impl<'a> Evaluation<'a> {
     /// Carries out a request.
     ///
     /// # Errors
-    /// Why it is not, or not wholly.
+    /// The reason why the request is not carried out, or only in part.
     pub(crate) fn request(&mut self, action: Action) -> Answer {
         if self.origin.bare_str() != self.address.service.as_str()
             && heronry_xmpp::sasl::is_anonymous(&self.origin.to_bare())
         {
-            // §6.1.3.6, and whatever else leaves something behind: the address is somebody else's tomorrow.
+            // §6.1.3.6, and creation too: both leave state behind, and an anonymous address may later belong to another
+            // user.
             let leaves = matches!(action, Action::Create { .. } | Action::Subscribe { .. });
             if leaves {
                 return Err(StanzaError::forbidden()
@@ -201,7 +206,7 @@ impl<'a> Evaluation<'a> {
             Action::Info | Action::DefaultOptions | Action::OwnSubscriptions | Action::OwnAffiliation
         );
         if about_the_node && self.address.is_of_account() && !self.shows(&self.node()?)? {
-            // XEP-0163 §6.2: nor that it exists.
+            // XEP-0163 §6.2: the requester may not even learn that the node exists.
             return Err(StanzaError::item_not_found().into());
         }
         match action {
@@ -269,7 +274,7 @@ impl<'a> Evaluation<'a> {
         }))
     }
 
-    /// The node, for an owner who asks.
+    /// The node, if the requester is an owner.
     ///
     /// # Errors
     /// As [`Self::node`], and `forbidden`.
@@ -288,18 +293,18 @@ impl<'a> Evaluation<'a> {
         Ok(row.map_or(Affiliation::None, |row| row.affiliation()))
     }
 
-    /// Keeps what has changed of the node's state.
+    /// Stores the node's state.
     pub(crate) fn put_state(&mut self, node: &Node) {
         self.rows.put(state_key(self.address), &node.state);
     }
 
-    /// Keeps what has changed of the node itself.
+    /// Stores the node's row with its configuration.
     pub(crate) fn put_node(&mut self, node: &Node) {
         let row = node.row.with_config(&node.config, self.limits(), self.feature_level);
         self.rows.put(node_key(self.address), &row);
     }
 
-    /// A number that no other message of this evaluation has, nor of another.
+    /// A message number that is unique within and across evaluations.
     pub(crate) fn message_number(&mut self) -> u64 {
         self.messages += 1;
         // A thousand messages fit between two stamps of a shard, and so does the year 2500 into 64 bits.
@@ -311,14 +316,13 @@ impl<'a> Evaluation<'a> {
         self.effects.push(NodeEffect::Send(message));
     }
 
-    /// Notifies everybody who is subscribed, to the node and to the collections it is in, and of an account's node the contacts who are
-    /// interested.
+    /// Notifies the subscribers of the node and of its collections and, at an account's node, the interested contacts.
     pub(crate) fn notify(&mut self, node: &Node, message: Stanza, ends: bool) {
         self.notify_collections(node, &message, &Way::default());
         self.notify_by(node, message, ends, Way::default());
     }
 
-    /// The node is gone: subscriptions end, and nobody hears of it.
+    /// Ends the subscriptions of a deleted node without a notification.
     pub(crate) fn end_silently(&mut self, node: &Node, message: Stanza) {
         if !node.state.followers.is_empty() {
             let notify = Notify {
@@ -329,10 +333,10 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// Notifies everybody who is subscribed to the node, and wants what comes this way.
+    /// Notifies the node's subscribers whose options accept this [`Way`].
     pub(crate) fn notify_by(&mut self, node: &Node, message: Stanza, ends: bool, way: Way) {
-        let has_followers = !node.state.followers.is_empty();
-        if !has_followers && !self.address.is_of_account() {
+        let has_subscribers = !node.state.followers.is_empty();
+        if !has_subscribers && !self.address.is_of_account() {
             return;
         }
         let notify = self.notification(node, message, ends, way);
@@ -342,16 +346,16 @@ impl<'a> Evaluation<'a> {
                 Err(error) => tracing::error!(?error, "contacts are not notified"),
             }
         }
-        if has_followers {
+        if has_subscribers {
             self.notify_subscribers(node, notify);
         }
     }
 
-    /// Notifies these as far as they are interested.
+    /// Notifies those of the contacts that are interested.
     pub(crate) fn notify_contacts(&mut self, node: &Node, notify: Notify, contacts: Vec<Jid>) {
-        let has_followers = !node.state.followers.is_empty();
+        let has_subscribers = !node.state.followers.is_empty();
         self.effects
-            .push(NodeEffect::NotifyContacts(notify, contacts, has_followers));
+            .push(NodeEffect::NotifyContacts(notify, contacts, has_subscribers));
     }
 
     pub(crate) fn notification(&self, node: &Node, message: Stanza, ends: bool, way: Way) -> Notify {

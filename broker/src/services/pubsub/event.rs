@@ -1,4 +1,4 @@
-//! Event notifications. What subscribers and owners are told: the messages of XEP-0060, written.
+//! Event notifications: builds the messages of XEP-0060 for subscribers and owners.
 
 use super::address::{NodeId, notification_id};
 use super::body;
@@ -13,13 +13,13 @@ use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::pubsub::{NS_EVENT, NS_SEQUENCE};
 use heronry_xmpp::xml::{Element, Verbatim};
 
-/// What a form that asks an owner says it is (§8.6).
+/// The type of the form that asks an owner for approval (§8.6).
 pub(crate) const AUTHORIZATION_FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#subscribe_authorization";
 
 const NS_DELAY: &str = "urn:xmpp:delay";
 
 impl Evaluation<'_> {
-    /// A notification with the next number of the node's sequence, for everybody.
+    /// A notification for all subscribers, with the next number of the node's sequence.
     pub(crate) fn numbered(&self, node: &mut Node, content: Element) -> Stanza {
         node.state.sequence += 1;
         let sequence = Element::new("sequence", NS_SEQUENCE)
@@ -32,8 +32,8 @@ impl Evaluation<'_> {
             .with_id(notification_id(node.state.sequence, &self.address.node))
     }
 
-    /// A message to one address, of the type that notifications have.
-    fn told(&mut self, to: &Jid, type_: MessageType, children: &[Element]) {
+    /// Sends one address a message with the id of a notification.
+    fn send_notification(&mut self, to: &Jid, type_: MessageType, children: &[Element]) {
         let number = self.message_number();
         let message = Stanza::message(type_, children)
             .with_from(&self.address.service)
@@ -42,7 +42,7 @@ impl Evaluation<'_> {
         self.send(message);
     }
 
-    /// Sends somebody the last item (§6.1.7).
+    /// Sends the last item to one address (§6.1.7).
     pub(crate) fn send_last_item_of_node(&mut self, node: &Node, to: &Jid, id: &str, item: &ItemRow) {
         let mut message = self.last_item_message(node, id, item);
         if self.wants_body(node, to)
@@ -53,7 +53,7 @@ impl Evaluation<'_> {
         self.send(message.with_to(to.clone()));
     }
 
-    /// An item that was published before, for whoever is to have it.
+    /// The notification of an earlier item, without a recipient.
     pub(crate) fn last_item_message(&mut self, node: &Node, id: &str, item: &ItemRow) -> Stanza {
         let element = item_element(NS_EVENT, &node.config, id, item, node.config.deliver_payloads);
         let event = Element::new("event", NS_EVENT).with_child(items_event(&self.address.node, [element]));
@@ -66,7 +66,7 @@ impl Evaluation<'_> {
             .with_id(notification_id(number, &self.address.node))
     }
 
-    /// Whether somebody is subscribed who wants a text for people, where there can be one (§12.8).
+    /// Whether the subscriber has asked for a body, and the node's type has one (§12.8).
     fn wants_body(&self, node: &Node, subscriber: &Jid) -> bool {
         body::is_known(&node.config.type_)
             && self.subscriptions_of(node, &subscriber.to_bare()).is_ok_and(|found| {
@@ -76,7 +76,7 @@ impl Evaluation<'_> {
             })
     }
 
-    /// Tells somebody what has become of a subscription (§12.14).
+    /// Notifies one address of a subscription's new state (§12.14).
     pub(crate) fn notify_subscription(&mut self, to: &Jid, subscriber: &Jid, subid: &str, state: SubscriptionState) {
         let subscription = Element::new("subscription", NS_EVENT)
             .with_attr("node", self.address.node.as_str())
@@ -84,10 +84,10 @@ impl Evaluation<'_> {
             .with_attr("subid", subid)
             .with_attr("subscription", state.word());
         let event = Element::new("event", NS_EVENT).with_child(subscription);
-        self.told(to, MessageType::Normal, &[event]);
+        self.send_notification(to, MessageType::Normal, &[event]);
     }
 
-    /// Tells the owners what has become of a subscription, if they want to hear of it.
+    /// Notifies the owners of a subscription's new state, if `pubsub#notify_sub` is set.
     pub(crate) fn notify_owners(&mut self, node: &Node, subscriber: &Jid, subid: &str, state: SubscriptionState) {
         if !node.config.notify_sub {
             return;
@@ -99,7 +99,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Asks an owner whether somebody may subscribe (§8.6).
+    /// Asks an owner to approve a subscription (§8.6).
     pub(crate) fn ask_owner(&mut self, owner: &Jid, subscriber: &Jid, subid: &str) {
         let form = Form {
             title: Some("Somebody wants to subscribe to a node"),
@@ -132,7 +132,7 @@ impl Evaluation<'_> {
                 ..Field::of(type_, var, vec![value.to_owned()])
             })
         });
-        self.told(owner, MessageType::Normal, &[form.to_element()]);
+        self.send_notification(owner, MessageType::Normal, &[form.to_element()]);
     }
 }
 
@@ -144,7 +144,7 @@ fn message_type(config: &Config) -> MessageType {
     }
 }
 
-/// `<items/>` of an event about these.
+/// The `<items/>` of an event, with these entries.
 pub(crate) fn items_event(node: &NodeId, entries: impl IntoIterator<Item = Element>) -> Element {
     Element::new("items", NS_EVENT)
         .with_attr("node", node.as_str())
@@ -156,7 +156,7 @@ pub(crate) fn retract_element(id: &str) -> Element {
     Element::new("retract", NS_EVENT).with_attr("id", id)
 }
 
-/// An item, in the namespace of what it is in.
+/// An `<item/>` in the namespace of its parent.
 pub(crate) fn item_element(ns: &'static str, config: &Config, id: &str, item: &ItemRow, with_payload: bool) -> Element {
     let mut element = Element::new("item", ns).with_attr("id", id);
     if config.itemreply() == ItemReply::Publisher {

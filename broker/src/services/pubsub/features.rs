@@ -1,10 +1,11 @@
-//! XEP-0060 §10: what services and accounts say that they can do. The tests compute it from what there is: the words of configurations and
-//! options, and the requests that are read.
+//! Features that services and accounts advertise (XEP-0060 §10). A test derives the list from the implementation: the
+//! fields of configurations and options, and the requests that are parsed.
 //!
-//! `multi-subscribe` is not said, though an address may have several subscriptions that differ in their options (§6.1.6): who reads it takes
-//! every request for another subscription, and devices that subscribe whenever they start would collect them.
+//! `multi-subscribe` is not advertised, though an address may have several subscriptions that differ in their options
+//! (§6.1.6). It would promise a new subscription for every request, and devices that subscribe whenever they start
+//! would accumulate them.
 
-/// What nodes can do, whosever they are.
+/// The features of all nodes, at services and at accounts.
 pub(crate) static OF_NODES: &[&str] = &[
     "http://jabber.org/protocol/commands",
     "http://jabber.org/protocol/pubsub",
@@ -52,7 +53,7 @@ pub(crate) static OF_NODES: &[&str] = &[
     heronry_xmpp::xep::pubsub::NS_SEQUENCE,
 ];
 
-/// What a service with a domain of its own says besides.
+/// The additional features of a service with a domain of its own.
 pub(super) static OF_SERVICES: &[&str] = &[
     "http://jabber.org/protocol/disco#info",
     "http://jabber.org/protocol/disco#items",
@@ -75,7 +76,7 @@ mod tests {
     use heronry_xmpp::xep::data_forms::{Form, Kind};
     use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
 
-    /// Requests, and what a service says that reads them. `{x}` is an empty form.
+    /// Requests, and the features of a service that parses them. `{x}` is an empty form.
     const REQUESTS: &[(IqType, &str, &str, &[&str])] = &[
         (Set, NS, "<create node='n'/>", &["create-nodes"]),
         (
@@ -121,7 +122,7 @@ mod tests {
         ),
     ];
 
-    /// Fields of configurations and options, and what a service says that has them.
+    /// Fields of configurations and options, and the features of a service that has them.
     const FIELDS: &[(&str, &[&str])] = &[
         ("pubsub#title", &["meta-data"]),
         ("pubsub#max_items", &["multi-items", "config-node-max"]),
@@ -131,7 +132,8 @@ mod tests {
         ("pubsub#expire", &["leased-subscription"]),
     ];
 
-    /// What is seen in conversations alone: `xep0060_6_3_options`, `xep0060_8_6_approval`, `xep0060_6_5_items`, `xep0060_8_owners`.
+    /// Features that only conversation tests show: `xep0060_6_3_options`, `xep0060_8_6_approval`, `xep0060_6_5_items`,
+    /// `xep0060_8_owners`.
     const ELSEWHERE: [&str; 5] = [
         "get-pending",
         "instant-nodes",
@@ -141,9 +143,9 @@ mod tests {
     ];
 
     #[test]
-    fn what_is_said_is_what_there_is() {
+    fn advertised_features_are_the_implemented_ones() {
         let limits = Limits::default();
-        let mut there: BTreeSet<String> = ELSEWHERE.iter().map(|name| (*name).to_owned()).collect();
+        let mut implemented: BTreeSet<String> = ELSEWHERE.iter().map(|name| (*name).to_owned()).collect();
         for (type_, ns, request, names) in REQUESTS {
             let request = request.replace("{x}", "<x xmlns='jabber:x:data' type='submit'/>");
             let iq = stanza(&format!(
@@ -151,24 +153,24 @@ mod tests {
             ));
             let query = iq.payload_keeping(keeps_payload).expect("a payload");
             if Action::parse(*type_, &query, &limits).is_ok() {
-                there.extend(names.iter().map(|name| (*name).to_owned()));
+                implemented.extend(names.iter().map(|name| (*name).to_owned()));
             }
         }
         let config = Config::of_service(&limits);
         let fields = |form: Form| form.fields.into_iter();
         for field in fields(config.form(Kind::Form)).chain(fields(Options::by_default().form(Kind::Form, &config))) {
             if field.var == "pubsub#access_model" {
-                there.extend(field.options.iter().map(|model| format!("access-{model}")));
+                implemented.extend(field.options.iter().map(|model| format!("access-{model}")));
             }
             let names = FIELDS.iter().filter(|(var, _)| *var == field.var);
-            there.extend(names.flat_map(|(_, names)| *names).map(|name| (*name).to_owned()));
+            implemented.extend(names.flat_map(|(_, names)| *names).map(|name| (*name).to_owned()));
         }
         use Affiliation::{Member, Outcast, PublishOnly, Publisher};
         let affiliations = [Member, Outcast, PublishOnly, Publisher];
-        there.extend(affiliations.map(|affiliation| format!("{}-affiliation", affiliation.word())));
-        let said = OF_NODES
+        implemented.extend(affiliations.map(|affiliation| format!("{}-affiliation", affiliation.word())));
+        let advertised = OF_NODES
             .iter()
             .filter_map(|feature| feature.strip_prefix("http://jabber.org/protocol/pubsub#"));
-        assert_eq!(said.map(str::to_owned).collect::<BTreeSet<_>>(), there);
+        assert_eq!(advertised.map(str::to_owned).collect::<BTreeSet<_>>(), implemented);
     }
 }

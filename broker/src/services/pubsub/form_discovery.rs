@@ -1,6 +1,7 @@
-//! XEP-0346: Form Discovery and Publishing: forms to fill in are items of nodes `fdp/template/…`, completed ones of `fdp/submitted/…`.
+//! XEP-0346: Form Discovery and Publishing: forms to fill in are items of nodes `fdp/template/…`, completed ones of
+//! `fdp/submitted/…`.
 //!
-//! All of it is plain pubsub; a service says that it may be used so.
+//! All of it is plain pubsub; a service only advertises that it may be used so.
 
 use heronry_xmpp::spec::Spec;
 

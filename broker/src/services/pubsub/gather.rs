@@ -1,5 +1,5 @@
-//! Service-wide queries. What is asked of all nodes of a service: each shard answers for its own ([`super::listing`]),
-//! and the answers are merged in the order of node ids ([`super::merging`]). It is no snapshot.
+//! Service-wide queries: each shard answers for its own nodes ([`super::listing`]), and the answers are merged in the
+//! order of node ids ([`super::merging`]). The result is not a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -19,32 +19,32 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0050.
 pub(crate) const NS_COMMANDS: &str = "http://jabber.org/protocol/commands";
 
-/// The command that shows what waits for approval (§8.7).
+/// The command that lists pending subscriptions (§8.7).
 pub(crate) const GET_PENDING: &str = "http://jabber.org/protocol/pubsub#get-pending";
 
-/// What is asked of all nodes.
+/// A query about all nodes of a service.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Question {
-    /// Which there are (§5.2), of those types.
+    /// The nodes of these types (§5.2).
     Nodes(Types, Option<Page>),
-    /// Which subscriptions who asks has (§5.6).
+    /// The requester's subscriptions (§5.6).
     Subscriptions(Option<Page>),
-    /// What who asks is to them (§5.7).
+    /// The requester's affiliations (§5.7).
     Affiliations(Option<Page>),
-    /// At which of them somebody waits for the approval of who asks (§8.7).
+    /// The nodes with subscriptions that wait for the requester's approval (§8.7).
     Pending,
-    /// Which are so (XEP-0055).
+    /// The nodes that match a search (XEP-0055).
     Search(Search, Option<Page>),
 }
 
-/// What is answered of each node, by its id: none without anything.
+/// The elements of an answer, by node id. A node without elements has no entry.
 pub(super) type Entries = BTreeMap<String, Vec<Element>>;
 
 impl Question {
-    /// Reads a request that names no node; `None` when it is not asked of all nodes.
+    /// Parses a request that names no node; `None` when it is not a service-wide query.
     pub(crate) fn parse(type_: IqType, query: &Element) -> Result<Option<Self>, StanzaError> {
-        let asked = query.children().find(|child| child.ns() == NS).map(Element::name);
-        Ok(match (type_, query.name(), query.ns(), asked) {
+        let action = query.children().find(|child| child.ns() == NS).map(Element::name);
+        Ok(match (type_, query.name(), query.ns(), action) {
             (IqType::Get, "query", disco::NS_ITEMS, _) => Some(Self::Nodes(Types::of(query)?, Page::of(query)?)),
             (IqType::Get, "pubsub", NS, Some("subscriptions")) => Some(Self::Subscriptions(Page::of(query)?)),
             (IqType::Get, "pubsub", NS, Some("affiliations")) => Some(Self::Affiliations(Page::of(query)?)),
@@ -56,7 +56,7 @@ impl Question {
         })
     }
 
-    /// The page that is asked for; `None`: whoever asks knows of none.
+    /// The requested page; `None` when the request does not use paging.
     pub(super) fn page(&self) -> Option<&Page> {
         match self {
             Self::Nodes(_, page) | Self::Subscriptions(page) | Self::Affiliations(page) | Self::Search(_, page) => {
@@ -66,7 +66,7 @@ impl Question {
         }
     }
 
-    /// Nodes of one page at most.
+    /// The maximum number of nodes on the page.
     pub(super) fn page_max(&self, config: &Config) -> usize {
         let most = config.limits.pubsub.page_entries_max;
         self.page().and_then(|page| page.max).unwrap_or(most).min(most)
@@ -78,7 +78,7 @@ impl Question {
         matches!(position, Some(Position::Before(_) | Position::Last))
     }
 
-    /// The answer that says these.
+    /// The answer with these entries.
     pub(super) fn answer(&self, entries: Entries, count: Option<usize>, paged: bool) -> Element {
         let at_first = self.page().is_none_or(|page| page.position == Position::First);
         let given = Given {
@@ -109,7 +109,7 @@ impl Question {
         }
     }
 
-    /// Reads what [`Self::answer`] says.
+    /// Parses the entries out of an element made by [`Self::answer`].
     pub(super) fn entries_of(&self, answer: Element) -> Entries {
         let mut entries = Entries::new();
         if let Self::Search(..) = self {
@@ -146,8 +146,8 @@ pub(crate) fn is_get_pending(command: &Element) -> bool {
     command.is("command", NS_COMMANDS) && command.attr("node") == Some(GET_PENDING)
 }
 
-/// What service discovery says about the command, and about the node of all commands (XEP-0050 §2.2); `None` when it is asked about anything
-/// else. An account has commands of its own.
+/// The service discovery result for a command, or for the node of all commands (XEP-0050 §2.2). `None` for any other
+/// query, and at an account, which has commands of its own.
 pub(crate) fn described_command(query: &Element, service: &BareJid) -> Option<Element> {
     let is_discovery = query.is("query", disco::NS_INFO) || query.is("query", disco::NS_ITEMS);
     let node = query

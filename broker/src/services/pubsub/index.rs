@@ -1,5 +1,5 @@
-//! Rows of a shard about pubsub: indexes of its nodes, what ends by itself, what is left of nodes, and whom to notify of nodes
-//! anywhere. They belong to the shard and not to a slot.
+//! Index rows of a shard: indexes of its nodes, deadlines, leftovers of nodes, and its subscribers to nodes of any
+//! shard. These rows belong to the shard and not to a slot.
 
 use bytes::Bytes;
 
@@ -18,22 +18,22 @@ use heronry_xmpp::jid::{BareJid, Jid};
 pub(crate) struct NodeOfShardRow {
     #[prost(string, tag = "1")]
     pub(crate) title: String,
-    /// Whether everybody may know of it.
+    /// Whether the node is visible to all entities.
     #[prost(bool, tag = "2")]
     pub(crate) listed: bool,
-    /// It is in a collection, which lists it.
+    /// The node is in a collection, which lists it.
     #[prost(bool, tag = "3")]
     pub(crate) nested: bool,
-    /// The terms by which it is found, in their order.
+    /// The node's search terms, sorted.
     #[prost(string, repeated, tag = "4")]
     pub(crate) terms: Vec<String>,
-    /// Where it is, as a `geo` URI.
+    /// The node's location, as a `geo` URI.
     #[prost(string, tag = "5")]
     pub(crate) location: String,
 }
 
 impl NodeOfShardRow {
-    /// Of a node with that row and configuration.
+    /// The entry of a node with this row and configuration.
     pub(crate) fn of(row: &NodeRow, config: &Config) -> Self {
         Self {
             title: config.title.clone(),
@@ -52,7 +52,7 @@ pub(crate) struct NodeCountRow {
     pub(crate) nodes: u64,
 }
 
-/// What remains to be done about a node, in slices.
+/// The remaining work on a node, which is done in slices.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LeftoverRow {
     /// [`NodeAddress::entity`].
@@ -60,16 +60,17 @@ pub(crate) struct LeftoverRow {
     pub(crate) entity: String,
     #[prost(uint64, tag = "2")]
     pub(crate) incarnation: u64,
-    /// What the keys of rows begin with that are to be removed.
+    /// The key prefixes of the rows to remove.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub(crate) prefixes: Vec<Bytes>,
-    /// Subscriptions from this key on are to be looked at: the access model has changed.
+    /// Subscriptions from this key on have to be rechecked: the access model has changed.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub(crate) recheck: Option<Bytes>,
-    /// The shards of subscribers from this key on are to know of them anew: what the node sends with presence has changed.
+    /// Subscriptions from this key on have to be sent to their shards again: the node has begun or ceased to send its
+    /// last item on presence.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub(crate) follow: Option<Bytes>,
-    /// Those that wait for approval are let in: everybody is.
+    /// Pending subscriptions have to be approved: the node has become open.
     #[prost(bool, tag = "6")]
     pub(crate) admit: bool,
 }
@@ -90,7 +91,7 @@ fn of_service(table: Table, shard: ShardId, service: &BareJid, rest: &[&[u8]]) -
     shard_key(table, shard.0, &key)
 }
 
-/// What the keys of a service's nodes begin with.
+/// The key prefix of a service's nodes.
 pub(crate) fn nodes_prefix(shard: ShardId, service: &BareJid) -> Key {
     of_service(Table::PubsubNodeOfShard, shard, service, &[])
 }
@@ -101,17 +102,17 @@ pub(crate) fn node_of_shard_key(shard: ShardId, address: &NodeAddress) -> Key {
     of_service(Table::PubsubNodeOfShard, shard, &address.service, &[node])
 }
 
-/// What the keys of the nodes begin with that a term finds.
+/// The key prefix of the nodes with a search term.
 pub(crate) fn term_prefix(shard: ShardId, service: &BareJid, term: &str) -> Key {
     of_service(Table::PubsubTerm, shard, service, &[term.as_bytes(), &[0]])
 }
 
-/// What the keys of the nodes begin with that a term finds which begins like that.
+/// The key prefix of the nodes with a search term that begins with `beginning`.
 pub(crate) fn terms_prefix(shard: ShardId, service: &BareJid, beginning: &str) -> Key {
     of_service(Table::PubsubTerm, shard, service, &[beginning.as_bytes()])
 }
 
-/// The key of one of them.
+/// The key of a node under a search term.
 pub(crate) fn term_key(shard: ShardId, address: &NodeAddress, term: &str) -> Key {
     let node = address.node.as_str().as_bytes();
     of_service(
@@ -127,7 +128,7 @@ pub(crate) fn node_count_key(shard: ShardId, service: &BareJid) -> Key {
     of_service(Table::PubsubNodeCount, shard, service, &[])
 }
 
-/// What the keys of the nodes of a service begin with where somebody is affiliated or subscribed.
+/// The key prefix of a service's nodes at which an entity has an affiliation or a subscription.
 pub(crate) fn entity_prefix(shard: ShardId, service: &BareJid, entity: &BareJid) -> Key {
     if service.local().is_some() {
         let prefix = entity_at_accounts_prefix(shard, entity);
@@ -141,7 +142,8 @@ pub(crate) fn entity_prefix(shard: ShardId, service: &BareJid, entity: &BareJid)
     )
 }
 
-/// Likewise, of all accounts together: there is no list of those where somebody is something.
+/// Like [`entity_prefix`], for the nodes of all accounts together: no list names the accounts at whose nodes an entity
+/// is known.
 pub(crate) fn entity_at_accounts_prefix(shard: ShardId, entity: &BareJid) -> Key {
     shard_key(
         Table::PubsubNodeOfEntity,
@@ -153,14 +155,14 @@ pub(crate) fn entity_at_accounts_prefix(shard: ShardId, entity: &BareJid) -> Key
 /// Stands for all accounts where a service's name would be; no service has it.
 const ACCOUNTS: &[u8] = b"@";
 
-/// The key of one of them.
+/// The key of a node under [`entity_prefix`].
 pub(crate) fn entity_key(shard: ShardId, address: &NodeAddress, incarnation: u64, entity: &BareJid) -> Key {
     let prefix = entity_prefix(shard, &address.service, entity);
     let (node, incarnation) = (address.node.as_str().as_bytes(), incarnation.to_be_bytes());
     [&prefix[..], node, &[0], &incarnation].concat().into()
 }
 
-/// Reads what follows the prefix in such a key: the node, and its incarnation.
+/// Parses the rest of a key after [`entity_prefix`]: the node and its incarnation.
 pub(crate) fn node_of_entity(rest: &[u8]) -> Option<(NodeId, u64)> {
     let (rest, incarnation) = rest.split_last_chunk::<8>()?;
     let node = rest.strip_suffix(&[0])?;
@@ -168,19 +170,19 @@ pub(crate) fn node_of_entity(rest: &[u8]) -> Option<(NodeId, u64)> {
     Some((node, u64::from_be_bytes(*incarnation)))
 }
 
-/// Reads what follows [`entity_at_accounts_prefix`] in one.
+/// Parses the rest of a key after [`entity_at_accounts_prefix`].
 pub(crate) fn node_of_account_of_entity(rest: &[u8]) -> Option<(NodeAddress, u64)> {
     let (rest, incarnation) = rest.split_last_chunk::<8>()?;
     let address = NodeAddress::of_entity(std::str::from_utf8(rest.strip_suffix(&[0])?).ok()?)?;
     Some((address, u64::from_be_bytes(*incarnation)))
 }
 
-/// The key that says that something of a node ends then.
+/// The key of a node's deadline.
 pub(crate) fn deadline_key(shard: ShardId, due: u64, address: &NodeAddress) -> Key {
     Deadlines::key(Table::PubsubDeadline, shard.0, due, address.entity().as_bytes())
 }
 
-/// What the keys of leftovers begin with.
+/// The key prefix of leftovers.
 pub(crate) fn leftovers_prefix(shard: ShardId) -> Key {
     shard_key(Table::PubsubLeftover, shard.0, &[])
 }
@@ -190,13 +192,13 @@ pub(crate) fn leftover_key(shard: ShardId, stamp: u64) -> Key {
     shard_key(Table::PubsubLeftover, shard.0, &stamp.to_be_bytes())
 }
 
-/// What the keys of a node's followers begin with.
+/// The key prefix of a node's subscribers in this shard.
 pub(crate) fn subscribers_prefix(shard: ShardId, address: &NodeAddress, incarnation: u64) -> Key {
     let rest = [address.entity().as_bytes(), &[0], &incarnation.to_be_bytes()].concat();
     shard_key(Table::PubsubSubscriber, shard.0, &rest)
 }
 
-/// The key of a follower: what follows the prefix is as in a subscription's key.
+/// The key of a subscriber. After the prefix it equals the subscription's key.
 pub(crate) fn subscriber_key(shard: ShardId, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
     let prefix = subscribers_prefix(shard, address, incarnation);
     [&prefix[..], jid.as_str().as_bytes(), &[0], subid.as_bytes()]
@@ -204,22 +206,22 @@ pub(crate) fn subscriber_key(shard: ShardId, address: &NodeAddress, incarnation:
         .into()
 }
 
-/// What the keys of notifications begin with that are being delivered.
+/// The key prefix of the notifications that are being delivered.
 pub(crate) fn notifyings_prefix(shard: ShardId) -> Key {
     shard_key(Table::PubsubNotifying, shard.0, &[])
 }
 
-/// The key of one of them.
+/// The key of a notification that is being delivered.
 pub(crate) fn notifying_key(shard: ShardId, stamp: u64) -> Key {
     shard_key(Table::PubsubNotifying, shard.0, &stamp.to_be_bytes())
 }
 
-/// What the keys of messages begin with that the outbox refers to.
+/// The key prefix of the messages that the outbox refers to.
 pub(crate) fn events_prefix(shard: ShardId) -> Key {
     shard_key(Table::PubsubEvent, shard.0, &[])
 }
 
-/// The key of one of them.
+/// The key of a message that the outbox refers to.
 pub(crate) fn event_key(shard: ShardId, stamp: u64) -> Key {
     shard_key(Table::PubsubEvent, shard.0, &stamp.to_be_bytes())
 }

@@ -1,4 +1,4 @@
-//! XEP-0060 §5.1, §5.3 and §5.4: what a service and a node are.
+//! Service discovery: information about a service and about a node (XEP-0060 §5.1, §5.3, §5.4).
 
 use super::config::NodeType;
 use super::evaluation::{Answer, Evaluation, Node};
@@ -16,10 +16,10 @@ use heronry_xmpp::xep::disco::NS_INFO;
 use heronry_xmpp::xep::pubsub::NS;
 use heronry_xmpp::xml::Element;
 
-/// What a form about a node says it is.
+/// The type of the form with a node's metadata.
 const METADATA_FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#meta-data";
 
-/// §5.1: what the service is.
+/// §5.1: the identities and features of the service.
 pub(crate) fn service_info() -> Element {
     let identity = Element::new("identity", NS_INFO)
         .with_attr("category", "pubsub")
@@ -107,10 +107,10 @@ impl Evaluation<'_> {
         Ok(Some(query))
     }
 
-    /// Who is affiliated as a publisher, a page of them.
+    /// The publishers among the first page of affiliations.
     fn publishers(&self, node: &Node) -> Result<Vec<String>, StanzaError> {
         let mut publishers = Vec::new();
-        // Most nodes know nobody but their owners.
+        // Most nodes have no affiliations but those of their owners.
         if node.state.affiliations > node.row.owners.len() as u64 {
             let prefix = affiliations_prefix(self.address, node.incarnation());
             for (key, row) in self.rows.scan(&prefix, &prefix, self.limits().page_entries_max)? {

@@ -1,4 +1,4 @@
-//! XEP-0060 §6.5: items are retrieved: all, the most recent, some by their ids, a page, or those that were missed.
+//! Item retrieval (XEP-0060 §6.5): all items, the most recent, some by their ids, a page, or those that were missed.
 
 use super::config::{Config, NodeType};
 use super::errors;
@@ -15,16 +15,16 @@ use heronry_xmpp::xep::pubsub::{NS, NS_SEQUENCE};
 use heronry_xmpp::xep::rsm::{Given, Page, Position};
 use heronry_xmpp::xml::Element;
 
-/// Items in their order, and what is said about where they are among all.
+/// Items in their order, with their position in the result set.
 pub(crate) struct Slice {
     pub(crate) items: Vec<(String, ItemRow)>,
     given: Option<Given>,
-    /// Of what somebody has missed: what is not in it yet.
+    /// The `<since/>` that requests the missed items that are not in this slice.
     rest: Option<Element>,
 }
 
 impl Slice {
-    /// These, and nothing said about them.
+    /// A slice without paging information.
     fn of(items: Vec<(String, ItemRow)>) -> Self {
         Self {
             items,
@@ -37,13 +37,13 @@ impl Slice {
 /// Items for one answer, as many as fit and at least one.
 struct Fitting {
     items: Vec<(String, ItemRow)>,
-    /// How many bytes there is room for.
+    /// The remaining room in bytes.
     room: usize,
     /// There was no room for another.
     is_full: bool,
 }
 
-/// What an item counts besides its id and its payload, in bytes.
+/// The bytes counted for an item in addition to its id and its payload.
 const ITEM_BYTES: usize = 32;
 
 impl Fitting {
@@ -55,7 +55,7 @@ impl Fitting {
         }
     }
 
-    /// Takes an item if there is room for it; says whether there was.
+    /// Adds an item if there is room for it. Returns whether it was added.
     fn takes(&mut self, (id, item): (String, ItemRow)) -> bool {
         let bytes = item.payload.len() + id.len() + ITEM_BYTES;
         self.is_full = bytes > self.room && !self.items.is_empty();
@@ -101,7 +101,7 @@ impl Evaluation<'_> {
         if !query.ids.is_empty() {
             let mut fitting = Fitting::new(self.limits());
             for id in &query.ids {
-                // §6.5.9.12: what is not there is left out.
+                // §6.5.9.12: missing items are left out.
                 if let Some(item) = self.item_or_retained(node, id)?
                     && !fitting.takes((id.clone(), item))
                 {
@@ -126,7 +126,7 @@ impl Evaluation<'_> {
             return Ok(Slice::of(self.latest_item(node)?.into_iter().collect()));
         }
         if query.page.is_none() || query.max.is_some() {
-            // Whoever asks for no page may not know that there are any: it gets what fits into an answer.
+            // A client that requests no page may not support paging, so it gets as many items as fit into an answer.
             let newest = query.max.is_some();
             let fitting = self.fitting(node, query.max.unwrap_or(usize::MAX), newest)?;
             let index = (!newest).then_some(0);
@@ -174,7 +174,7 @@ impl Evaluation<'_> {
         Ok((id, item))
     }
 
-    /// What somebody has missed, and is still there.
+    /// The missed items that the node still has.
     fn missed(&self, node: &Node, since: Since) -> Result<Slice, StanzaError> {
         let most = self.limits().page_entries_max;
         let after = order_key(
@@ -199,8 +199,8 @@ impl Evaluation<'_> {
     /// §6.5.4: a page, or the beginning of all when no page is asked for and not all fit.
     pub(crate) fn page(&self, node: &Node, page: Option<&Page>) -> Result<Slice, StanzaError> {
         let most = self.limits().page_entries_max;
-        let asked = page.cloned().unwrap_or_default();
-        let max = asked.max.unwrap_or(most).min(most);
+        let requested = page.cloned().unwrap_or_default();
+        let max = requested.max.unwrap_or(most).min(most);
         let prefix = order_prefix_of(self, node);
         if max == 0 {
             let count = usize::try_from(node.state.items).ok();
@@ -214,11 +214,11 @@ impl Evaluation<'_> {
         }
         let place_of = |id: &str| -> Result<u64, StanzaError> {
             let item = self.item(node, id)?;
-            // XEP-0059 §2.4: what is gone has no place any more.
+            // XEP-0059 §2.4: a removed item cannot mark a position.
             item.map(|item| item.place).ok_or_else(StanzaError::item_not_found)
         };
         let order = |place: u64| order_key(self.address, node.incarnation(), node.state.generation, place);
-        let (rows, backwards) = match &asked.position {
+        let (rows, backwards) = match &requested.position {
             Position::First => (self.rows.scan(&prefix, &prefix, max)?, false),
             Position::After(id) => (
                 self.rows.scan(&prefix, &order(place_of(id)?.saturating_add(1)), max)?,
@@ -231,7 +231,7 @@ impl Evaluation<'_> {
         if backwards {
             items.reverse();
         }
-        let at_first = asked.position == Position::First;
+        let at_first = requested.position == Position::First;
         let all = at_first && !cut && items.len() as u64 == node.state.items;
         let index = at_first.then_some(0);
         Ok(if page.is_none() && all {
@@ -241,19 +241,19 @@ impl Evaluation<'_> {
         })
     }
 
-    fn with_page(&self, node: &Node, items: Vec<(String, ItemRow)>, index: Option<usize>, say: bool) -> Slice {
+    fn with_page(&self, node: &Node, items: Vec<(String, ItemRow)>, index: Option<usize>, is_paged: bool) -> Slice {
         let given = Given {
             first: items.first().map(|(id, _)| (id.clone(), index)),
             last: items.last().map(|(id, _)| id.clone()),
             count: usize::try_from(node.state.items).ok(),
         };
         Slice {
-            given: say.then_some(given),
+            given: is_paged.then_some(given),
             ..Slice::of(items)
         }
     }
 
-    /// The items that these rows of the order name, as far as they fit into a page; says whether some did not.
+    /// The items that these rows of the order name, as far as they fit into a page, and whether some did not fit.
     fn read_items(&self, node: &Node, rows: Vec<(Key, Value)>) -> Result<(Vec<(String, ItemRow)>, bool), StanzaError> {
         let mut fitting = Fitting::new(self.limits());
         for (_, row) in rows {
@@ -274,7 +274,7 @@ impl Evaluation<'_> {
         Ok(self.newest_items(node, 1)?.pop())
     }
 
-    /// Up to so many that were published last, as far as they fit into a page, the oldest of them first.
+    /// The newest items, oldest first: at most `max`, and as many as fit into a page.
     pub(crate) fn newest_items(&self, node: &Node, max: usize) -> Result<Vec<(String, ItemRow)>, StanzaError> {
         let prefix = order_prefix_of(self, node);
         let rows = self.rows.scan_back(&prefix, &end_of(&prefix), max)?;
@@ -310,7 +310,7 @@ impl Evaluation<'_> {
         Ok(Some(query.with_children(slice.given.map(|given| given.to_element()))))
     }
 
-    /// Whether who asks may know of items, whichever subscription it has.
+    /// Whether the requester may retrieve items under any of its subscriptions, without naming a SubID.
     pub(crate) fn may_retrieve_at_all(&self, node: &Node) -> Result<(), Refusal> {
         let found = self.subscriptions_of(node, &self.origin.to_bare())?;
         let mut own = found
@@ -321,7 +321,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// When an item that was published at that time ends.
+/// The expiry time of an item that was published at `at`.
 pub(crate) fn end_of_item(config: &Config, at: u64) -> Option<u64> {
     (config.item_expire > 0).then(|| at.saturating_add(config.item_expire.saturating_mul(1_000_000)))
 }
@@ -330,7 +330,7 @@ fn order_prefix_of(evaluation: &Evaluation<'_>, node: &Node) -> Key {
     order_prefix(evaluation.address, node.incarnation(), node.state.generation)
 }
 
-/// A key behind all with this prefix: places are far below it.
+/// A key after all order keys with this prefix: places are far below it.
 fn end_of(prefix: &Key) -> Key {
     [&prefix[..], &[0xff; 8]].concat().into()
 }

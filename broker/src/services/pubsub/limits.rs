@@ -1,4 +1,4 @@
-//! Bounds of pubsub, each with what happens when it is reached.
+//! Limits of pubsub, each with its effect when it is reached.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Listing: what the nodes of one shard answer to a question that is asked of all, read a slice of rows at a time.
+//! Listing: one shard's answer to a service-wide query, read a slice of rows at a time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,27 +27,27 @@ use heronry_xmpp::xep::pubsub::NS;
 use heronry_xmpp::xep::rsm::Position;
 use heronry_xmpp::xml::Element;
 
-/// Rows of an index that are looked at in one slice. Each may take a few more to see what the one who asks may know of.
+/// Index rows that are read in one slice. Each may cost a few more reads to check what the requester may see.
 const SLICE_ROWS: usize = 128;
 
 /// A shard's part of an answer, as far as it has been read.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    asked: Asked,
-    /// What the keys of the rows begin with that are left to look at; the last one is being looked at.
+    request: Request,
+    /// The key prefixes that are left to scan; the last one is being scanned.
     prefixes: Vec<Key>,
-    /// The rows are in the order of node ids: with a full page it is over.
+    /// The rows are in the order of node ids, so the scan ends with a full page.
     in_order: bool,
-    /// The row that was looked at last.
+    /// The key of the last row that was read.
     last: Option<Key>,
     found: Entries,
-    /// How many there are in all, as far as that is known.
+    /// The total number of results, as far as it is known.
     count: usize,
 }
 
-/// Who asks what.
+/// A query with its requester and context.
 #[derive(Debug)]
-struct Asked {
+struct Request {
     question: Question,
     origin: Jid,
     service: BareJid,
@@ -57,7 +57,7 @@ struct Asked {
 }
 
 impl Listing {
-    /// Nothing has been looked at.
+    /// A listing that has read no rows yet.
     pub(crate) fn new(
         question: Question,
         origin: Jid,
@@ -82,7 +82,7 @@ impl Listing {
             }
         };
         Self {
-            asked: Asked {
+            request: Request {
                 question,
                 origin,
                 service,
@@ -100,29 +100,29 @@ impl Listing {
 
     /// The question, and the answer as far as it has been read.
     pub(crate) fn answer(self) -> (Question, Element) {
-        let answer = self.asked.question.answer(self.found, Some(self.count), true);
-        (self.asked.question, answer)
+        let answer = self.request.question.answer(self.found, Some(self.count), true);
+        (self.request.question, answer)
     }
 
-    /// Looks at the next slice of rows. Says whether that was the last.
+    /// Reads the next slice of rows. Returns whether it was the last.
     ///
     /// # Errors
     /// `internal-server-error` when rows cannot be read.
     pub(crate) fn read(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
         let reading = Reading {
-            asked: &self.asked,
+            request: &self.request,
             rows,
         };
-        let question = &self.asked.question;
-        // One more says that there is more.
-        let wanted = question.page_max(&self.asked.config) + 1;
+        let question = &self.request.question;
+        // An extra entry shows that another page follows.
+        let wanted = question.page_max(&self.request.config) + 1;
         let is_backwards = question.is_backwards();
         let mut left = SLICE_ROWS;
         while let Some(prefix) = self.prefixes.last() {
             if left == 0 {
                 return Ok(false);
             }
-            // Most often each row is part of the answer, and there is no need for more.
+            // Usually each row is part of the answer, so no more rows are needed.
             let limit = if self.in_order && self.last.is_none() {
                 left.min(wanted)
             } else {
@@ -159,24 +159,26 @@ impl Listing {
     }
 }
 
-/// A shard's rows, as the one who asks may see them.
+/// A shard's rows, as the requester may see them.
 struct Reading<'a> {
-    asked: &'a Asked,
+    request: &'a Request,
     rows: &'a dyn Rows,
 }
 
 impl Reading<'_> {
-    /// How many there are in all; what is not counted there is what has been found.
+    /// The total number of results. Only the list of all nodes has a stored count; other queries count the entries
+    /// found.
     fn count(&self, found: &Entries) -> Result<usize, StanzaError> {
-        if !matches!(&self.asked.question, Question::Nodes(Types::All, _)) {
+        if !matches!(&self.request.question, Question::Nodes(Types::All, _)) {
             return Ok(found.len());
         }
-        let key = node_count_key(self.asked.shard, &self.asked.service);
+        let key = node_count_key(self.request.shard, &self.request.service);
         let row: NodeCountRow = read_row(self.rows, &key)?.unwrap_or_default();
         Ok(usize::try_from(row.nodes).unwrap_or(usize::MAX))
     }
 
-    /// The next rows of an index, in order from the page's position on and in its direction, or all; `last` is the one before.
+    /// The next rows of an index after `last`. With `in_order` the scan begins at the page's position and follows its
+    /// direction; otherwise it covers all rows.
     fn walk(
         &self,
         prefix: &Key,
@@ -185,7 +187,7 @@ impl Reading<'_> {
         limit: usize,
     ) -> Result<Vec<(Key, Value)>, StanzaError> {
         let at = |node: &str, behind: &[u8]| [&prefix[..], node.as_bytes(), behind].concat();
-        let page = self.asked.question.page().filter(|_| in_order);
+        let page = self.request.question.page().filter(|_| in_order);
         let position = page.map_or(&Position::First, |page| &page.position);
         let rows = match (position, last) {
             (Position::First | Position::After(_), Some(last)) => {
@@ -193,7 +195,7 @@ impl Reading<'_> {
             }
             (Position::Before(_) | Position::Last, Some(last)) => self.rows.scan_back(prefix, last, limit),
             (Position::First, None) => self.rows.scan(prefix, prefix, limit),
-            // Behind the node's rows in either index: no id has a byte 0 or 1 in it.
+            // After the node's rows in either index: no id contains a byte 0 or 1.
             (Position::After(node), None) => self.rows.scan(prefix, &at(node, &[1]), limit),
             (Position::Before(node), None) => self.rows.scan_back(prefix, &at(node, &[]), limit),
             (Position::Last, None) => self.rows.scan_back(prefix, &at("", &[0xff]), limit),
@@ -201,20 +203,20 @@ impl Reading<'_> {
         rows.map_err(unreadable)
     }
 
-    /// What is answered of the node that a row names.
+    /// The entry of the answer for the node that a row names.
     fn entry(&self, prefix: &Key, (key, value): (Key, Value)) -> Result<Option<(String, Vec<Element>)>, StanzaError> {
         let rest = key.get(prefix.len()..).unwrap_or_default();
         let named = |node: &[u8]| {
             let node = std::str::from_utf8(node).map_err(|_| StanzaError::internal_server_error());
             node.map(str::to_owned)
         };
-        if let Question::Nodes(types, _) = &self.asked.question {
+        if let Question::Nodes(types, _) = &self.request.question {
             let node = named(rest)?;
             let element = self.node(types, &node, value)?;
             return Ok(Some((node, element.into_iter().collect())));
         }
-        if let Question::Search(search, page) = &self.asked.question {
-            // In an area the rest of the cell comes first.
+        if let Question::Search(search, page) = &self.request.question {
+            // In a search by area, the rest of the cell precedes the node id.
             let node = named(rest.rsplit(|byte| *byte == 0).next().unwrap_or_default())?;
             let is_on_page = match page.as_ref().map(|page| &page.position) {
                 Some(Position::After(after)) => node > *after,
@@ -228,8 +230,8 @@ impl Reading<'_> {
             return Ok(Some((node, element.into_iter().collect())));
         }
         let (node, incarnation) = node_of_entity(rest).ok_or_else(StanzaError::internal_server_error)?;
-        let address = NodeAddress::new(self.asked.service.clone(), node.clone());
-        let elements = match &self.asked.question {
+        let address = NodeAddress::new(self.request.service.clone(), node.clone());
+        let elements = match &self.request.question {
             Question::Subscriptions(_) => self.subscriptions(&address, incarnation)?,
             question => match self.affiliation(&address, incarnation)? {
                 Affiliation::None => Vec::new(),
@@ -251,19 +253,19 @@ impl Reading<'_> {
         if !types.want(&row.terms) {
             return Ok(None);
         }
-        let shown = if self.asked.service.local().is_some() {
+        let shown = if self.request.service.local().is_some() {
             self.account_shows(node)?
-        } else if self.asked.config.is_operator(&self.asked.origin) {
+        } else if self.request.config.is_operator(&self.request.origin) {
             true
         } else {
-            // XEP-0248 §5.2: what is in a collection is listed by that.
+            // XEP-0248 §5.2: a node in a collection is listed by that collection.
             !row.nested && (row.listed || self.is_connected(node)?)
         };
         if !shown {
             return Ok(None);
         }
         let mut item = Element::new("item", disco::NS_ITEMS)
-            .with_attr("jid", self.asked.service.as_str())
+            .with_attr("jid", self.request.service.as_str())
             .with_attr("node", node);
         if !row.title.is_empty() {
             item.set_attr("name", row.title);
@@ -274,19 +276,19 @@ impl Reading<'_> {
     /// XEP-0163 §6.2.
     fn account_shows(&self, node: &str) -> Result<bool, StanzaError> {
         let node = NodeId::new(node).ok_or_else(StanzaError::internal_server_error)?;
-        let address = NodeAddress::new(self.asked.service.clone(), node);
+        let address = NodeAddress::new(self.request.service.clone(), node);
         let relations = HashMap::new();
         let evaluation = self.evaluation(&address, &relations);
         let node = evaluation.node();
         node.map_or(Ok(false), |node| evaluation.shows(&node))
     }
 
-    /// A node that may be what is searched for.
+    /// The search result for a node, if it matches and the requester may see it.
     fn found(&self, search: &Search, node: &str) -> Result<Option<Element>, StanzaError> {
         let Some(id) = NodeId::new(node) else { return Ok(None) };
-        let key = node_of_shard_key(self.asked.shard, &NodeAddress::new(self.asked.service.clone(), id));
+        let key = node_of_shard_key(self.request.shard, &NodeAddress::new(self.request.service.clone(), id));
         let row: NodeOfShardRow = read_row(self.rows, &key)?.unwrap_or_default();
-        let is_there = |area: &Area| GeoPoint::parse(&row.location).is_some_and(|place| area.contains(place));
+        let is_there = |area: &Area| GeoPoint::parse(&row.location).is_some_and(|point| area.contains(point));
         let is_it =
             search.terms.iter().all(|term| row.terms.contains(term)) && search.area.as_ref().is_none_or(is_there);
         if !is_it || (!row.listed && !self.is_connected(node)?) {
@@ -295,14 +297,14 @@ impl Reading<'_> {
         Ok(Some(node_search::found(node, &row.title, &row.location)))
     }
 
-    /// Whether the one who asks is affiliated with a node, or subscribed to it.
+    /// Whether the requester is affiliated with a node, or subscribed to it.
     fn is_connected(&self, node: &str) -> Result<bool, StanzaError> {
-        let prefix = entity_prefix(self.asked.shard, &self.asked.service, &self.asked.origin.to_bare());
+        let prefix = entity_prefix(self.request.shard, &self.request.service, &self.request.origin.to_bare());
         let prefix = [&prefix[..], node.as_bytes(), &[0]].concat();
         Ok(!self.rows.scan(&prefix, &prefix, 1).map_err(unreadable)?.is_empty())
     }
 
-    /// Looks at a node, if it is still there.
+    /// Applies `look` to a node, if this incarnation still exists.
     fn at<T: Default>(
         &self,
         address: &NodeAddress,
@@ -322,14 +324,14 @@ impl Reading<'_> {
         address: &'a NodeAddress,
         relations: &'a HashMap<BareJid, super::RosterRelation>,
     ) -> Evaluation<'a> {
-        let Asked {
+        let Request {
             origin, now, config, ..
-        } = self.asked;
+        } = self.request;
         Evaluation::new(origin, address, *now, config, relations, self.rows)
     }
 
     fn subscriptions(&self, address: &NodeAddress, incarnation: u64) -> Result<Vec<Element>, StanzaError> {
-        let entity = self.asked.origin.to_bare();
+        let entity = self.request.origin.to_bare();
         let found = self.at(address, incarnation, |evaluation, node| {
             evaluation.subscriptions_of(node, &entity)
         })?;
@@ -337,9 +339,10 @@ impl Reading<'_> {
         Ok(found.into_iter().map(element).collect())
     }
 
-    /// What the one who asks is to a node. Most are subscribed to many and affiliated with few: the node is looked at after this.
+    /// The requester's affiliation with a node. It is read before the node, because most entities have many
+    /// subscriptions and few affiliations.
     fn affiliation(&self, address: &NodeAddress, incarnation: u64) -> Result<Affiliation, StanzaError> {
-        let key = affiliation_key(address, incarnation, &self.asked.origin.to_bare());
+        let key = affiliation_key(address, incarnation, &self.request.origin.to_bare());
         let row: Option<AffiliationRow> = read_row(self.rows, &key)?;
         Ok(row.map_or(Affiliation::None, |row| row.affiliation()))
     }

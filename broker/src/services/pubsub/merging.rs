@@ -1,7 +1,7 @@
 //! Merging: the answers of all shards to one question become one page.
 //!
-//! Node ids are spread evenly, so each shard is asked for its share of the page and a little more. A shard that turns out to have more nodes where
-//! the page is than it was asked for is asked again, for as many as there can be.
+//! Node ids are spread evenly, so each shard is asked for its share of the page and a little more. A shard that has
+//! more nodes within the page than its share is asked again, for a whole page.
 
 use super::address::{NodeAddress, NodeId};
 use super::gather::{Entries, Question};
@@ -13,24 +13,24 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::rsm::{self, Page, Position};
 use heronry_xmpp::xml::Element;
 
-/// What shards have answered.
+/// The answers of the shards so far.
 #[derive(Debug)]
 pub(crate) struct Merging {
     question: Question,
-    /// Nodes of the page at most.
+    /// The maximum number of nodes on the page.
     max: usize,
-    /// Nodes that each shard is asked for; it says one more when there are more.
+    /// The number of nodes that each shard is asked for. A shard that has more returns one extra.
     share: usize,
     /// Whether shards have been asked again.
     again: bool,
     count: usize,
     found: Entries,
-    /// Of each shard that has more, the last node it has told of.
+    /// The last node returned by each shard that has more.
     ends: Vec<String>,
 }
 
 impl Merging {
-    /// So many shards are asked.
+    /// A merge of the answers of `shards` shards.
     pub(crate) fn new(question: Question, shards: usize, config: &Config) -> Self {
         let max = question.page_max(config);
         let even = max.div_ceil(shards.max(1));
@@ -51,7 +51,7 @@ impl Merging {
         }
     }
 
-    /// What each shard is asked.
+    /// The request for each shard.
     ///
     /// # Errors
     /// `bad-request` when the request cannot be read.
@@ -67,7 +67,7 @@ impl Merging {
         asking_for(request, &page)
     }
 
-    /// A shard has answered.
+    /// Adds the answer of a shard.
     pub(crate) fn add(&mut self, part: Element) {
         let set = part.child("set", rsm::NS);
         let count = set.and_then(|set| set.child("count", rsm::NS));
@@ -86,7 +86,7 @@ impl Merging {
         self.found.extend(entries);
     }
 
-    /// All have answered: which shards are to be asked again, and what.
+    /// The shards to ask again once all have answered, each with its request.
     ///
     /// # Errors
     /// As [`Self::share_of`].
@@ -100,7 +100,7 @@ impl Merging {
         if again || self.share == self.max {
             return Ok(Vec::new());
         }
-        // One more than the page has: whether there is more is part of the answer.
+        // The first entry beyond the page: the answer also shows whether more follow.
         let edge = match is_backwards {
             true => self.found.keys().nth_back(self.max),
             false => self.found.keys().nth(self.max),

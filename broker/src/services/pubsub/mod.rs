@@ -1,15 +1,16 @@
 //! XEP-0060: Publish-Subscribe.
 //!
-//! A pubsub node is an entity of its own (`docs/decisions/0011-publish-subscribe.md`): [`Evaluation`] is one evaluation by it, a
-//! file for each group of use cases. What it causes is carried out by [`crate::engine`]: subscribers are notified in their
-//! own shards.
+//! A pubsub node is an entity of its own (`docs/decisions/0011-publish-subscribe.md`). [`Evaluation`] is one evaluation
+//! of a node, with a file for each group of use cases. [`PubsubService`] carries out its effects: subscribers are
+//! notified in their own shards.
 //!
-//! - [`address`], [`payload`], [`config`], [`options`]: what is asked, read;
-//! - `create`, `configure`, `reconfigured`, `publish`, `remove`, `items`, `subscribe`, `subscribers`, `affiliations`, `approval`, `info`: §5 to §8;
-//! - `due`, `offline`, `depart`, `bounces`: what happens to a node by itself;
+//! - [`address`], [`payload`], [`config`], [`options`]: parsing of requests;
+//! - `create`, `configure`, `reconfigured`, `publish`, `remove`, `items`, `subscribe`, `subscribers`, `affiliations`,
+//!   `approval`, `info`: §5 to §8;
+//! - `due`, `offline`, `depart`, `bounces`: changes to a node without a request;
 //! - [`aggregator`]: nodes whose items are reductions of other nodes' items;
-//! - `gather`, `listing`, `merging`: what is asked of all nodes of a service;
-//! - [`rows`], `index`: rows of nodes and of shards; [`effect`]: what shards owe each other.
+//! - `gather`, `listing`, `merging`: service-wide queries;
+//! - [`rows`], `index`: rows of nodes and of shards; [`effect`]: durable effects between shards.
 
 mod access;
 

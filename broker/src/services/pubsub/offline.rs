@@ -1,6 +1,7 @@
 //! `pubsub#purge_offline` (XEP-0060 §16.4.4): a node is purged when a resource that has published to it goes offline.
 //!
-//! The publisher's shard knows when that is. To it, the publisher has a temporary subscription (§12.5) that gets nothing.
+//! The publisher's shard detects that. In that shard the publisher has a temporary subscription (§12.5) without
+//! delivery.
 
 use super::effect::{PubsubEffect, SubscriberRow};
 use super::evaluation::{Evaluation, Node, NodeEffect, Waiver};
@@ -8,14 +9,15 @@ use super::options::Options;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 
-/// The SubID of such a subscription; those of others are numbers.
+/// The SubID of such a subscription; other SubIDs are numbers.
 pub(super) const PUBLISHER: &str = "publisher";
 
-/// Resources whose end one node waits for. Beyond: who is not among them cannot publish, `resource-constraint`.
+/// The number of publishing resources that one node watches. Beyond: a further resource cannot publish,
+/// `resource-constraint`.
 const PUBLISHERS_MAX: usize = 64;
 
 impl Evaluation<'_> {
-    /// Who asks has published: the node wants to hear of its end.
+    /// Has the publisher's shard report when the publisher goes offline.
     pub(super) fn await_end_of_publisher(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         let publisher = self.origin.as_str();
         let is_awaited = node.state.publishers.iter().any(|awaited| awaited == publisher);

@@ -7,7 +7,7 @@ use heronry_rows::Timestamp;
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind, boolean};
 use heronry_xmpp::xep::date_time::{date_time, parse_date_time};
 
-/// What a form about a subscription's options says it is.
+/// The type of the form with a subscription's options.
 pub(crate) const FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#subscribe_options";
 
 const DELIVER: &str = "pubsub#deliver";
@@ -19,16 +19,17 @@ const SHOW_VALUES: &str = "pubsub#show-values";
 const TYPE: &str = "pubsub#subscription_type";
 const DEPTH: &str = "pubsub#subscription_depth";
 
-/// What a subscription to a collection is to (XEP-0248 §6.1), and what it is in rows.
+/// The types of subscription to a collection (XEP-0248 §6.1), and their numbers in rows.
 const TYPES: [(&str, u32); 3] = [("nodes", 0), ("items", 1), ("all", 2)];
 
-/// What an available resource may show (RFC 6121 §4.7.2.1), and the bit of each; `online` is to show nothing.
+/// The `show` values of an available resource (RFC 6121 §4.7.2.1), and the bit of each; `online` stands for no
+/// `<show/>`.
 const SHOWS: [(&str, u32); 5] = [("chat", 1), ("online", 2), ("away", 4), ("xa", 8), ("dnd", 16)];
 
-/// Milliseconds between two digests when the subscriber does not say.
+/// The default time between two digests, in milliseconds.
 const DIGEST_FREQUENCY_DEFAULT: u32 = 60_000;
 
-/// Every resource that is available, and everybody who is not.
+/// All `show` values: subscribers are notified whether they are available or not.
 const ANY_SHOW: u32 = 31;
 
 /// The options of one subscription.
@@ -37,34 +38,34 @@ pub(crate) struct Options {
     /// Whether notifications are delivered.
     #[prost(bool, tag = "1")]
     pub(crate) deliver: bool,
-    /// What a resource must show to be notified, a bit each.
+    /// The `show` values with which a resource is notified, a bit each.
     #[prost(uint32, tag = "2")]
     pub(crate) shows: u32,
     /// When the subscription ends, in microseconds; 0: it does not.
     #[prost(uint64, tag = "3")]
     pub(crate) expire: u64,
-    /// It ends when the subscriber becomes unavailable (§12.5).
+    /// The subscription ends when the subscriber becomes unavailable (§12.5).
     #[prost(bool, tag = "4")]
     pub(crate) temporary: bool,
-    /// Of a collection: what of its nodes, see [`TYPES`].
+    /// At a collection: the subscription type, see [`TYPES`].
     #[prost(uint32, tag = "5")]
     pub(super) type_: u32,
-    /// Of a collection: of nodes how far below it; not said: 1.
+    /// At a collection: the subscription depth; by default 1.
     #[prost(uint32, optional, tag = "6")]
     pub(super) depth: Option<u32>,
     /// Notifications are gathered, and come several in one message.
     #[prost(bool, tag = "7")]
     pub(crate) digest: bool,
-    /// Milliseconds between two such messages, at least; not said: [`DIGEST_FREQUENCY_DEFAULT`].
+    /// The minimum time between two digests in milliseconds; by default [`DIGEST_FREQUENCY_DEFAULT`].
     #[prost(uint32, optional, tag = "8")]
     pub(super) digest_frequency: Option<u32>,
-    /// Notifications have a text for people besides the payload (§12.8).
+    /// Notifications have a `<body/>` besides the payload (§12.8).
     #[prost(bool, tag = "9")]
     pub(crate) include_body: bool,
 }
 
 impl Options {
-    /// What a subscription has that nobody configures.
+    /// The default options of a subscription.
     pub(crate) fn by_default() -> Self {
         Self {
             deliver: true,
@@ -79,17 +80,18 @@ impl Options {
         }
     }
 
-    /// Whether notifications are as for everybody, and no matter of presence.
+    /// Whether the subscriber gets the common notification, regardless of its presence.
     pub(crate) fn is_plain(&self) -> bool {
         !self.digest && !self.include_body && !self.asks_for_presence()
     }
 
-    /// How long a notification waits for others to be told with, in microseconds.
+    /// The time for which a notification waits for others to share a digest, in microseconds.
     pub(crate) fn digest_interval(&self) -> u64 {
         u64::from(self.digest_frequency.unwrap_or(DIGEST_FREQUENCY_DEFAULT)) * 1000
     }
 
-    /// Whether a notification that comes this way is wanted: what is of the subscribed node itself always is.
+    /// Whether the subscriber wants a notification that comes this way. Type and depth never exclude those of the
+    /// subscribed node itself.
     pub(crate) fn wants(&self, way: &Way) -> bool {
         let of_that_type = match self.type_ {
             0 => way.of_nodes,
@@ -99,12 +101,12 @@ impl Options {
         self.deliver && (way.depth == 0 || (of_that_type && way.depth <= self.depth.unwrap_or(1)))
     }
 
-    /// Whether a subscription with these options to the same collection would be told of the same, if of other depths (XEP-0248 §6.1.3).
+    /// Whether two subscriptions to one collection have the same type and different depths (XEP-0248 §6.1.3).
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.type_ == other.type_ && self.depth.unwrap_or(1) != other.depth.unwrap_or(1)
     }
 
-    /// Whether presence decides who is notified. All values together are no demand: they are what the form shows at first.
+    /// Whether delivery depends on presence. The set of all values is no restriction, because it is the form's default.
     pub(crate) fn asks_for_presence(&self) -> bool {
         self.shows != ANY_SHOW
     }
@@ -178,7 +180,7 @@ impl Options {
         let of_collections = of_collections
             .into_iter()
             .filter(|_| config.node_type() == NodeType::Collection);
-        // §12.8: it is not offered where nobody knows what payloads say.
+        // §12.8: the option is not offered for payloads of an unknown format.
         let of_known_payloads = body::is_known(&config.type_).then(|| {
             (
                 INCLUDE_BODY,
@@ -208,8 +210,8 @@ impl Options {
         )
     }
 
-    /// These options with those of a submission changed; what is not said stays, what nobody knows is left out. `None`: they make
-    /// no sense, or the end is before `now`.
+    /// These options with a submitted form applied. Omitted fields keep their values, and unknown fields are ignored.
+    /// `None`: a value is invalid, or the expiry is before `now`.
     pub(crate) fn with_submitted(&self, form: &Form, now: Timestamp) -> Option<Self> {
         if form.form_type().is_some_and(|type_| type_ != FORM_TYPE) {
             return None;

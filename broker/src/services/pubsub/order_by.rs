@@ -23,22 +23,22 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What a service says of it (§6).
+/// The features that a service advertises (§6).
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS, "urn:xmpp:order-by:1@http://jabber.org/protocol/pubsub"];
 
-/// Items whose order is read in one slice. As long as a node has fewer, that is done when the request is evaluated.
+/// The number of items whose order is read in one slice. The order of a node with fewer is read within the evaluation.
 const SLICE: usize = 256;
 
-/// By what items are ordered (§3).
+/// The sort key of items (§3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum By {
     /// When an item with that id was published first.
     Creation,
-    /// When it was published last.
+    /// When the item was published last.
     Modification,
 }
 
-/// The order that is asked for.
+/// The requested order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Order {
     by: By,
@@ -47,10 +47,11 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Reads the first `<order/>` among the children of a query: no two items are equal in any order of ours, so others decide nothing (§7).
+    /// Parses the first `<order/>` of a query. No two items are equal in a supported order, so further ones have no
+    /// effect (§7).
     ///
     /// # Errors
-    /// `feature-not-implemented` for an order that nobody here knows.
+    /// `feature-not-implemented` for an unknown order.
     pub(crate) fn of(query: &Element) -> Result<Option<Self>, StanzaError> {
         let Some(order) = query.child("order", NS) else {
             return Ok(None);
@@ -69,13 +70,13 @@ impl Order {
     }
 }
 
-/// An item among the others of its node.
+/// An item's entry in the order of its node.
 #[derive(Clone, Debug)]
 pub(crate) struct InOrder {
     id: String,
-    /// Where it has been since it was published last.
+    /// The item's place since its last publish.
     place: u64,
-    /// Where it was published first.
+    /// The item's place at its first publish.
     created: u64,
 }
 
@@ -96,7 +97,7 @@ impl OrderReading {
         }
     }
 
-    /// Reads the next slice. Says whether that was the last.
+    /// Reads the next slice. Returns whether it was the last.
     ///
     /// # Errors
     /// `internal-server-error` when rows cannot be read.
@@ -115,18 +116,18 @@ impl OrderReading {
         Ok(is_last)
     }
 
-    /// What has been read.
+    /// The entries that have been read.
     pub(crate) fn order(self) -> Arc<[InOrder]> {
         self.items.into()
     }
 }
 
 impl Evaluation<'_> {
-    /// A page of the items in that order, and where it is (§4.5). The ids and places of all items are read, which the service bounds, and the
-    /// payloads of those on the page.
+    /// A page of the items in this order, and its position (§4.5). Reads the ids and places of all items, whose number
+    /// the service limits, and the payloads of those on the page.
     ///
     /// # Errors
-    /// The order has to be read first, when the items are many.
+    /// [`Refusal::ReadOrder`] when the items are so many that their order has to be read first.
     pub(crate) fn items_in_order(
         &self,
         node: &Node,
@@ -155,20 +156,20 @@ impl Evaluation<'_> {
         }
         let most = self.limits().page_entries_max;
         let max = page.max.unwrap_or(most).min(most);
-        // XEP-0059 §2.4: what is gone has no place any more.
+        // XEP-0059 §2.4: a removed item cannot mark a position.
         let find = |id: &String| ids.iter().position(|(_, known)| known == id);
-        let place = |id: &String| find(id).ok_or_else(StanzaError::item_not_found);
+        let position = |id: &String| find(id).ok_or_else(StanzaError::item_not_found);
         let (begin, end) = match &page.position {
             Position::First => (0, max),
-            Position::After(id) => (place(id)? + 1, place(id)? + 1 + max),
-            Position::Before(id) => (place(id)?.saturating_sub(max), place(id)?),
+            Position::After(id) => (position(id)? + 1, position(id)? + 1 + max),
+            Position::Before(id) => (position(id)?.saturating_sub(max), position(id)?),
             Position::Last => (ids.len().saturating_sub(max), ids.len()),
         };
         let count = ids.len();
         let mut items = Vec::new();
         let mut bytes = 0;
         for (_, id) in ids.into_iter().take(end).skip(begin) {
-            // It may be gone again.
+            // The item may have been removed since the order was read.
             let Some(item) = self.item(node, &id)? else { continue };
             bytes += item.payload.len();
             if bytes > self.limits().page_bytes_max && !items.is_empty() {

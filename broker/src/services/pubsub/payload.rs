@@ -1,4 +1,4 @@
-//! Request payloads. What is asked of a pubsub node: the elements of XEP-0060's requests, read.
+//! Request payloads: parses the elements of XEP-0060's requests to a pubsub node.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ pub(crate) use heronry_xmpp::xep::pubsub::{NS, NS_OWNER, NS_SEQUENCE};
 use heronry_xmpp::xep::rsm;
 use heronry_xmpp::xml::{Element, Node, Verbatim};
 
-/// Items that are asked for by their ids in one request. Beyond: `not-acceptable`.
+/// The number of item ids in one request. Beyond: `not-acceptable`.
 const IDS_MAX: usize = 1024;
 
-/// What is asked.
+/// A request to a node.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
     /// §8.1.
@@ -77,26 +77,26 @@ pub(crate) enum Action {
     DiscoItems { page: Option<rsm::Page> },
 }
 
-/// Which items are wanted.
+/// The selection of items to retrieve.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ItemsQuery {
     pub(crate) subid: Option<String>,
-    /// These (§6.5.8); all when empty.
+    /// The items with these ids (§6.5.8); all when empty.
     pub(crate) ids: Vec<String>,
     /// The most recent ones (§6.5.7).
     pub(crate) max: Option<usize>,
     pub(crate) page: Option<rsm::Page>,
-    /// Those that somebody has missed.
+    /// The items that the requester has missed.
     pub(crate) since: Option<Since>,
     pub(crate) order: Option<Order>,
 }
 
-/// What was missed: items by the numbers of the notifications that told of them.
+/// A range of missed items, by the sequence numbers of their notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Since {
-    /// The place behind which it begins.
+    /// The place after which the range begins.
     pub(crate) after: u64,
-    /// The last number of it.
+    /// The last sequence number of the range.
     pub(crate) until: Option<u64>,
 }
 
@@ -107,16 +107,16 @@ pub(crate) struct NewItem {
     pub(crate) payload: Option<Verbatim>,
 }
 
-/// What an owner makes of a subscription.
+/// An owner's change to a subscription.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SubscriptionChange {
     pub(crate) jid: Jid,
     pub(crate) subid: Option<String>,
-    /// Absent: it stays.
+    /// The new state; `None` keeps the current one.
     pub(crate) to: Option<SubscriptionState>,
 }
 
-/// A subscription's state (§4.2). No node of ours asks for configuration first.
+/// A subscription's state (§4.2). `unconfigured` is missing, because no node requires options first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubscriptionState {
     None,
@@ -176,7 +176,7 @@ pub(crate) fn keeps_payload(element: &Element) -> bool {
 impl Since {
     fn parse(since: &Element) -> Option<Self> {
         let number: u64 = since.attr("number")?.parse().ok()?;
-        // Without a position it begins behind everything that the notification told of.
+        // Without a position the range begins after all items of that notification.
         let position = since.attr("position").map_or(Ok(u16::MAX), str::parse).ok()?;
         let until = since.attr("until").map(str::parse).transpose().ok()?;
         Some(Self {
@@ -186,7 +186,7 @@ impl Since {
         })
     }
 
-    /// What is left when the items up to this place have been told.
+    /// The `<since/>` for the rest of the range, after the item at the place `last`.
     pub(crate) fn rest(self, last: u64) -> Element {
         let rest = Element::new("since", NS_SEQUENCE)
             .with_attr("number", (last >> 16).to_string())
@@ -209,10 +209,11 @@ pub fn node_of(query: &Element) -> Option<&str> {
 }
 
 impl Action {
-    /// Reads the child of an iq that names a node, or asks for one that the service names. It was read with [`keeps_payload`].
+    /// Reads the child of an iq that names a node, or asks for one that the service names. It was read with
+    /// [`keeps_payload`].
     ///
     /// # Errors
-    /// What XEP-0060 says about requests of that shape; `bad-request` for what it does not know.
+    /// The error that XEP-0060 defines for a malformed request; `bad-request` for an unknown one.
     pub(crate) fn parse(type_: IqType, query: &Element, limits: &Limits) -> Result<Self, StanzaError> {
         match (query.name(), query.ns()) {
             ("pubsub", NS) => pubsub(type_, query, limits),
@@ -229,53 +230,53 @@ impl Action {
 
 fn pubsub(type_: IqType, query: &Element, limits: &Limits) -> Result<Action, StanzaError> {
     let mut children = query.children().filter(|child| child.ns() == NS);
-    let asked = children.next().ok_or_else(StanzaError::bad_request)?;
+    let request = children.next().ok_or_else(StanzaError::bad_request)?;
     let beside = children.next();
     if children.next().is_some() {
         return Err(StanzaError::bad_request());
     }
-    let subid = || asked.attr("subid").map(str::to_owned);
-    let action = match (type_, asked.name()) {
+    let subid = || request.attr("subid").map(str::to_owned);
+    let action = match (type_, request.name()) {
         (IqType::Set, "create") => {
             return Ok(Action::Create {
-                named: asked.attr("node").is_some_and(|node| !node.is_empty()),
+                named: request.attr("node").is_some_and(|node| !node.is_empty()),
                 configuration: beside_with_form(beside, "configure")?,
             });
         }
         (IqType::Set, "subscribe") => {
-            // §6.3.7: options beside it name no node and nobody.
+            // §6.3.7: the accompanying `<options/>` has neither `node` nor `jid`.
             if beside.is_some_and(|beside| beside.attr("node").is_some() || beside.attr("jid").is_some()) {
                 return Err(StanzaError::bad_request());
             }
             return Ok(Action::Subscribe {
-                jid: jid(asked).map_err(|_| errors::invalid_jid())?,
+                jid: jid(request).map_err(|_| errors::invalid_jid())?,
                 options: beside_with_form(beside, "options")?,
             });
         }
         (IqType::Set, "publish") => {
             return Ok(Action::Publish {
-                items: new_items(asked, limits)?,
+                items: new_items(request, limits)?,
                 preconditions: beside_with_form(beside, "publish-options")?,
             });
         }
         (IqType::Set, "unsubscribe") => Action::Unsubscribe {
-            jid: jid(asked)?,
+            jid: jid(request)?,
             subid: subid(),
         },
         (IqType::Get, "options") => Action::Options {
-            jid: jid(asked)?,
+            jid: jid(request)?,
             subid: subid(),
         },
         (IqType::Set, "options") => Action::SetOptions {
-            jid: jid(asked)?,
+            jid: jid(request)?,
             subid: subid(),
-            form: form_in(asked)?.ok_or_else(errors::invalid_options)?,
+            form: form_in(request)?.ok_or_else(errors::invalid_options)?,
         },
         (IqType::Get, "default") => Action::DefaultOptions,
-        (IqType::Get, "items") => Action::Items(items_query(query, asked)?),
+        (IqType::Get, "items") => Action::Items(items_query(query, request)?),
         (IqType::Set, "retract") => Action::Retract {
-            ids: retracted(asked, limits)?,
-            notify: asked.attr("notify").and_then(data_forms::boolean).unwrap_or(false),
+            ids: retracted(request, limits)?,
+            notify: request.attr("notify").and_then(data_forms::boolean).unwrap_or(false),
         },
         (IqType::Get, "subscriptions") => Action::OwnSubscriptions,
         (IqType::Get, "affiliations") => Action::OwnAffiliation,
@@ -289,13 +290,13 @@ fn pubsub(type_: IqType, query: &Element, limits: &Limits) -> Result<Action, Sta
 
 fn owner(type_: IqType, query: &Element) -> Result<Action, StanzaError> {
     let mut children = query.children().filter(|child| child.ns() == NS_OWNER);
-    let (Some(asked), None) = (children.next(), children.next()) else {
+    let (Some(request), None) = (children.next(), children.next()) else {
         return Err(StanzaError::bad_request());
     };
-    Ok(match (type_, asked.name()) {
+    Ok(match (type_, request.name()) {
         (IqType::Get, "configure") => Action::Configuration,
         (IqType::Set, "configure") => {
-            let form = form_in(asked)?.ok_or_else(StanzaError::bad_request)?;
+            let form = form_in(request)?.ok_or_else(StanzaError::bad_request)?;
             Action::Configure {
                 form: match form.kind {
                     data_forms::Kind::Cancel => None,
@@ -304,7 +305,7 @@ fn owner(type_: IqType, query: &Element) -> Result<Action, StanzaError> {
             }
         }
         (IqType::Set, "delete") => {
-            let redirect = asked.child("redirect", NS_OWNER);
+            let redirect = request.child("redirect", NS_OWNER);
             let redirect = redirect.and_then(|redirect| redirect.attr("uri")).map(str::to_owned);
             if redirect.as_ref().is_some_and(|uri| uri.len() > ID_BYTES_MAX) {
                 return Err(StanzaError::not_acceptable().with_text("the address to go to is too long"));
@@ -315,12 +316,12 @@ fn owner(type_: IqType, query: &Element) -> Result<Action, StanzaError> {
         (IqType::Get, "subscriptions") => Action::Subscriptions {
             page: rsm::Page::of(query)?,
         },
-        (IqType::Set, "subscriptions") => Action::ModifySubscriptions(subscription_changes(asked)?),
-        (IqType::Set, "collection") => Action::Associate(associated(asked)?),
+        (IqType::Set, "subscriptions") => Action::ModifySubscriptions(subscription_changes(request)?),
+        (IqType::Set, "collection") => Action::Associate(associated(request)?),
         (IqType::Get, "affiliations") => Action::Affiliations {
             page: rsm::Page::of(query)?,
         },
-        (IqType::Set, "affiliations") => Action::ModifyAffiliations(affiliation_changes(asked)?),
+        (IqType::Set, "affiliations") => Action::ModifyAffiliations(affiliation_changes(request)?),
         _ => return Err(StanzaError::bad_request()),
     })
 }
@@ -403,16 +404,16 @@ fn proper_item_id(id: &str) -> Result<(), StanzaError> {
     Ok(())
 }
 
-fn items_query(query: &Element, asked: &Element) -> Result<ItemsQuery, StanzaError> {
+fn items_query(query: &Element, request: &Element) -> Result<ItemsQuery, StanzaError> {
     let mut ids = Vec::new();
-    for item in asked.children().filter(|child| child.is("item", NS)) {
+    for item in request.children().filter(|child| child.is("item", NS)) {
         let id = item.attr("id").ok_or_else(StanzaError::bad_request)?;
         if ids.len() >= IDS_MAX {
             return Err(StanzaError::not_acceptable().with_text("too many items are asked for at once"));
         }
         ids.push(id.to_owned());
     }
-    let max = match asked.attr("max_items") {
+    let max = match request.attr("max_items") {
         Some(max) => Some(max.parse().map_err(|_| StanzaError::bad_request())?),
         None => None,
     };
@@ -421,7 +422,7 @@ fn items_query(query: &Element, asked: &Element) -> Result<ItemsQuery, StanzaErr
         None => None,
     };
     Ok(ItemsQuery {
-        subid: asked.attr("subid").map(str::to_owned),
+        subid: request.attr("subid").map(str::to_owned),
         ids,
         max,
         page: rsm::Page::of(query)?,
@@ -447,9 +448,9 @@ fn associated(collection: &Element) -> Result<Vec<(NodeId, bool)>, StanzaError> 
     Ok(children)
 }
 
-fn subscription_changes(asked: &Element) -> Result<Vec<SubscriptionChange>, StanzaError> {
+fn subscription_changes(request: &Element) -> Result<Vec<SubscriptionChange>, StanzaError> {
     let mut changes: Vec<SubscriptionChange> = Vec::new();
-    for child in asked.children().filter(|child| child.is("subscription", NS_OWNER)) {
+    for child in request.children().filter(|child| child.is("subscription", NS_OWNER)) {
         let to = match child.attr("subscription") {
             // Nothing here is ever `unconfigured`.
             Some(word) => Some(SubscriptionState::of(word).ok_or_else(StanzaError::bad_request)?),
@@ -472,9 +473,9 @@ fn subscription_changes(asked: &Element) -> Result<Vec<SubscriptionChange>, Stan
     Ok(changes)
 }
 
-fn affiliation_changes(asked: &Element) -> Result<Vec<(BareJid, Option<Affiliation>)>, StanzaError> {
+fn affiliation_changes(request: &Element) -> Result<Vec<(BareJid, Option<Affiliation>)>, StanzaError> {
     let mut changes: Vec<(BareJid, Option<Affiliation>)> = Vec::new();
-    for child in asked.children().filter(|child| child.is("affiliation", NS_OWNER)) {
+    for child in request.children().filter(|child| child.is("affiliation", NS_OWNER)) {
         let to = match child.attr("affiliation") {
             Some(word) => Some(Affiliation::of(word).ok_or_else(StanzaError::bad_request)?),
             None => None,

@@ -1,5 +1,5 @@
-//! Backpressure. Whether subscribers can be notified of more: their shards say how they keep up. A publish that would
-//! only add to what waits is refused, to be tried again; what was accepted is delivered.
+//! Backpressure: the shards of subscribers report their backlog. A publish that would only add to it is refused, to be
+//! tried again; an accepted one is delivered.
 
 use super::evaluation::{Evaluation, Node};
 use crate::engine::RefusalReason;
@@ -7,19 +7,19 @@ use crate::link::ShardId;
 use heronry_xmpp::stanza::StanzaError;
 
 impl Evaluation<'_> {
-    /// Whether everybody who is subscribed can be notified of something new, in the time that the node's configuration gives.
+    /// Checks that all subscribers can get another notification within the node's delivery deadline.
     ///
     /// # Errors
     /// `resource-constraint`, of type wait.
     pub(crate) fn keeps_up(&mut self, node: &Node) -> Result<(), StanzaError> {
-        // A delay of half the time would grow to all of it before what is accepted now has its turn.
+        // A delay of half the deadline would grow to all of it before an item accepted now is delivered.
         let delay_max = node.config.delivery_deadline().map(|deadline| deadline / 2);
-        let followed = node
+        let subscriber_shards = node
             .state
             .followers
             .iter()
-            .map(|followers| ShardId(followers.shard as u16));
-        for shard in followed.chain(self.routed_shards()) {
+            .map(|subscribers| ShardId(subscribers.shard as u16));
+        for shard in subscriber_shards.chain(self.routed_shards()) {
             let pressure = (self.pressure)(shard);
             let (reason, text) = if pressure.owed >= self.limits().outbox_max {
                 (RefusalReason::OutboxFull, "too many notifications wait to be delivered")

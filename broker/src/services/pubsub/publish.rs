@@ -1,4 +1,4 @@
-//! XEP-0060 §7.1: items are published, one or a batch (§12.11).
+//! Publishing of one item or a batch (XEP-0060 §7.1, §12.11).
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,10 @@ use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xep::pubsub::{NS, NS_EVENT};
 use heronry_xmpp::xml::{Element, Limits, Verbatim};
 
-/// Items that go at once, at most, when a node keeps fewer from now on.
+/// The number of surplus items that one evaluation evicts after a node's maximum was lowered.
 const EVICTED_MAX: usize = 64;
 
-/// So many more are removed at once when somebody waits for that.
+/// The number of additional items that are evicted at once while a request waits for the eviction.
 const SURPLUS_MAX: usize = 192;
 
 impl Evaluation<'_> {
@@ -55,14 +55,14 @@ impl Evaluation<'_> {
         let published = self.put_items(&mut node, affiliation, items)?;
         self.put_state(&node);
         let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
-        // §7.1.2 wants them of items that came without one; there are clients that look for them always.
+        // §7.1.2 requires ids only for items that came without one, but some clients always expect them.
         let ids = published
             .iter()
             .map(|(id, _)| Element::new("item", NS).with_attr("id", &**id));
         Ok(Some(Element::new("pubsub", NS).with_child(publish.with_children(ids))))
     }
 
-    /// Keeps items and notifies of them. Returns them with their ids.
+    /// Stores items and notifies subscribers. Returns the items with their ids.
     pub(super) fn put_items(
         &mut self,
         node: &mut Node,
@@ -73,13 +73,13 @@ impl Evaluation<'_> {
         if node.config.persist_items && items.len() as u64 > node.config.items_max(self.limits()) {
             return Err(errors::max_items_exceeded());
         }
-        // §7.1.2.3: the service says who published.
+        // §7.1.2.3: the service sets the publisher.
         let publisher = self.origin.to_bare().to_string();
         let number = node.state.sequence + 1;
         node.state.one_each &= items.len() <= 1;
         let mut published = Vec::with_capacity(items.len());
         // Of a batch a transient node keeps the last one, or none.
-        let kept = usize::try_from(node.config.items_max(self.limits())).unwrap_or(usize::MAX);
+        let items_max = usize::try_from(node.config.items_max(self.limits())).unwrap_or(usize::MAX);
         for (position, item) in items.iter().enumerate() {
             let row = ItemRow {
                 payload: item
@@ -100,7 +100,7 @@ impl Evaluation<'_> {
                 Some(id) => id.clone(),
                 None => self.unused_id(node, position)?,
             };
-            if items.len() - position <= kept {
+            if items.len() - position <= items_max {
                 self.put_item(node, affiliation, &id, &row)?;
             }
             published.push((id, row));
@@ -109,7 +109,7 @@ impl Evaluation<'_> {
         self.await_end_of_publisher(node)?;
         self.notify_published(node, &published);
         self.notify_retracted(node, &retracted);
-        // Earlier items end earlier, but a subscription may be what the node is looked at for, in a year.
+        // Earlier items expire earlier, but the node's deadline may be that of a subscription, a year from now.
         let next = node.state.next_deadline;
         if end_of_item(&node.config, self.now.0).is_some_and(|end| next == 0 || end < next) {
             self.expire_later(node)?;
@@ -117,7 +117,7 @@ impl Evaluation<'_> {
         Ok(published)
     }
 
-    /// The bound that the XML of an item is beyond, or the bytes in it if it is a `<payload/>`.
+    /// The bound that an item exceeds with its XML or, if it is a `<payload/>`, with its content.
     fn exceeded_by(&self, node: &Node, xml: &str) -> Option<Bound> {
         let content = Bound::payload(self.config.limits.mqtt.payload_bytes_max);
         let bytes_in = |xml| {
@@ -133,7 +133,7 @@ impl Evaluation<'_> {
         Some(node.config.payload_bound(self.limits(), self.feature_level)).filter(|item| xml.len() > item.bytes)
     }
 
-    /// The node, made if there is none (§7.1.4, §7.1.5), and what who asks is to it.
+    /// The node, created if it does not exist (§7.1.4, §7.1.5), and the publisher's affiliation.
     fn node_to_publish_to(
         &mut self,
         items: &[NewItem],
@@ -180,7 +180,7 @@ impl Evaluation<'_> {
         Ok((node, Affiliation::Owner))
     }
 
-    /// Whether the request is one for such a node (§4.3, §7.1.3.6, §7.1.3.7).
+    /// Checks that the items suit the node's configuration (§4.3, §7.1.3.6, §7.1.3.7).
     pub(super) fn fits(&self, node: &Node, items: &[NewItem]) -> Result<(), StanzaError> {
         let config = &node.config;
         if config.takes_children() {
@@ -216,7 +216,7 @@ impl Evaluation<'_> {
     /// An id for an item that has none.
     fn unused_id(&self, node: &Node, position: usize) -> Result<String, StanzaError> {
         let mut id = format!("{:x}-{position}", self.now.0);
-        // Nobody else's evaluation has this time; somebody may have chosen such an id nevertheless.
+        // No other evaluation has this time, but a publisher may have chosen such an id.
         while self.item(node, &id)?.is_some() {
             id.push('-');
         }
@@ -237,7 +237,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Keeps an item, in place of one with its id. What somebody else has published only owners and publishers replace.
+    /// Stores an item, replacing one with its id. Only owners and publishers may replace the item of another entity.
     fn put_item(
         &mut self,
         node: &mut Node,
@@ -269,7 +269,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// §7.1.2.5: what goes because the node is full; the ids of what subscribers are to hear of.
+    /// §7.1.2.5: evicts items from a full node. Returns the ids whose retraction has to be notified.
     fn make_room(&mut self, node: &mut Node, published: &[(String, ItemRow)]) -> Result<Vec<String>, StanzaError> {
         if node.state.items <= node.config.items_max(self.limits()) {
             return Ok(Vec::new());
@@ -288,12 +288,12 @@ impl Evaluation<'_> {
         })
     }
 
-    /// How many items the node has that are too many.
+    /// The number of items beyond the node's maximum.
     pub(super) fn surplus(&self, node: &Node) -> u64 {
         node.state.items.saturating_sub(node.config.items_max(self.limits()))
     }
 
-    /// Removes the next slice of what is too many. Says whether there is more.
+    /// Evicts the next slice of surplus items. Returns whether more are left.
     pub(crate) fn evict_surplus(&mut self) -> Result<bool, StanzaError> {
         let Some(mut node) = self.node_if_any().ok().flatten() else {
             return Ok(false);
@@ -304,7 +304,7 @@ impl Evaluation<'_> {
         Ok(!evicted.is_empty() && self.surplus(&node) > 0)
     }
 
-    /// Removes the oldest items of a node that has too many, a slice of them and `more`; says which.
+    /// Evicts the oldest surplus items, at most [`EVICTED_MAX`] plus `more`. Returns their ids.
     pub(crate) fn evict(&mut self, node: &mut Node, more: usize) -> Result<Vec<String>, StanzaError> {
         let surplus = self.surplus(node);
         let surplus = usize::try_from(surplus).unwrap_or(usize::MAX).min(EVICTED_MAX + more);
@@ -335,7 +335,8 @@ impl Evaluation<'_> {
         Ok(evicted)
     }
 
-    /// The oldest item, if only that one is wanted and it is where its number says: to look there costs less than a scan.
+    /// The oldest item, if only that one is wanted and its place follows from its number: a point read costs less than
+    /// a scan.
     fn oldest_by_number(&self, node: &Node, wanted: usize) -> Result<Option<(Key, Value)>, StanzaError> {
         if wanted != 1 || !node.state.one_each {
             return Ok(None);
@@ -345,11 +346,11 @@ impl Evaluation<'_> {
         Ok(self.rows.read_bytes(&key)?.map(|value| (key, value)))
     }
 
-    /// §7.1.2.1, §7.1.2.2: everybody is notified of the items, a batch at once.
+    /// §7.1.2.1, §7.1.2.2: notifies subscribers of the items, with one notification for a batch.
     fn notify_published(&mut self, node: &mut Node, published: &[(String, ItemRow)]) {
         self.topic_published(node, published);
         if node.config.topic && self.can_be_topic() && node.state.followers.is_empty() && node.row.parents.is_empty() {
-            // Nobody would get the notification.
+            // The notification would have no recipient.
             node.state.sequence += 1;
             return;
         }
@@ -364,7 +365,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// §7.2.2.1: everybody is notified that items are gone.
+    /// §7.2.2.1: notifies subscribers of retracted items.
     pub(crate) fn notify_retracted(&mut self, node: &mut Node, ids: &[String]) {
         let ids: BTreeSet<&String> = ids.iter().collect();
         if ids.is_empty() || !node.config.deliver_notifications {
@@ -376,7 +377,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// Whether a payload is one for a node of that `pubsub#type`: a profile's, or a namespace.
+/// Whether a payload suits a `pubsub#type`, which is a profile or a namespace.
 fn is_of(payload: &Verbatim, type_: &str) -> bool {
     // It was accepted as part of its stanza.
     Element::parse(payload.xml(), &Limits::trusted()).is_ok_and(|payload| {

@@ -1,5 +1,4 @@
-//! Reconfiguration. What follows for subscribers when a node is configured otherwise: a slice of them at a time
-//! ([`LeftoverRow`]).
+//! Reconfiguration: applies a node's changed configuration to its subscriptions, a slice at a time ([`LeftoverRow`]).
 
 use super::access::Found;
 use super::config::{AccessModel, Config, SendLast};
@@ -11,15 +10,15 @@ use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
-/// Subscriptions that are looked at at once.
+/// The number of subscriptions in one slice.
 const SLICE: usize = 64;
 
 impl Evaluation<'_> {
-    /// Looks at the first subscriptions, and notes what else is to be looked at.
+    /// Rechecks the first slice of subscriptions, and records the remaining work as a leftover.
     pub(super) fn look_at_subscribers(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
         let sends = |config: &Config| config.send_last_published_item() == SendLast::OnSubAndPresence;
         let knows = self.feature_level >= crate::levels::RECONFIGURATION;
-        // §14.3: who would not be let in any more is not notified any more.
+        // §14.3: a subscriber that has lost access gets no more notifications.
         let recheck = node.config.admits_others_than(before) && !node.config.lets_anybody_in();
         let follow = knows && node.state.subscriptions > 0 && sends(&node.config) != sends(before);
         let admit = knows && self.is_opened(node);
@@ -42,12 +41,12 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Whether somebody waits for an approval that nobody needs any more.
+    /// Whether the node is open and still has pending subscriptions.
     fn is_opened(&self, node: &Node) -> bool {
         node.config.access_model() == AccessModel::Open && node.state.pending > 0
     }
 
-    /// Looks at the next ones.
+    /// Processes the next slice of a leftover's subscriptions.
     pub(crate) fn look_at_slice(&mut self, leftover: &mut LeftoverRow) -> Result<(), StanzaError> {
         let incarnation = leftover.incarnation;
         if let Some(from) = leftover.recheck.take() {
@@ -60,7 +59,8 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Ends subscriptions from this key on that the node's access model does not allow any more. Says where to go on.
+    /// Ends subscriptions from this key on that the node's access model does not allow any more. Returns the key at
+    /// which to continue.
     fn recheck(&mut self, incarnation: u64, from: &Key) -> Result<Option<Key>, StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(None) };
         if node.incarnation() != incarnation || node.config.lets_anybody_in() {
@@ -71,7 +71,7 @@ impl Evaluation<'_> {
         Ok(next)
     }
 
-    /// Does so with a slice of them; the node's state is the caller's to keep.
+    /// Ends the excluded subscriptions in one slice. The caller stores the node's state.
     fn end_excluded(&mut self, node: &mut Node, from: &Key) -> Result<Option<Key>, StanzaError> {
         let (found, next) = self.slice_of_subscriptions(node, from)?;
         for found in found {
@@ -84,8 +84,8 @@ impl Evaluation<'_> {
         Ok(next)
     }
 
-    /// Whether the roster of the account whose node it is lets somebody in. What other accounts' rosters say nobody knows here: who is subscribed
-    /// because of them subscribes again.
+    /// Whether the roster of the node's account admits a subscriber. The rosters of other accounts are not known here,
+    /// so a subscriber that they admitted has to subscribe again.
     fn is_let_in_here(&mut self, node: &Node, subscriber: &BareJid) -> Result<bool, StanzaError> {
         let asks_roster = matches!(node.config.access_model(), AccessModel::Presence | AccessModel::Roster);
         if !self.address.is_of_account() || !asks_roster {
@@ -100,7 +100,8 @@ impl Evaluation<'_> {
         Ok(is_let_in)
     }
 
-    /// Has the shards of subscribers from this key on know of them as the node is configured now. Says where to go on.
+    /// Sends the subscriptions from this key on to their shards again, with the current configuration. Returns the key
+    /// at which to continue.
     fn follow_again(&mut self, incarnation: u64, from: &Key) -> Result<Option<Key>, StanzaError> {
         let Ok(node) = self.node() else { return Ok(None) };
         if node.incarnation() != incarnation {
@@ -113,7 +114,7 @@ impl Evaluation<'_> {
         Ok(next)
     }
 
-    /// Lets in those who wait for approval at a node that is open to everybody. Says whether there are more.
+    /// Approves a slice of the pending subscriptions of an open node. Returns whether more may be left.
     fn admit(&mut self, incarnation: u64) -> Result<bool, StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(false) };
         if node.incarnation() != incarnation || !self.is_opened(&node) {

@@ -1,4 +1,4 @@
-//! XEP-0060 §7.2, §8.4 and §8.5: items are retracted, a node is purged or deleted.
+//! Removal: retraction of items, purge and deletion of a node (XEP-0060 §7.2, §8.4, §8.5).
 
 use super::errors;
 use super::evaluation::{Answer, Evaluation, Node};
@@ -13,7 +13,8 @@ use heronry_xmpp::xep::pubsub::NS_EVENT;
 use heronry_xmpp::xml::Element;
 
 impl Evaluation<'_> {
-    /// §7.2: owners retract any item, others what they have published. All of them or none (§12.11).
+    /// §7.2: owners retract any item, other entities only their own. A batch is retracted wholly or not at all
+    /// (§12.11).
     pub(crate) fn retract(&mut self, ids: &[String], notify: bool) -> Answer {
         let mut node = self.node()?;
         if !node.config.persists_items() {
@@ -32,7 +33,7 @@ impl Evaluation<'_> {
                 if was_retained {
                     continue;
                 }
-                // Who may not publish is not told what there is.
+                // An entity that may not publish must not learn which items exist.
                 self.may_publish(&node)?;
                 return Err(StanzaError::item_not_found().into());
             };
@@ -51,7 +52,7 @@ impl Evaluation<'_> {
         Ok(None)
     }
 
-    /// An item is there no more.
+    /// Deletes the rows of an item.
     pub(crate) fn drop_item(&mut self, node: &mut Node, id: &str, item: &ItemRow) {
         let (incarnation, generation) = (node.incarnation(), node.state.generation);
         self.rows.delete(item_key(self.address, incarnation, generation, id));
@@ -71,7 +72,7 @@ impl Evaluation<'_> {
         Ok(None)
     }
 
-    /// All items are gone, and subscribers hear of it (§8.5.2).
+    /// Removes all items and notifies subscribers (§8.5.2).
     pub(crate) fn purge_node(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         self.drop_items(node)?;
         self.drop_retained();
@@ -87,7 +88,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// All items are gone, at once; their rows go in slices.
+    /// Removes all items at once by starting a new generation; their rows are deleted in slices.
     pub(crate) fn drop_items(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         if node.state.items == 0 {
             return Ok(());
@@ -110,7 +111,7 @@ impl Evaluation<'_> {
         self.leave_over(node, |leftover| leftover.prefixes.extend(prefixes))
     }
 
-    /// Something remains to be done about the node, in slices: there is one row for all of one evaluation.
+    /// Records work on the node that is done later, in slices. One evaluation has one leftover row.
     pub(crate) fn leave_over(&mut self, node: &Node, add: impl FnOnce(&mut LeftoverRow)) -> Result<(), StanzaError> {
         let key = leftover_key(self.shard(), self.now.0);
         let mut leftover = self.rows.read::<LeftoverRow>(&key)?.unwrap_or_else(|| LeftoverRow {
@@ -130,7 +131,7 @@ impl Evaluation<'_> {
         Ok(None)
     }
 
-    /// The node is gone, or has moved; whoever is subscribed hears of it.
+    /// Deletes the node, with an optional redirect, and notifies its subscribers.
     pub(crate) fn remove_node(&mut self, node: &mut Node, redirect: Option<String>) -> Result<(), StanzaError> {
         let mut content = Element::new("delete", NS_EVENT).with_attr("node", self.address.node.as_str());
         if let Some(uri) = &redirect {
@@ -138,7 +139,7 @@ impl Evaluation<'_> {
         }
         let message = self.numbered(node, content);
         if node.config.notify_delete {
-            // Who waits for approval is told, too (§8.4.2).
+            // Pending subscribers are notified, too (§8.4.2).
             let pending = usize::try_from(node.state.pending).unwrap_or(usize::MAX);
             for subscriber in self.pending(node, pending)? {
                 self.send(message.clone().with_to(subscriber.jid));

@@ -10,7 +10,7 @@ use crate::tables::{Table, named_key};
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// A node: what changes only when an owner says so.
+/// The part of a node that only its owners change.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct NodeRow {
     #[prost(message, optional, tag = "1")]
@@ -24,7 +24,7 @@ pub(crate) struct NodeRow {
     /// Bare JIDs, in their order. They are among the affiliations, too.
     #[prost(string, repeated, tag = "4")]
     pub(crate) owners: Vec<String>,
-    /// The node is gone, and this is where to go instead (§8.4). Nothing else is said then.
+    /// The redirect of a deleted node (§8.4). The row then has only this and the incarnation.
     #[prost(string, optional, tag = "5")]
     pub(crate) moved: Option<String>,
     /// The collections it is in (XEP-0248).
@@ -39,8 +39,8 @@ pub(crate) struct NodeRow {
 }
 
 impl NodeRow {
-    /// The configuration. A size of payloads from the former default upwards stands for the service's limit, whatever
-    /// that is by now, unless the row says that an owner chose it.
+    /// The configuration. A payload size from the former default upwards stands for the service's current limit, unless
+    /// an owner chose it.
     pub(crate) fn config_within(&self, limits: &super::Limits) -> Config {
         let mut config = self.config.clone().unwrap_or_default();
         if !self.has_own_payload_size && config.max_payload_size >= FORMER_ITEM_BYTES as u64 {
@@ -64,7 +64,7 @@ impl NodeRow {
     }
 }
 
-/// What changes with nearly every request that changes anything.
+/// The part of a node that nearly every write changes.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct StateRow {
     /// The number of the last notification.
@@ -75,32 +75,33 @@ pub(crate) struct StateRow {
     pub(crate) generation: u64,
     #[prost(uint64, tag = "3")]
     pub(crate) items: u64,
-    /// Those that are notified.
+    /// The number of subscriptions in force.
     #[prost(uint64, tag = "4")]
     pub(crate) subscriptions: u64,
     #[prost(uint64, tag = "5")]
     pub(crate) pending: u64,
     #[prost(uint64, tag = "6")]
     pub(crate) affiliations: u64,
-    /// Where those are who are notified; no shard twice, none without.
+    /// The shards with subscribers, each once.
     #[prost(message, repeated, tag = "7")]
     pub(crate) followers: Vec<SubscribersRow>,
-    /// The deadline row of the next thing that ends by itself; 0: there is none.
+    /// The time of the node's deadline row, for its next expiry; 0: there is none.
     #[prost(uint64, tag = "8")]
     pub(crate) next_deadline: u64,
-    /// All that wait for approval are in their index: they have begun to wait since there is one.
+    /// All pending subscriptions are in their index: none is older than the index.
     #[prost(bool, tag = "9")]
     pub(crate) pending_indexed: bool,
     /// Resources whose end purges the node.
     #[prost(string, repeated, tag = "10")]
     pub(crate) publishers: Vec<String>,
-    /// Nodes that are in it (XEP-0248).
+    /// The number of children (XEP-0248).
     #[prost(uint64, tag = "11")]
     pub(crate) children: u64,
-    /// No item has a place before this one. Where many were removed a scan from the beginning would look at each of them.
+    /// No item has a place before this one. After many removals, a scan from the beginning would have to skip each
+    /// removed row.
     #[prost(uint64, tag = "12")]
     pub(crate) oldest: u64,
-    /// No publish of this generation has made more than one item: the place of one is that of its number.
+    /// No publish of this generation has had more than one item, so an item's place follows from its sequence number.
     #[prost(bool, tag = "13")]
     pub(crate) one_each: bool,
     /// Of an aggregator: its running totals, or its groups of windows that are not published.
@@ -118,32 +119,32 @@ pub(crate) struct SubscribersRow {
 }
 
 impl StateRow {
-    /// One subscription more in that shard.
+    /// Counts a new subscription in this shard.
     pub(crate) fn follow(&mut self, shard: u16) {
         self.subscriptions += 1;
         let shard = u32::from(shard);
-        match self.followers.iter_mut().find(|followers| followers.shard == shard) {
-            Some(followers) => followers.count += 1,
+        match self.followers.iter_mut().find(|subscribers| subscribers.shard == shard) {
+            Some(subscribers) => subscribers.count += 1,
             None => self.followers.push(SubscribersRow { shard, count: 1 }),
         }
     }
 
-    /// One less.
+    /// Counts the end of a subscription in this shard.
     pub(crate) fn unfollow(&mut self, shard: u16) {
         self.subscriptions = self.subscriptions.saturating_sub(1);
         let shard = u32::from(shard);
-        if let Some(place) = self.followers.iter().position(|followers| followers.shard == shard)
-            && let Some(followers) = self.followers.get_mut(place)
+        if let Some(position) = self.followers.iter().position(|subscribers| subscribers.shard == shard)
+            && let Some(subscribers) = self.followers.get_mut(position)
         {
-            followers.count = followers.count.saturating_sub(1);
-            if followers.count == 0 {
-                self.followers.swap_remove(place);
+            subscribers.count = subscribers.count.saturating_sub(1);
+            if subscribers.count == 0 {
+                self.followers.swap_remove(position);
             }
         }
     }
 }
 
-/// What somebody is to a node (§4.1).
+/// An entity's affiliation with a node (§4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Affiliation {
@@ -176,10 +177,10 @@ pub(crate) struct SubscriptionRow {
     /// It waits for an owner's approval.
     #[prost(bool, tag = "2")]
     pub(crate) pending: bool,
-    /// The sequence when it came into force: it gets what comes later.
+    /// The node's sequence number when the subscription came into force; it gets later notifications.
     #[prost(uint64, tag = "3")]
     pub(crate) since: u64,
-    /// Errors that the subscriber has answered notifications with, of late.
+    /// The number of recent errors with which the subscriber has answered notifications.
     #[prost(uint32, tag = "4")]
     pub(crate) bounces: u32,
     /// When the last of them came, in microseconds.
@@ -190,7 +191,8 @@ pub(crate) struct SubscriptionRow {
 /// An item.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ItemRow {
-    /// The publisher's XML, as a document ([`Verbatim`](heronry_xmpp::xml::Verbatim)); empty for an item without payload.
+    /// The publisher's XML, as a document ([`Verbatim`](heronry_xmpp::xml::Verbatim)); empty for an item without
+    /// payload.
     #[prost(string, tag = "1")]
     pub(crate) payload: String,
     /// A bare JID.
@@ -204,7 +206,8 @@ pub(crate) struct ItemRow {
     pub(crate) place: u64,
 }
 
-/// The place of an item: the number of the notification that told of it, then its position in the batch. Places grow.
+/// The place of an item, which orders it in its node: the sequence number of its notification, then its position in the
+/// batch. Places grow.
 pub(crate) fn place(sequence: u64, position: usize) -> u64 {
     // A batch has at most `batch_items_max` items, which the configuration keeps below 65 536.
     sequence << 16 | (position as u64 & 0xffff)
@@ -225,7 +228,7 @@ pub(crate) fn state_key(address: &NodeAddress) -> Key {
     of_node(Table::PubsubState, address, &[])
 }
 
-/// What the keys of a node's affiliations begin with.
+/// The key prefix of a node's affiliations.
 pub(crate) fn affiliations_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubAffiliation, address, &incarnation.to_be_bytes())
 }
@@ -236,23 +239,23 @@ pub(crate) fn affiliation_key(address: &NodeAddress, incarnation: u64, entity: &
     of_node(Table::PubsubAffiliation, address, &rest)
 }
 
-/// What the keys of a node's subscriptions begin with.
+/// The key prefix of a node's subscriptions.
 pub(crate) fn subscriptions_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubSubscription, address, &incarnation.to_be_bytes())
 }
 
-/// The key of a subscription; without a SubID, what the keys of all of that address begin with.
+/// The key of a subscription; with an empty SubID, the key prefix of all subscriptions of that address.
 pub(crate) fn subscription_key(address: &NodeAddress, incarnation: u64, jid: &str, subid: &str) -> Key {
     let rest = [&incarnation.to_be_bytes(), jid.as_bytes(), &[0], subid.as_bytes()].concat();
     of_node(Table::PubsubSubscription, address, &rest)
 }
 
-/// What the keys of the index of those that wait for approval begin with.
+/// The key prefix of the index of pending subscriptions.
 pub(crate) fn pending_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubPending, address, &incarnation.to_be_bytes())
 }
 
-/// The key of one of them: what follows the prefix is as in the subscription's key.
+/// The index key of a pending subscription. After the prefix it equals the subscription's key.
 pub(crate) fn pending_key(address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
     let rest = [
         &incarnation.to_be_bytes(),
@@ -264,7 +267,7 @@ pub(crate) fn pending_key(address: &NodeAddress, incarnation: u64, jid: &Jid, su
     of_node(Table::PubsubPending, address, &rest)
 }
 
-/// Reads what follows the prefix in a subscription's key: the address and the SubID.
+/// Parses the rest of a subscription's key after the prefix: the address and the SubID.
 pub(crate) fn subscriber_of(rest: &[u8]) -> Option<(Jid, String)> {
     let zero = rest.iter().position(|byte| *byte == 0)?;
     let (jid, subid) = (rest.get(..zero)?, rest.get(zero + 1..)?);
@@ -272,19 +275,19 @@ pub(crate) fn subscriber_of(rest: &[u8]) -> Option<(Jid, String)> {
     Some((jid, std::str::from_utf8(subid).ok()?.to_owned()))
 }
 
-/// What the keys of subscriptions that end at a time begin with.
+/// The key prefix of a node's leases: subscriptions with an expiry time.
 pub(crate) fn leases_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubLease, address, &incarnation.to_be_bytes())
 }
 
-/// The key that says when a subscription ends; what follows the time is as in its own key.
+/// The key of a lease. After the expiry time it equals the rest of the subscription's key.
 pub(crate) fn lease_key(address: &NodeAddress, incarnation: u64, end: u64, jid: &Jid, subid: &str) -> Key {
     let numbers = [incarnation.to_be_bytes(), end.to_be_bytes()].concat();
     let rest = [&numbers[..], jid.as_str().as_bytes(), &[0], subid.as_bytes()].concat();
     of_node(Table::PubsubLease, address, &rest)
 }
 
-/// What the keys of a node's items begin with.
+/// The key prefix of a node's items.
 pub(crate) fn items_prefix(address: &NodeAddress, incarnation: u64, generation: u64) -> Key {
     let rest = [incarnation.to_be_bytes(), generation.to_be_bytes()].concat();
     of_node(Table::PubsubItem, address, &rest)
@@ -297,13 +300,14 @@ pub(crate) fn item_key(address: &NodeAddress, incarnation: u64, generation: u64,
     of_node(Table::PubsubItem, address, &rest)
 }
 
-/// What the keys of the items by age begin with.
+/// The key prefix of the index of items by age.
 pub(crate) fn order_prefix(address: &NodeAddress, incarnation: u64, generation: u64) -> Key {
     let rest = [incarnation.to_be_bytes(), generation.to_be_bytes()].concat();
     of_node(Table::PubsubItemOrder, address, &rest)
 }
 
-/// What the row of an item by its age says: its id, and its first place when it has been published again since. Ids have no zero byte.
+/// The value in the index of items by age: the item's id and, if it has been published again, its first place. Ids have
+/// no zero byte.
 pub(crate) fn order_value(id: &str, created: Option<u64>) -> Value {
     match created {
         Some(created) => [id.as_bytes(), &[0], &created.to_be_bytes()].concat().into(),
@@ -311,7 +315,7 @@ pub(crate) fn order_value(id: &str, created: Option<u64>) -> Value {
     }
 }
 
-/// Reads such a row.
+/// Parses an [`order_value`].
 pub(crate) fn read_order(value: &[u8]) -> Option<(String, Option<u64>)> {
     let (id, created) = match value.iter().position(|byte| *byte == 0) {
         Some(zero) => (value.get(..zero)?, Some(value.get(zero + 1..)?)),
@@ -340,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn followers_are_counted_by_shard() {
+    fn subscribers_are_counted_by_shard() {
         let mut state = StateRow::default();
         for shard in [3, 5, 3] {
             state.follow(shard);

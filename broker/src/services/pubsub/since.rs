@@ -1,7 +1,7 @@
-//! XEP-0312: PubSub Since: who comes back says how long it was away, and gets what it has missed.
+//! XEP-0312: PubSub Since: a returning client states how long it was away, and gets the items that it has missed.
 //!
-//! It is for nodes that send their last item with presence (`pubsub#send_last_published_item` is `on_sub_and_presence`): instead of the
-//! last one they send those of the time.
+//! This applies to nodes that send their last item on presence (`pubsub#send_last_published_item` is
+//! `on_sub_and_presence`): instead of the last item they send those of that period.
 
 use std::time::Duration;
 
@@ -23,16 +23,16 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What a service says of it (§3).
+/// The features that a service advertises (§3).
 pub(crate) static SERVICE_FEATURES: &[&str] = &["http://jabber.org/protocol/pubsub#since"];
 
-/// Clocks and connections may be so far apart (§2, rule 4): what is a little older is sent, too.
+/// The allowance for clock skew and latency (§2, rule 4): items that are older by this much are sent, too.
 const SKEW: Duration = Duration::from_secs(60);
 
-/// Items that one node sends. Beyond: the latest of them (§2, rule 5).
+/// The number of items that one node sends. Beyond: only the latest are sent (§2, rule 5).
 const ITEMS_MAX: usize = 32;
 
-/// Since when a resource that has become available was away, as its presence says.
+/// The time since which a newly available resource was away, according to its presence.
 pub(crate) fn away_since(presence: &Stanza, now: Timestamp) -> Option<Timestamp> {
     let root = presence.root_element().ok()?;
     let seconds: u64 = root.child("ago", NS)?.attr("secs")?.parse().ok()?;
@@ -41,7 +41,7 @@ pub(crate) fn away_since(presence: &Stanza, now: Timestamp) -> Option<Timestamp>
 }
 
 impl Evaluation<'_> {
-    /// Sends a subscriber what was published since then and is still there, the oldest first.
+    /// Sends a subscriber the stored items that were published since `since`, the oldest first.
     pub(crate) fn send_missed_items(&mut self, node: &Node, to: &Jid, since: Timestamp) -> Result<(), StanzaError> {
         for (id, item) in self.newest_items(node, ITEMS_MAX)? {
             if item.at >= since.0 && !self.is_void(&item) {

@@ -1,5 +1,5 @@
-//! XEP-0472: Pubsub Social Feed, as far as a service takes part: nodes whose `pubsub#type` is one of its profiles are made as the profile
-//! says, and take nothing but entries of RFC 4287.
+//! XEP-0472: Pubsub Social Feed, the service's part: a node whose `pubsub#type` is one of its profiles gets the
+//! profile's defaults, and accepts only entries of RFC 4287.
 
 use crate::pubsub::{ATOM, Config, SendLast};
 use heronry_xmpp::spec::Spec;
@@ -17,7 +17,7 @@ pub static SPEC: Spec = Spec {
 /// The profile in which every entry has a picture (§5.3).
 const GALLERY: &str = "urn:xmpp:pubsub-social-feed:gallery:1";
 
-/// The profiles (§5), and what a service says of them (§3).
+/// The profiles (§5), which a service advertises as features (§3).
 pub(crate) static SERVICE_FEATURES: &[&str] = &["urn:xmpp:microblog:0", "urn:xmpp:pubsub-social-feed:1", GALLERY];
 
 /// Whether a `pubsub#type` is a profile.
@@ -25,7 +25,7 @@ pub(crate) fn is_profile(type_: &str) -> bool {
     SERVICE_FEATURES.contains(&type_)
 }
 
-/// A configuration as the profile has it that nobody configures further (§5.1.1).
+/// The configuration with the defaults of a profile (§5.1.1).
 pub(crate) fn configured(config: Config, profile: &str) -> Config {
     Config {
         type_: profile.to_owned(),

@@ -1,4 +1,4 @@
-//! XEP-0060 §6.1 to §6.4 and §5.6: who subscribes, with which options, and who no longer does.
+//! Subscriptions: subscribing, unsubscribing, options and retrieval (XEP-0060 §6.1 to §6.4, §5.6).
 
 use super::access::{Entry, Found};
 use super::address::NodeAddress;
@@ -18,8 +18,8 @@ use heronry_xmpp::xep::pubsub::NS;
 use heronry_xmpp::xml::Element;
 
 impl Evaluation<'_> {
-    /// §6.1. An address that subscribes with options that one of its subscriptions has, is told of that one: several subscriptions
-    /// of one address differ in their options (§6.1.6).
+    /// §6.1. A request with the options of an existing subscription of the address returns that subscription: several
+    /// subscriptions of one address differ in their options (§6.1.6).
     pub(crate) fn subscribe(&mut self, jid: &Jid, form: Option<&Form>) -> Answer {
         if jid.bare_str() != self.origin.bare_str() {
             return Err(errors::invalid_jid().into());
@@ -109,14 +109,15 @@ impl Evaluation<'_> {
         Ok(Some(subscribed(&node, self.address, &found, form.map(|_| &options))))
     }
 
-    /// A device that subscribes with another resource each time it starts leaves a subscription each time: the oldest makes room for another.
+    /// A device that subscribes with another resource each time it starts leaves a subscription each time: the oldest
+    /// makes room for another.
     fn make_room_for_resource(&mut self, node: &mut Node, account: &BareJid) -> Result<(), StanzaError> {
         let mut found = self.subscriptions_of(node, account)?;
         found.retain(|found| !found.jid.is_bare());
         if found.len() < self.resource_subscriptions_max() {
             return Ok(());
         }
-        // A SubID is when it was made.
+        // A SubID is the time of the subscription's creation.
         let oldest = found
             .iter()
             .min_by_key(|found| u64::from_str_radix(&found.subid, 16).unwrap_or_default());
@@ -126,7 +127,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Who asks has asked before, when that needed an approval.
+    /// Approves the requester's pending subscription, which no longer needs an approval.
     fn need_not_wait(&mut self, mut node: Node, found: Found, entry: Entry) -> Answer {
         self.approve(&mut node, found.clone())?;
         if let Entry::Granted(owner, roster_relation) = entry {
@@ -138,7 +139,8 @@ impl Evaluation<'_> {
         Ok(Some(Element::new("pubsub", NS).with_child(subscription)))
     }
 
-    /// Somebody is subscribed because this owner's roster says such a thing: the owner's account says when that changes.
+    /// Records at the owner's account that its roster admitted a subscriber, so that the account reports a change of
+    /// the relation.
     pub(crate) fn granted(&mut self, node: &Node, owner: BareJid, contact: BareJid, roster_relation: RosterRelation) {
         let shard = self.config.shard_of(owner.as_str());
         let grant = PubsubEffect::Grant {
@@ -151,7 +153,8 @@ impl Evaluation<'_> {
         self.effects.push(NodeEffect::Durable(shard, grant));
     }
 
-    /// A subscription comes into force: it is kept and counted, its shard notifies it, it gets the last item, owners hear of it.
+    /// Puts a subscription in force: stores and counts it, registers it with its shard, notifies the owners and sends
+    /// the last item.
     pub(crate) fn begin_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
         node.state.follow(self.config.shard_of_jid(&found.jid).0);
         if node.state.subscriptions == 1 {
@@ -196,7 +199,7 @@ impl Evaluation<'_> {
         self.effects.push(NodeEffect::Durable(shard, follow));
     }
 
-    /// Keeps a subscription's row, and when it ends.
+    /// Stores a subscription's row, and its lease if it has one.
     pub(super) fn put_subscription(&mut self, node: &Node, found: &Found) {
         let key = subscription_key(self.address, node.incarnation(), found.jid.as_str(), &found.subid);
         self.rows.put(key, &found.row);
@@ -344,7 +347,7 @@ impl Evaluation<'_> {
         Ok(Some(Element::new("pubsub", NS).with_child(list)))
     }
 
-    /// Subscriptions are their own account's business (§6.2.3.3, §6.3.4.1).
+    /// Checks that `jid` belongs to the requester's account (§6.2.3.3, §6.3.4.1).
     fn own(&self, jid: &Jid) -> Result<(), StanzaError> {
         if jid.bare_str() == self.origin.bare_str() {
             Ok(())

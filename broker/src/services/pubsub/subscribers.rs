@@ -1,4 +1,4 @@
-//! XEP-0060 §8.8: an owner sees and changes who is subscribed.
+//! Subscription management by owners (XEP-0060 §8.8).
 
 use super::access::Found;
 use super::evaluation::{Answer, Evaluation, Node, Refusal};
@@ -15,18 +15,18 @@ use heronry_xmpp::xep::pubsub::NS_OWNER;
 use heronry_xmpp::xep::rsm::{Given, Page, Position};
 use heronry_xmpp::xml::Element;
 
-/// Rows that are looked at for those that wait for approval at a node where some have waited since before there was an index.
+/// The number of rows scanned for pending subscriptions at a node where some are older than their index.
 const UNINDEXED_ROWS: usize = 100_000;
 
 impl Evaluation<'_> {
-    /// §8.8.1: those that are in force, in the order of their addresses.
+    /// §8.8.1: the subscriptions in force, in the order of their addresses.
     pub(crate) fn subscriptions(&self, page: Option<Page>) -> Answer {
         let node = self.owned_node()?;
         let prefix = subscriptions_prefix(self.address, node.incarnation());
         let page = page.unwrap_or_default();
         let most = self.limits().page_entries_max;
         let max = page.max.unwrap_or(most).min(most);
-        // Those that wait for approval are passed over; there are not many.
+        // Pending subscriptions are skipped; they are few.
         let limit = max.saturating_add(usize::try_from(node.state.pending).unwrap_or(usize::MAX));
         let from = |name: &str| -> Key {
             // A resource may have spaces, a SubID has none.
@@ -105,7 +105,7 @@ impl Evaluation<'_> {
         Ok(found)
     }
 
-    /// A subscription waits for approval from now on.
+    /// Counts and indexes a new pending subscription.
     pub(crate) fn begin_waiting(&mut self, node: &mut Node, found: &Found) {
         node.state.pending_indexed |= node.state.pending == 0;
         node.state.pending += 1;
@@ -113,14 +113,14 @@ impl Evaluation<'_> {
         self.rows.put_bytes(key, bytes::Bytes::new());
     }
 
-    /// It waits no more.
+    /// Removes a subscription from the count and the index of pending ones.
     pub(crate) fn end_waiting(&mut self, node: &mut Node, found: &Found) {
         node.state.pending = node.state.pending.saturating_sub(1);
         self.rows
             .delete(pending_key(self.address, node.incarnation(), &found.jid, &found.subid));
     }
 
-    /// §8.8.2: what can be done is done, what cannot is said (§8.8.2.4).
+    /// §8.8.2: applies the permitted changes and reports the others (§8.8.2.4).
     pub(crate) fn modify_subscriptions(&mut self, changes: Vec<SubscriptionChange>) -> Answer {
         let mut node = self.owned_node()?;
         let mut undone = Vec::new();
@@ -148,7 +148,7 @@ impl Evaluation<'_> {
         Err(Refusal::Partly(StanzaError::not_acceptable(), Box::new(content)))
     }
 
-    /// Says whether it could be done.
+    /// Applies one change. Returns whether that was possible.
     fn modify_subscription(
         &mut self,
         node: &mut Node,
@@ -161,7 +161,7 @@ impl Evaluation<'_> {
             .filter(|found| change.subid.as_ref().is_none_or(|subid| *subid == found.subid));
         let (found, another) = (named.next(), named.next());
         match (to, found) {
-            // Nobody is made to wait, and one of several has to be named.
+            // No subscription can be made pending, and one of several has to be named by its SubID.
             (SubscriptionState::Pending, found) => Ok(found.is_some_and(|found| found.row.pending)),
             (_, Some(_)) if another.is_some() => Ok(false),
             (SubscriptionState::None, None) => Ok(false),
@@ -179,7 +179,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// An owner subscribes somebody.
+    /// Subscribes an address at an owner's request.
     fn subscribe_for(&mut self, node: &mut Node, jid: &Jid) -> Result<bool, StanzaError> {
         let affiliation = self.affiliation(node, &jid.to_bare())?;
         // An address at another server subscribes itself, or any owner could flood it.
@@ -210,7 +210,7 @@ impl Evaluation<'_> {
         Ok(true)
     }
 
-    /// A subscription that waited comes into force, and its subscriber hears of it (§8.6).
+    /// Puts a pending subscription in force and notifies its subscriber (§8.6).
     pub(crate) fn approve(&mut self, node: &mut Node, mut found: Found) -> Result<(), StanzaError> {
         self.end_waiting(node, &found);
         found.row.pending = false;
@@ -219,7 +219,7 @@ impl Evaluation<'_> {
         self.begin_subscription(node, &found)
     }
 
-    /// A subscription that waited is over, and its subscriber hears of it.
+    /// Ends a subscription, pending or in force, and notifies its subscriber.
     pub(crate) fn deny(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
         self.end_subscription(node, found)?;
         self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);

@@ -1,4 +1,5 @@
-//! XEP-0462: PubSub Type Filtering: a service's list of nodes, of some types only or without some. A type is what a node's `pubsub#type` says.
+//! XEP-0462: PubSub Type Filtering: a service's list of nodes, of some types only or without some. A node's type is its
+//! `pubsub#type`.
 
 use crate::pubsub::node_search;
 use heronry_xmpp::spec::Spec;
@@ -18,18 +19,18 @@ pub static SPEC: Spec = Spec {
     account_features: SERVICE_FEATURES,
 };
 
-/// What a service says of it (§3.1).
+/// The features that a service advertises (§3.1).
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS];
 
-/// Of which types the nodes are that are asked for; an empty one is that of nodes without.
+/// The requested types of nodes. The empty type stands for nodes without one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Types {
-    /// Of all.
+    /// All types.
     #[default]
     All,
-    /// Of one of these.
+    /// Only these types.
     Only(Vec<String>),
-    /// Of none of these.
+    /// All types but these.
     AllBut(Vec<String>),
 }
 
@@ -56,7 +57,7 @@ impl Types {
         }
     }
 
-    /// Whether a node is asked for that is found by these terms.
+    /// Whether a node with these search terms passes the filter.
     pub(crate) fn want(&self, terms: &[String]) -> bool {
         let is_listed = |types: &[String]| types.iter().any(|type_| node_search::is_of_type(terms, type_));
         match self {

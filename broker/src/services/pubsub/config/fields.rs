@@ -1,4 +1,4 @@
-//! The table of fields. A new one is one entry here; `pubsub#` names are those of XEP-0060 §16.4.4.
+//! The table of configuration fields. A new one is one entry here; `pubsub#` names are those of XEP-0060 §16.4.4.
 
 use super::super::limits::Limits;
 use super::values::{
@@ -8,17 +8,17 @@ use super::values::{
 };
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Kind};
 
-/// A field as forms know it.
+/// A configuration field as it appears in forms.
 pub(super) struct ConfigField {
     pub(super) var: &'static str,
     label: &'static str,
     type_: FieldType,
     options: &'static [&'static str],
     is_open: bool,
-    /// Whether everybody may know it (§5.4).
+    /// Whether the field is part of the public metadata (§5.4).
     pub(super) is_metadata: bool,
     shown: fn(&Config) -> Vec<String>,
-    /// `None`: the values make no sense.
+    /// Sets the field from submitted values; `None` when they are invalid.
     pub(super) set: fn(&mut Config, &[String], &Limits) -> Option<()>,
 }
 
@@ -44,23 +44,24 @@ fn within<T>(limits: &Limits, default: fn(&Limits) -> T) -> T {
     default(limits)
 }
 
-/// An entry is: the row's field, the kind of its value (`values.rs`), its name and label in forms, `told` when everybody may know it
-/// (§5.4), and what a new node has when nobody configures it, unless that is nothing, no, or the first choice.
+/// An entry consists of the row's field, the kind of its value (`values.rs`), its name and label in forms, `metadata`
+/// if it is public (§5.4), and its default for new nodes, unless that is empty, false or the first choice.
 ///
-/// Nodes that exist have nothing, no or the first choice in a field that is new: that must mean what was so before.
+/// In existing nodes a new field is empty, false or the first choice, so that value must mean the behaviour without the
+/// field.
 macro_rules! fields {
     ($(
         $(#[$attribute:meta])*
-        $member:ident: $type_:ty as $value:ident($var:literal, $label:literal $(, $told:ident)?) $(= $default:expr)?;
+        $member:ident: $type_:ty as $value:ident($var:literal, $label:literal $(, $metadata:ident)?) $(= $default:expr)?;
     )*) => {
-        /// The configuration of a node. In rows every field is said, so another default changes no node that exists.
+        /// The configuration of a node. Rows hold every field, so a new default changes no existing node.
         #[derive(Clone, PartialEq, prost::Message)]
         pub(crate) struct Config {
             $($(#[$attribute])* pub(crate) $member: $type_,)*
         }
 
         impl Config {
-            /// What a node of a service has that nobody configures.
+            /// The default configuration of a service's node.
             pub(crate) fn of_service(limits: &Limits) -> Self {
                 let mut config = Self::default();
                 $($(config.$member = within(limits, $default);)?)*
@@ -74,7 +75,7 @@ macro_rules! fields {
             type_: <$value as Value>::TYPE,
             options: <$value as Value>::WORDS,
             is_open: <$value as Value>::IS_OPEN,
-            is_metadata: $(stringify!($told).len() > 0 ||)? false,
+            is_metadata: $(stringify!($metadata).len() > 0 ||)? false,
             shown: |config| <$value as Value>::shown(&config.$member),
             set: |config, values, limits| {
                 config.$member = <$value as Value>::read(values, limits)?;
@@ -86,19 +87,19 @@ macro_rules! fields {
 
 fields! {
     #[prost(string, tag = "1")]
-    title: String as Text("pubsub#title", "A friendly name for the node", told);
+    title: String as Text("pubsub#title", "A friendly name for the node", metadata);
 
     #[prost(string, tag = "2")]
-    description: String as Text("pubsub#description", "A description of the node", told);
+    description: String as Text("pubsub#description", "A description of the node", metadata);
 
     #[prost(string, tag = "3")]
-    language: String as Language("pubsub#language", "The default language of the node", told);
+    language: String as Language("pubsub#language", "The default language of the node", metadata);
 
     #[prost(string, tag = "4")]
-    type_: String as Text("pubsub#type", "The namespace of payloads; empty: any", told);
+    type_: String as Text("pubsub#type", "The namespace of payloads; empty: any", metadata);
 
     #[prost(string, repeated, tag = "5")]
-    contacts: Vec<String> as Addresses("pubsub#contact", "Whom to contact with questions", told);
+    contacts: Vec<String> as Addresses("pubsub#contact", "Whom to contact with questions", metadata);
 
     #[prost(bool, tag = "6")]
     deliver_notifications: bool as Flag("pubsub#deliver_notifications", "Whether to deliver event notifications")
@@ -125,7 +126,7 @@ fields! {
 
     #[prost(uint64, tag = "13")]
     max_items: u64 as Items(
-        "pubsub#max_items", "How many items to keep; `max` for as many as the service allows", told
+        "pubsub#max_items", "How many items to keep; `max` for as many as the service allows", metadata
     ) = |limits| u64::from(limits.default_items.min(limits.items_per_node_max));
 
     #[prost(uint64, tag = "14")]
@@ -135,13 +136,13 @@ fields! {
     subscribe: bool as Flag("pubsub#subscribe", "Whether to allow subscriptions") = |_| true;
 
     #[prost(enumeration = "AccessModel", tag = "16")]
-    access_model: i32 as AccessModel("pubsub#access_model", "Who may subscribe and retrieve items", told);
+    access_model: i32 as AccessModel("pubsub#access_model", "Who may subscribe and retrieve items", metadata);
 
     #[prost(string, repeated, tag = "17")]
     roster_groups_allowed: Vec<String> as Groups("pubsub#roster_groups_allowed", "Roster groups allowed to subscribe");
 
     #[prost(enumeration = "PublishModel", tag = "18")]
-    publish_model: i32 as PublishModel("pubsub#publish_model", "Who may publish", told);
+    publish_model: i32 as PublishModel("pubsub#publish_model", "Who may publish", metadata);
 
     #[prost(enumeration = "WhenFull", tag = "19")]
     publish_node_full: i32 as WhenFull("pubsub#publish_node_full", "What publishing to a full node does");
@@ -193,22 +194,22 @@ fields! {
     );
 
     #[prost(string, repeated, tag = "31")]
-    tags: Vec<String> as Lines("heronry#tags", "Words by which the node is found", told);
+    tags: Vec<String> as Lines("heronry#tags", "Words by which the node is found", metadata);
 
     #[prost(string, repeated, tag = "32")]
-    features: Vec<String> as Lines("heronry#features", "What the thing behind the node can do, as namespaces", told);
+    features: Vec<String> as Lines("heronry#features", "What the thing behind the node can do, as namespaces", metadata);
 
     #[prost(string, tag = "33")]
-    location: String as Location("heronry#location", "Where the node is, such as geo:48.2010,16.3695", told);
+    location: String as Location("heronry#location", "Where the node is, such as geo:48.2010,16.3695", metadata);
 
     #[prost(string, tag = "34")]
     body_xslt: String as Text(
-        "pubsub#body_xslt", "The URL of an XSL transformation that makes a text for people of payloads", told
+        "pubsub#body_xslt", "The URL of an XSL transformation that makes a text for people of payloads", metadata
     );
 
     #[prost(string, tag = "35")]
     dataform_xslt: String as Text(
-        "pubsub#dataform_xslt", "The URL of an XSL transformation that makes a data form of payloads", told
+        "pubsub#dataform_xslt", "The URL of an XSL transformation that makes a data form of payloads", metadata
     );
 
     #[prost(uint32, tag = "40")]
@@ -229,18 +230,18 @@ fields! {
 
     #[prost(string, repeated, tag = "45")]
     aggregate: Vec<String> as Functions(
-        "heronry#aggregate", "Functions that make the node an aggregator: min, max, mean, sum, count, last, p95 and the like", told
+        "heronry#aggregate", "Functions that make the node an aggregator: min, max, mean, sum, count, last, p95 and the like", metadata
     );
 
     #[prost(string, tag = "46")]
-    aggregate_field: String as Text("heronry#aggregate_field", "The field of the sources' items that is aggregated", told);
+    aggregate_field: String as Text("heronry#aggregate_field", "The field of the sources' items that is aggregated", metadata);
 
     #[prost(uint32, tag = "47")]
     aggregate_window: u32 as Window("heronry#aggregate_window", "Seconds that one aggregate covers; 0 for a running total");
 
     #[prost(string, tag = "48")]
     aggregate_by: String as Text(
-        "heronry#aggregate_by", "The key of the sources' tags key=value by which they are grouped, or #node", told
+        "heronry#aggregate_by", "The key of the sources' tags key=value by which they are grouped, or #node", metadata
     );
 
     #[prost(enumeration = "AggregateFormat", tag = "50")]

@@ -24,10 +24,10 @@ use heronry_rows::Timestamp;
 use heronry_xmpp::xep::data_forms::{Field, Form, Kind};
 use heronry_xmpp::xep::payload::TOPIC_FIELD;
 
-/// What a form about a node's configuration says it is.
+/// The type of the form with a node's configuration.
 pub(crate) const FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#node_config";
 
-/// What a form of preconditions says it is (§7.1.5).
+/// The type of the form with preconditions (§7.1.5).
 pub(crate) const OPTIONS_FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#publish-options";
 
 const ACCESS_MODEL: &str = "pubsub#access_model";
@@ -39,27 +39,27 @@ const IS_ELSEWHERE: [fn(&str) -> bool; 2] = [|var| var == compare_and_publish::F
 const OF_COLLECTIONS: &str = "pubsub#children_";
 
 impl Config {
-    /// Whether everybody may know of the node.
+    /// Whether the node is visible to all entities.
     pub(crate) fn is_listed(&self) -> bool {
         self.access_model() != AccessModel::Whitelist
     }
 
-    /// Whether somebody who is nothing to the node may be subscribed to it for good.
+    /// Whether an entity without an affiliation may stay subscribed, regardless of any roster.
     pub(crate) fn lets_anybody_in(&self) -> bool {
         matches!(self.access_model(), AccessModel::Open | AccessModel::Authorize)
     }
 
-    /// Whether other people may be let in than by that configuration.
+    /// Whether this configuration may admit other entities than `other` does.
     pub(crate) fn admits_others_than(&self, other: &Self) -> bool {
         self.access_model != other.access_model || self.roster_groups_allowed != other.roster_groups_allowed
     }
 
-    /// Whether it keeps items for good (§4.3): a collection has none.
+    /// Whether the node persists items (§4.3): a collection has none.
     pub(crate) fn persists_items(&self) -> bool {
         self.persist_items && self.node_type() == NodeType::Leaf
     }
 
-    /// As programs know it at that feature level: what is newer they would lose.
+    /// The configuration without the fields that programs at this feature level do not know and would lose.
     pub(crate) fn known_at(&self, feature_level: u32) -> Self {
         let mut config = self.clone();
         config.topic &= feature_level >= levels::MQTT;
@@ -70,7 +70,8 @@ impl Config {
         config
     }
 
-    /// How many items it keeps. A transient node keeps the last one when somebody is to be sent it (§12.10).
+    /// The maximum number of stored items. A transient node keeps the last one if it has to send it to subscribers
+    /// (§12.10).
     pub(crate) fn items_max(&self, limits: &Limits) -> u64 {
         let most = u64::from(limits.items_per_node_max);
         if self.node_type() == NodeType::Collection {
@@ -85,7 +86,7 @@ impl Config {
         }
     }
 
-    /// How many children a collection has.
+    /// The maximum number of children of a collection.
     pub(crate) fn children_max(&self, limits: &Limits) -> u64 {
         match self.children_max {
             0 => limits.children_per_node_max,
@@ -102,13 +103,13 @@ impl Config {
         }
     }
 
-    /// In what time everybody shall have a notification.
+    /// The time within which all subscribers shall have a notification.
     pub(crate) fn delivery_deadline(&self) -> Option<Duration> {
         let deadline = Duration::from_millis(self.delivery_deadline.into());
         (!deadline.is_zero()).then_some(deadline)
     }
 
-    /// How a notification of now is to be delivered.
+    /// The delivery terms of a notification that is made at `now`.
     pub(crate) fn terms(&self, now: Timestamp) -> Terms {
         Terms {
             at: now.0,
@@ -129,10 +130,10 @@ impl Config {
         fields.fold(Form::new(kind, FORM_TYPE), Form::with)
     }
 
-    /// The fields that are told to everybody (§5.4).
+    /// The fields of the public metadata (§5.4).
     pub(crate) fn metadata(&self) -> impl Iterator<Item = Field> {
-        let told = FIELDS.iter().filter(|field| field.is_metadata);
-        told.map(|field| field.shown(self, Kind::Form))
+        let public = FIELDS.iter().filter(|field| field.is_metadata);
+        public.map(|field| field.shown(self, Kind::Form))
             .map(|field| Field {
                 options: Vec::new(),
                 is_open: false,
@@ -141,11 +142,11 @@ impl Config {
             .filter(|field| field.values.iter().any(|value| !value.is_empty()))
     }
 
-    /// This configuration with the fields of a submission changed; what it does not say stays (XEP-0004 §3.5), what nobody knows is
-    /// left out (§3.1).
+    /// This configuration with a submitted form applied. Omitted fields keep their values (XEP-0004 §3.5), and unknown
+    /// fields are ignored (§3.1).
     ///
     /// # Errors
-    /// The first field whose value makes no sense.
+    /// The first field whose value is invalid.
     pub(crate) fn with_submitted(&self, form: &Form, limits: &Limits) -> Result<Self, Improper> {
         let mut config = self.clone();
         for submitted in form.own_fields() {
@@ -160,13 +161,13 @@ impl Config {
         Ok(config)
     }
 
-    /// Whether every field of `preconditions` is as it says (§7.1.5).
+    /// Whether the configuration has the value of every field of `preconditions` (§7.1.5).
     ///
     /// # Errors
-    /// A field that nobody knows, or whose value makes no sense.
+    /// An unknown field, or an invalid value.
     pub(crate) fn meets(&self, preconditions: &Form, limits: &Limits) -> Result<bool, Improper> {
-        if let Some(unknown) = preconditions.own_fields().find(|asked| {
-            !IS_ELSEWHERE.iter().any(|is| is(&asked.var)) && !FIELDS.iter().any(|field| field.var == asked.var)
+        if let Some(unknown) = preconditions.own_fields().find(|precondition| {
+            !IS_ELSEWHERE.iter().any(|is| is(&precondition.var)) && !FIELDS.iter().any(|field| field.var == precondition.var)
         }) {
             return Err(Improper::Unknown(unknown.var.clone()));
         }
@@ -174,12 +175,12 @@ impl Config {
     }
 }
 
-/// Why a configuration cannot be.
+/// The reason why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Improper {
-    /// The access model is none.
+    /// The access model is unknown.
     AccessModel,
-    /// The value of this field makes no sense.
+    /// The value of this field is invalid.
     Value(&'static str),
     /// There is no such field.
     Unknown(String),

@@ -1,4 +1,4 @@
-//! Configuration values. What a field of a configuration may hold: how a form shows it, and how it is read from one.
+//! Configuration values: the kinds of value that a field may hold, and their conversion to and from forms.
 
 use super::super::limits::Limits;
 use crate::pubsub::aggregator::Function;
@@ -6,30 +6,30 @@ use crate::pubsub::node_search::area::GeoPoint;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::xep::data_forms::{FieldType, boolean};
 
-/// Texts of a configuration are at most so long, in bytes.
+/// The maximum length of a text in a configuration, in bytes.
 const TEXT_BYTES_MAX: usize = 1023;
 
-/// A list in a configuration has at most so many entries.
+/// The maximum number of entries of a list in a configuration.
 const ENTRIES_MAX: usize = 64;
 
-/// A hundred years: microseconds of it are added to the time.
+/// A hundred years, so that the duration in microseconds can be added to a timestamp.
 const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
 /// A kind of value.
 pub(super) trait Value {
-    /// As a row keeps it.
+    /// The type in rows.
     type Stored;
-    /// What a form says that the field holds.
+    /// The field type in forms.
     const TYPE: FieldType;
-    /// What may be chosen.
+    /// The options that a form offers.
     const WORDS: &'static [&'static str] = &[];
-    /// Whether something else may be said than what is offered.
+    /// Whether other values than the offered options are allowed.
     const IS_OPEN: bool = false;
 
-    /// As a form shows it.
-    fn shown(kept: &Self::Stored) -> Vec<String>;
+    /// The values that a form shows.
+    fn shown(stored: &Self::Stored) -> Vec<String>;
 
-    /// Reads what was submitted; `None` when it makes no sense.
+    /// Parses submitted values; `None` when they are invalid.
     fn read(values: &[String], limits: &Limits) -> Option<Self::Stored>;
 }
 
@@ -46,8 +46,8 @@ macro_rules! choices {
             const TYPE: FieldType = FieldType::ListSingle;
             const WORDS: &'static [&'static str] = &[$($word,)*];
 
-            fn shown(kept: &i32) -> Vec<String> {
-                let word = match Self::try_from(*kept).unwrap_or_default() { $(Self::$variant => $word,)* };
+            fn shown(stored: &i32) -> Vec<String> {
+                let word = match Self::try_from(*stored).unwrap_or_default() { $(Self::$variant => $word,)* };
                 vec![word.to_owned()]
             }
 
@@ -59,39 +59,39 @@ macro_rules! choices {
 }
 
 choices! {
-    /// Who may subscribe and retrieve items (§4.5).
+    /// The entities that may subscribe and retrieve items (§4.5).
     AccessModel {
-        /// Everybody.
+        /// All entities.
         Open = 0 "open",
-        /// Who is subscribed to an owner's presence.
+        /// Subscribers to an owner's presence.
         Presence = 1 "presence",
-        /// Who is in certain groups of an owner's roster.
+        /// Contacts in certain groups of an owner's roster.
         Roster = 2 "roster",
-        /// Whom an owner approves.
+        /// Entities that an owner approves.
         Authorize = 3 "authorize",
-        /// Whom an owner has named.
+        /// Entities that an owner has listed.
         Whitelist = 4 "whitelist",
     }
 }
 
 choices! {
-    /// Who may publish.
+    /// The entities that may publish.
     PublishModel {
         /// Publishers and owners.
         Publishers = 0 "publishers",
         /// Subscribers, too.
         Subscribers = 1 "subscribers",
-        /// Everybody.
+        /// All entities.
         Open = 2 "open",
     }
 }
 
 choices! {
-    /// What happens when an item is published to a node that is full (§7.1.2.5).
+    /// The effect of a publish to a full node (§7.1.2.5).
     WhenFull {
-        /// The oldest item goes, and subscribers hear of it.
+        /// The oldest item is removed, and subscribers are notified.
         RetractOldest = 0 "retract-oldest",
-        /// The oldest item goes.
+        /// The oldest item is removed silently.
         DiscardOldest = 1 "discard-oldest",
         /// The new item is refused.
         Reject = 2 "reject",
@@ -103,9 +103,9 @@ choices! {
     SendLast {
         /// Never.
         Never = 0 "never",
-        /// To who subscribes.
+        /// On subscription.
         OnSub = 1 "on_sub",
-        /// Also to a subscriber's resource that becomes available.
+        /// Also when a subscriber's resource becomes available.
         OnSubAndPresence = 2 "on_sub_and_presence",
     }
 }
@@ -113,15 +113,15 @@ choices! {
 choices! {
     /// The type of the messages that notify.
     NotificationType {
-        /// What nobody takes is dropped.
+        /// A notification that no resource takes is dropped.
         Headline = 0 "headline",
-        /// What nobody takes is stored.
+        /// A notification that no resource takes is stored.
         Normal = 1 "normal",
     }
 }
 
 choices! {
-    /// Whether items say who published them (§12.17).
+    /// Whether items name their publisher (§12.17).
     ItemReply {
         /// They do not.
         None = 0 "none",
@@ -131,12 +131,12 @@ choices! {
 }
 
 choices! {
-    /// What becomes of a notification that a subscriber's device cannot take now: it reads too slowly, or has lost its connection and may resume
-    /// it.
+    /// The policy for a notification that a subscriber's device cannot take now, because it reads too slowly or has
+    /// lost its connection and may resume it.
     SlowSubscribers {
-        /// The same as of any message.
+        /// The notification is treated like any message.
         Keep = 0 "keep",
-        /// It waits in place of the node's former one: of what a device could not take it gets the newest.
+        /// The notification replaces the node's waiting one, so the device gets only the newest.
         Newest = 1 "newest",
         /// The session of a device that reads too slowly ends.
         Disconnect = 2 "disconnect",
@@ -154,46 +154,46 @@ choices! {
 }
 
 choices! {
-    /// What a node has (XEP-0248 §3).
+    /// The type of a node (XEP-0248 §3).
     NodeType {
-        /// Items.
+        /// A node with items.
         Leaf = 0 "leaf",
-        /// Other nodes.
+        /// A node with other nodes.
         Collection = 1 "collection",
     }
 }
 
 choices! {
-    /// Who may put nodes into a collection (XEP-0248 §7.2.1).
+    /// The entities that may put nodes into a collection (XEP-0248 §7.2.1).
     AssociationPolicy {
         /// Its owners.
         Owners = 0 "owners",
         /// Those on its whitelist, too.
         Whitelist = 1 "whitelist",
-        /// Everybody.
+        /// All entities.
         All = 2 "all",
     }
 }
 
-/// Defines a kind of value: what a row keeps, what a form says it is, how it is shown, how it is read. The words of enumerations are all there are;
-/// a list of anything else is open.
+/// Defines a kind of value: its field type in forms, its type in rows, how it is shown and how it is parsed. Unlike the
+/// lists of enumerations, a list defined here is open.
 macro_rules! values {
-    ($($(#[$doc:meta])* $name:ident $type_:ident $kept:ty { $shown:expr; $read:expr })*) => {$(
+    ($($(#[$doc:meta])* $name:ident $type_:ident $stored:ty { $shown:expr; $read:expr })*) => {$(
         $(#[$doc])*
         pub(super) struct $name;
 
         impl Value for $name {
-            type Stored = $kept;
+            type Stored = $stored;
             const TYPE: FieldType = FieldType::$type_;
             const IS_OPEN: bool = matches!(FieldType::$type_, FieldType::ListSingle | FieldType::ListMulti);
 
-            fn shown(kept: &$kept) -> Vec<String> {
-                let shown: fn(&$kept) -> Vec<String> = $shown;
-                shown(kept)
+            fn shown(stored: &$stored) -> Vec<String> {
+                let shown: fn(&$stored) -> Vec<String> = $shown;
+                shown(stored)
             }
 
-            fn read(values: &[String], limits: &Limits) -> Option<$kept> {
-                let read: fn(&[String], &Limits) -> Option<$kept> = $read;
+            fn read(values: &[String], limits: &Limits) -> Option<$stored> {
+                let read: fn(&[String], &Limits) -> Option<$stored> = $read;
                 read(values, limits)
             }
         }
@@ -279,7 +279,7 @@ values! {
         |values, _| single(values)?.parse().ok()
     }
 
-    /// The size of a payload in bytes; a bigger one than the service allows is that.
+    /// The size of a payload in bytes, capped at the service's limit.
     PayloadBytes TextSingle u64 {
         |bytes| vec![bytes.to_string()];
         |values, limits| Some(single(values)?.parse::<u64>().ok()?.min(limits.payload_bytes_max as u64))
@@ -297,8 +297,8 @@ fn single(values: &[String]) -> Option<&str> {
 
 fn entries(values: &[String]) -> Option<Vec<String>> {
     let fit = values.len() <= ENTRIES_MAX && values.iter().all(|value| value.len() <= TEXT_BYTES_MAX);
-    let said = values.iter().filter(|value| !value.is_empty());
-    fit.then(|| said.cloned().collect())
+    let non_empty = values.iter().filter(|value| !value.is_empty());
+    fit.then(|| non_empty.cloned().collect())
 }
 
 fn number_or_max(number: u64) -> String {
