@@ -1,5 +1,4 @@
-//! Consequences: what an evaluation causes besides its rows and its reply, in the words of accounts and their
-//! resources.
+//! Consequences: the results of an evaluation besides its rows and its reply, in terms of accounts and their resources.
 
 use std::sync::Arc;
 
@@ -13,10 +12,10 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xml::Element;
 
-/// Which resources of an account hear of something.
+/// The resources of an account that get a stanza.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// The one that asks.
+    /// The requesting resource.
     Origin,
     /// Those that have sent presence (RFC 6121 §4.2).
     Available,
@@ -28,7 +27,7 @@ pub enum Audience {
     Carbons,
 }
 
-/// What a device lets its session know, until the session ends.
+/// A flag that a device sets for the rest of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Said {
     /// It asked for the roster.
@@ -43,30 +42,30 @@ pub enum Said {
     HasInbox,
 }
 
-/// What an evaluation causes, after its writes are committed and in the order in which it was said.
+/// An action that an evaluation causes. Consequences are carried out after its writes are committed, in their order.
 #[derive(Clone, Debug)]
 pub enum Consequence {
     /// An iq set with this content, from the account to its own resources. Committed with the writes.
     Push(Audience, Element),
     /// A stanza for the account's own resources. Committed with the writes.
     Deliver(Audience, Stanza),
-    /// The session of the device that asks keeps this in mind.
+    /// Sets a flag in the requesting device's session.
     Remember(Said),
-    /// A stanza that is routed to its `to` exactly once, whatever dies.
+    /// A stanza that is routed to its `to` exactly once, despite failures.
     Send(Stanza),
     /// The last presence of each available resource of the account goes to this address.
     Show(Jid),
     /// Each available resource of the account is `unavailable` to this address.
     Hide(Jid),
-    /// So is each resource that has shown itself of its own accord to this address, or to one that is blocked with it.
+    /// As `Hide`, for each resource that has sent directed presence to this address, or to one that is blocked with it.
     Withdraw(Jid),
-    /// The account's available resources are told the presence of this contact.
+    /// The account's available resources get the presence of this contact.
     Probe(BareJid),
-    /// The answer to the request is what shards say to an order. Comes alone, with no writes.
+    /// The request is answered with the shards' results of an order. Comes alone, with no writes.
     Gather(Box<Gather>),
     /// The answer to the request is a roster that takes a while to read. Comes last, with no writes.
     ReadRoster(Box<RosterReading>),
-    /// The audit log says this.
+    /// An entry for the audit log.
     Audit(Audit),
     /// So many acknowledged messages for the account are lost.
     Lost(Loss, u64),
@@ -76,18 +75,18 @@ pub enum Consequence {
     Registration(Box<RegistrationEffect>),
     /// The account publishes this avatar, or that it has none (XEP-0398 §3.2). Comes last.
     PublishAvatar(Option<Image>),
-    /// Whether the account blocks anybody.
+    /// Whether the account blocks any address.
     Blocks(bool),
-    /// The account's archive begins, unless it has.
+    /// Starts the account's archive, unless it exists.
     UsesArchive,
     /// Whether the account has registrations for push notifications.
     UsesPush(bool),
     /// Copies of archived or stored messages that precede the answer to the request. Comes last, with no writes.
     Results(Vec<Arc<Stanza>>),
-    /// The roster says this about a contact from now on: pubsub nodes that let it in because of that hear of it.
+    /// A contact's roster relation has changed. Pubsub nodes that granted access because of it are notified.
     RelationChanged(BareJid, RosterRelation),
-    /// The account blocks this address from now on, or (`false`) no more: its pubsub nodes hear of it.
+    /// The account blocks this address from now on, or (`false`) no longer. Its pubsub nodes are notified.
     Blocked(Jid, bool),
-    /// The account sees the presence of this one from now on, and what it publishes (XEP-0163 §4.3.4).
+    /// The account gets this contact's presence and published items from now on (XEP-0163 §4.3.4).
     Sees(BareJid),
 }

@@ -15,9 +15,9 @@ use heronry_xmpp::random::Random;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
-/// The world of one evaluation.
+/// The inputs and outputs of one evaluation.
 pub struct Context<'a> {
-    /// Who asks; authenticated. A bare JID when it is an account, not one of its devices.
+    /// The authenticated requester. A bare JID when it is an account, not one of its devices.
     pub origin: &'a Jid,
     /// The account that evaluates: its rows are the ones to read and write.
     pub account: &'a BareJid,
@@ -25,7 +25,8 @@ pub struct Context<'a> {
     pub now: Timestamp,
     /// The broker's settings.
     pub config: &'a Config,
-    /// The cluster's feature level: what older programs do not know is not there below theirs.
+    /// The cluster's feature level. A feature that older programs do not know is off below the level that introduces
+    /// it.
     pub feature_level: u32,
     pub(crate) rows: EvaluationRows<'a>,
     pub(crate) random: &'a mut dyn Random,
@@ -49,13 +50,13 @@ impl Context<'_> {
         self.rows.scan(prefix, from, limit)
     }
 
-    /// Whether who asks may see the presence of the account that is asked.
+    /// Whether the requester may see the account's presence.
     pub fn is_seen_by_origin(&self) -> bool {
         let state = state_of(&self.rows.view(), self.account, self.origin.bare_str());
         state.is_ok_and(|state| state.discloses())
     }
 
-    /// Creates or replaces a row, durable before anybody hears of it.
+    /// Creates or replaces a row. The write is durable before any reply or stanza is sent.
     pub fn put(&mut self, key: Key, value: impl Into<Value>) {
         self.rows.put_bytes(key, value.into());
     }
@@ -75,27 +76,27 @@ impl Context<'_> {
         self.consequences.push(Consequence::Deliver(to, stanza));
     }
 
-    /// Has the session of the device that asks keep something in mind.
-    pub fn remember(&mut self, said: Said) {
-        self.consequences.push(Consequence::Remember(said));
+    /// Sets a flag in the requesting device's session.
+    pub fn remember(&mut self, flag: Said) {
+        self.consequences.push(Consequence::Remember(flag));
     }
 
-    /// Routes a stanza to its `to` exactly once, whatever dies.
+    /// Routes a stanza to its `to` exactly once, despite failures.
     pub fn send(&mut self, stanza: Stanza) {
         self.consequences.push(Consequence::Send(stanza));
     }
 
-    /// Sends the presence of the account's available resources to somebody.
+    /// Sends the presence of the account's available resources to an address.
     pub fn show(&mut self, to: Jid) {
         self.consequences.push(Consequence::Show(to));
     }
 
-    /// Tells somebody that the account's available resources are not.
+    /// Sends unavailable presence from the account's available resources to an address.
     pub fn hide(&mut self, from: Jid) {
         self.consequences.push(Consequence::Hide(from));
     }
 
-    /// Tells somebody that resources which have shown themselves to him of their own accord are not available.
+    /// Sends unavailable presence to an address from the resources that have sent it directed presence.
     pub fn withdraw(&mut self, from: Jid) {
         self.consequences.push(Consequence::Withdraw(from));
     }
@@ -105,7 +106,7 @@ impl Context<'_> {
         self.consequences.push(Consequence::Probe(contact));
     }
 
-    /// Lets pubsub nodes know what the roster says about a contact from now on.
+    /// Notifies pubsub nodes of a contact's new roster relation.
     pub fn relation_changed(&mut self, contact: BareJid, roster_relation: RosterRelation) {
         self.consequences
             .push(Consequence::RelationChanged(contact, roster_relation));
@@ -116,17 +117,18 @@ impl Context<'_> {
         self.consequences.push(Consequence::Sees(contact));
     }
 
-    /// Has shards do something, and what they say be the answer to the request. Nothing else may come of it.
-    pub(crate) fn gather(&mut self, asked: Gather) {
-        self.consequences.push(Consequence::Gather(Box::new(asked)));
+    /// Sends an order to shards and answers the request with their results. The evaluation may cause nothing else.
+    pub(crate) fn gather(&mut self, gather: Gather) {
+        self.consequences.push(Consequence::Gather(Box::new(gather)));
     }
 
-    /// Has a long roster be read, and that be the answer to the request. Nothing else may come of it.
+    /// Answers the request with a long roster once that is read. Nothing may follow, and nothing be written.
     pub(crate) fn read_roster(&mut self, reading: RosterReading) {
         self.consequences.push(Consequence::ReadRoster(Box::new(reading)));
     }
 
-    /// Has copies of archived or stored messages precede the answer to the request. Nothing may follow, and nothing be written.
+    /// Has copies of archived or stored messages precede the answer to the request. Nothing may follow, and nothing be
+    /// written.
     pub(crate) fn results(&mut self, messages: Vec<Arc<Stanza>>) {
         self.consequences.push(Consequence::Results(messages));
     }
@@ -141,7 +143,7 @@ impl Context<'_> {
         self.consequences.push(Consequence::CountService(what));
     }
 
-    /// Has the audit log say that who asks did this to somebody.
+    /// Writes to the audit log that the requester has done `act` to `subject`.
     pub fn audit(&mut self, act: Act, subject: &str) {
         self.consequences.push(Consequence::Audit(Audit {
             actor: self.origin.clone(),
@@ -155,7 +157,7 @@ impl Context<'_> {
         self.consequences.push(Consequence::Blocked(address, blocked));
     }
 
-    /// Notes whether the account blocks anybody at all.
+    /// Records whether the account blocks any address.
     pub fn blocks(&mut self, any: bool) {
         self.consequences.push(Consequence::Blocks(any));
     }

@@ -1,8 +1,7 @@
-//! Feature trait: what an extension tells the broker about itself, and all it may see and cause.
+//! Feature trait: how an extension describes itself to the broker, and all it may see and cause.
 //!
-//! A feature is a plain function: a request, rows and the time in; writes, a reply and consequences out. It never waits and never
-//! sends.
-//! disco#info, the table in docs/extensions.md and the DOAP file are computed from [`Spec`]s.
+//! A feature is a plain function: a request, rows and the time in; writes, a reply and consequences out. It never waits
+//! and never sends. disco#info, the table in docs/extensions.md and the DOAP file are computed from [`Spec`]s.
 
 mod consequence;
 mod context;
@@ -15,7 +14,7 @@ use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
-/// Whom a request is for.
+/// The addressee of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The broker itself: the request went to its domain. Answered in the sender's account, so no shard is hot.
@@ -27,7 +26,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// For what only the account itself may see and change.
+    /// Checks that the request is for the sender's own account.
     ///
     /// # Errors
     /// `forbidden` to another account (RFC 6121 §2.3.3), `service-unavailable` when the broker is asked.
@@ -51,10 +50,10 @@ pub struct Payload {
 
 /// One extension, serving accounts and the broker's domain.
 pub trait Feature: Sync + std::fmt::Debug {
-    /// What the feature is.
+    /// The document that the feature implements.
     fn spec(&self) -> &'static Spec;
 
-    /// Whether the broker's settings have it. Otherwise it answers nothing and is not advertised.
+    /// Whether the broker's settings enable the feature. Otherwise it answers nothing and is not advertised.
     fn is_on(&self, _config: &Config) -> bool {
         true
     }
@@ -70,7 +69,7 @@ pub trait Feature: Sync + std::fmt::Debug {
     /// Answers an iq of type get or set with the content of its result.
     ///
     /// # Errors
-    /// What the requester is told instead; the writes made so far are dropped.
+    /// The error for the requester. The writes made so far are dropped.
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError>;
 }
 

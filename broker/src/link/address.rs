@@ -1,4 +1,4 @@
-//! Node addresses. Where a pubsub node is: its service and its id.
+//! Addresses of pubsub nodes: a service and a node id.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub struct NodeId(Box<str>);
 pub const ID_BYTES_MAX: usize = 1023;
 
 impl NodeId {
-    /// An id as somebody wrote it, unless it is empty or too long.
+    /// An id from a request, unless it is empty or too long.
     pub fn new(id: &str) -> Option<Self> {
         // XML has no zero byte; keys of rows rely on that.
         let proper = !id.is_empty() && id.len() <= ID_BYTES_MAX && !id.contains('\0');
@@ -34,7 +34,7 @@ impl NodeId {
         self.0.is_empty()
     }
 
-    /// An id as the broker has written it: of the root, too.
+    /// An id that the broker has written, which may be that of the root.
     pub(crate) fn written(id: &str) -> Option<Self> {
         if id.is_empty() {
             Some(Self::root())
@@ -55,9 +55,9 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A pubsub node. One of a service with a domain of its own is an entity: its name, `service/node id`, has a slot as an account's
-/// address has, and no account has such a name. One of an account (XEP-0163) belongs to that: the account evaluates, and its rows are in
-/// the account's slot.
+/// The address of a pubsub node. A node of a service with its own domain is an entity: its name, `service/node id`, has
+/// a slot like an account's address, and no account has such a name. A node of an account (XEP-0163) is evaluated by
+/// the account, and its rows are in the account's slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeAddress {
     /// The service.
@@ -74,7 +74,7 @@ impl NodeAddress {
         Self { service, node, entity }
     }
 
-    /// Reads what [`Self::entity`] says.
+    /// Parses the result of [`Self::entity`].
     pub fn of_entity(entity: &str) -> Option<Self> {
         let (service, node) = entity.split_once('/')?;
         let service = BareJid::parse(service).ok()?;
@@ -111,7 +111,7 @@ pub(crate) fn notification_id(number: u64, node: &NodeId) -> Box<str> {
     format!("{number}:{node}").into_boxed_str()
 }
 
-/// The node that a notification with this id is of.
+/// The node that sent the notification with this id.
 pub(crate) fn node_of_notification(id: &str) -> Option<NodeId> {
     let (number, node) = id.split_once(':')?;
     number.parse::<u64>().ok()?;

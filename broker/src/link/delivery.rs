@@ -1,4 +1,4 @@
-//! Stanzas on their way to devices: one for one of them, or one for many.
+//! Deliveries: stanzas on their way to one device or to many.
 
 use std::sync::Arc;
 
@@ -12,20 +12,20 @@ use heronry_xmpp::stanza::Stanza;
 pub struct Delivery {
     /// Its number in the session, from 1.
     pub seq: u64,
-    /// What it stems from.
+    /// Its origin, by which the edge recognizes a repeat.
     pub origin: Origin,
     /// When it was accepted, in its shard's time; no two stanzas of a session share one.
     pub at: Timestamp,
     /// The stanza.
     pub stanza: Arc<Stanza>,
-    /// Whom it is addressed to.
+    /// Its addressee.
     pub to: Addressee,
 }
 
-/// Whom a stanza on its way to a device is addressed to. One that many get does not say it: each has it with its own address.
+/// The addressee of a delivery. A stanza for many devices has no `to`: each device gets it with its own address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Addressee {
-    /// Whoever the stanza says.
+    /// The address in the stanza.
     #[default]
     Named,
     /// The device's account, by its bare JID.
@@ -65,7 +65,8 @@ impl Delivery {
     }
 }
 
-/// The identity of a notification, chosen by its node's shard and so the same under every leader of the subscriber's shard.
+/// The identity of a notification, chosen by its node's shard and so the same under every leader of the subscriber's
+/// shard.
 ///
 /// A session gets the notifications of one series in order. One that is not later than the last is a repeat.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
@@ -79,8 +80,8 @@ pub struct Serial {
 }
 
 impl Serial {
-    /// Of the node that was created in `slot` at `incarnation`. Two nodes share a series only if they were created in one slot a
-    /// multiple of 2^47 microseconds (4.5 years) apart.
+    /// The serial for a node that was created in `slot` at `incarnation`. Two nodes share a series only if they were
+    /// created in one slot a multiple of 2^47 microseconds (4.5 years) apart.
     pub(crate) fn new(slot: u16, incarnation: u64, stamp: u64) -> Self {
         let series = incarnation << 17 | u64::from(slot) << 1;
         Self { series, stamp }
@@ -88,7 +89,8 @@ impl Serial {
 }
 
 impl Origin {
-    /// Of a stanza that many get. A session may get it as its account and as itself (`to_resource`): those are two messages.
+    /// The origin of a stanza for many devices. A session may get it both at its bare and at its full JID
+    /// (`to_resource`): those are two messages.
     pub(crate) fn of_shared(stamp: u64, serial: Option<Serial>, to_resource: bool) -> Self {
         match serial {
             Some(serial) => Self::Notification(Serial {
@@ -105,29 +107,29 @@ impl Origin {
 /// One stanza for many devices of an edge. Not to other nodes below feature level 3.
 #[derive(Clone, Debug)]
 pub struct Fanout {
-    /// Who delivers it again after a failover delivers it under the same stamp. The one after it is its own, too.
+    /// A repeat after a failover has the same stamp. The next stamp is reserved for this stanza, too.
     pub stamp: u64,
-    /// What edges recognize a repeat by, in place of the stamp.
+    /// If present, edges recognize a repeat by this instead of the stamp.
     pub serial: Option<Serial>,
     /// The stanza, without a `to`.
     pub stanza: Arc<Stanza>,
-    /// Who gets it, each in the order of its deliveries.
+    /// The recipients, each in the order of its deliveries.
     pub recipients: Vec<Recipient>,
 }
 
-/// One of many who get a stanza.
+/// One recipient of a [`Fanout`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recipient {
     /// The device's connection.
     pub conn: Conn,
     /// The number of the delivery in the device's session.
     pub seq: u64,
-    /// Whom it is addressed to: one of the two that the device knows itself.
+    /// The addressee: the device's bare or full JID.
     pub to: Addressee,
 }
 
 impl Fanout {
-    /// What each device gets.
+    /// The delivery for each device.
     pub fn deliveries(&self) -> impl Iterator<Item = (Conn, Delivery)> {
         self.recipients.iter().map(|recipient| {
             let Recipient { conn, seq, to } = *recipient;

@@ -12,7 +12,7 @@ use crate::pubsub::topic::peer::MqttEffect;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
-/// What one shard owes another.
+/// An effect that one shard has another perform exactly once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Durable {
     /// This stanza is routed to its `to`.
@@ -21,17 +21,17 @@ pub enum Durable {
     Registration(Arc<RegistrationEffect>),
     /// Pubsub nodes and the shards of their subscribers. Not below feature level 2.
     Pubsub(Arc<PubsubEffect>),
-    /// What a room has for the clients of a shard. Not below feature level 8.
+    /// A room's steps for the clients of a shard. Not below feature level 8.
     RoomDispatch(Arc<Dispatch>),
     /// A stanza for a room. Not below feature level 8.
     RoomInbound(Arc<Inbound>),
     /// Routes and messages of MQTT. Not below feature level 8.
     Mqtt(Box<MqttEffect>),
-    /// An account is gone: whoever gets its address next is nothing to anybody. Not below feature level 3.
+    /// An account is removed: a new account with its address must inherit no rights. Not below feature level 3.
     Gone(BareJid),
 }
 
-/// What [`Durable::encode`] begins with that is no stanza: those begin with their version, 1.
+/// First bytes of [`Durable::encode`] for effects other than stanzas, which begin with their version, 1.
 const PUBSUB: u8 = 2;
 const GONE: u8 = 3;
 const ROOM_DISPATCH: u8 = 10;
@@ -105,7 +105,7 @@ pub(crate) fn is_room_effect(row: &[u8]) -> bool {
 }
 
 impl Durable {
-    /// Whether it tells a pubsub node what a roster says.
+    /// Whether it reports a changed roster relation to a pubsub node.
     pub(crate) fn is_about_roster(&self) -> bool {
         matches!(self, Self::Pubsub(effect) if matches!(**effect, PubsubEffect::RelationChanged { .. }))
     }

@@ -17,16 +17,17 @@ use heronry_xmpp::xep::sm;
 /// From an edge to the shard of the account it serves.
 #[derive(Clone, Debug)]
 pub enum ToShard {
-    /// Asks for what is needed to verify this account's password; answered by [`ToEdge::Credentials`].
+    /// Asks for the keys that verify this account's password; answered by [`ToEdge::Credentials`].
     Credentials {
         /// Where the answer goes.
         conn: Conn,
-        /// Whose.
+        /// The account.
         account: BareJid,
         /// The hash of the chosen mechanism; `None` for PLAIN: any key the account has.
         hash: Option<ScramHash>,
     },
-    /// XEP-0077: asks for a new account; answered by [`ToEdge::Registered`]. Asked again with the same keys it is the same request.
+    /// XEP-0077: asks for a new account; answered by [`ToEdge::Registered`]. Asked again with the same keys it is the
+    /// same request.
     Register {
         /// Where the answer goes.
         conn: Conn,
@@ -42,10 +43,10 @@ pub enum ToShard {
         /// Which step.
         request: Box<KeyRequest>,
     },
-    /// Keys of an account's password for hash functions that it has none for (XEP-0480); nobody waits for an answer. Not below feature
-    /// level 3.
+    /// Keys of an account's password for hash functions that it has none for (XEP-0480). There is no answer. Not below
+    /// feature level 3.
     AddKeys {
-        /// Whose.
+        /// The account.
         account: BareJid,
         /// The version of the credentials that they belong to.
         version: u64,
@@ -56,7 +57,7 @@ pub enum ToShard {
     Token {
         /// Where the answer goes.
         conn: Conn,
-        /// What is wanted.
+        /// The request.
         request: Box<TokenRequest>,
     },
     /// Asks for a session; answered by [`ToEdge::Bound`].
@@ -69,8 +70,8 @@ pub enum ToShard {
         resource: Option<Box<str>>,
         /// The version of the credentials that were verified.
         version: u64,
-        /// The resource is the client's own name (XEP-0386 §3.2.1): whoever has it is a former connection of the very client. Not below
-        /// feature level 3.
+        /// The resource identifies the client (XEP-0386 §3.2.1), so a session that has it is a former connection of the
+        /// same client. Not below feature level 3.
         own: bool,
         /// XEP-0198 §9.1: stream management begins with the session. Not below feature level 3.
         enable: Option<sm::Enable>,
@@ -111,13 +112,13 @@ pub enum ToShard {
         session: SessionId,
         /// Its number, from 1.
         frame: u64,
-        /// Up to where the edge has heard that frames are accepted.
+        /// The last frame that the edge knows to be accepted.
         settled: u64,
-        /// Whether the edge sent it before, to whoever led then.
+        /// Whether the edge has sent it before, to a former leader.
         repeat: bool,
         /// The stanza.
         stanza: Arc<Stanza>,
-        /// What the edge found out about it.
+        /// The result of the edge's own checks.
         finding: Option<Box<Finding>>,
     },
     /// How far deliveries have come.
@@ -137,7 +138,7 @@ pub enum ToShard {
     },
     /// The socket is gone; answered by [`ToEdge::Detached`].
     Detach {
-        /// The connection that was.
+        /// The closed connection.
         conn: Conn,
         /// Which session.
         session: SessionId,
@@ -155,7 +156,7 @@ pub enum ToShard {
         /// The news.
         report: Box<Report>,
     },
-    /// What an MQTT client wants. Not below feature level 8.
+    /// A request of an MQTT client. Not below feature level 8.
     Mqtt {
         /// Its connection.
         conn: Conn,
@@ -173,16 +174,16 @@ pub enum ToShard {
     },
 }
 
-/// What an edge finds out about a stanza before the shard evaluates it in its turn.
+/// The result of an edge's checks of a stanza, which the shard takes in the order of frames.
 #[derive(Clone, Debug)]
 pub enum Finding {
-    /// It cannot be processed, and why: it is answered, and counts like any other.
+    /// The stanza cannot be processed. It is answered with this error, and counts like any other.
     Refused(StanzaError),
-    /// It changes the password (XEP-0077 §3.3) to the one of these keys; the stanza does not say it any more.
+    /// The stanza changes the password (XEP-0077 §3.3). The edge has removed the password and derived these keys.
     NewPassword(Box<[ScramKeys]>),
 }
 
-/// One session as its edge knows it: what is not replicated, so that whoever leads next can go on.
+/// A session as its edge knows it: the state that is not replicated and that the next leader needs.
 #[derive(Clone, Debug)]
 pub struct Attachment {
     /// Which session.
@@ -191,7 +192,7 @@ pub struct Attachment {
     pub conn: Conn,
     /// Its address.
     pub full: FullJid,
-    /// Frames up to here were accepted, as far as the edge has heard.
+    /// The last frame that the edge knows to be accepted.
     pub accepted: u64,
     /// The last delivery that reached the edge.
     pub received: u64,
@@ -199,18 +200,18 @@ pub struct Attachment {
     pub released: u64,
     /// XEP-0198: what the device had acknowledged at `released`.
     pub acknowledged: u32,
-    /// What the device has been sent lately: rows of it that are left are done with.
+    /// The origins of the latest deliveries to the device. Remaining rows of those are not delivered again.
     pub seen: Vec<Origin>,
     /// The deliveries after `released`, without those dropped as repeats.
     pub unreleased: Vec<Delivery>,
     /// The device's last presence without a `to`, while it is available (RFC 6121 §4.2).
     pub presence: Option<Arc<Stanza>>,
-    /// What else the device has said, as the shard last put it.
+    /// The session's flags, as the shard last sent them.
     pub flags: Option<Arc<SessionFlags>>,
 }
 
-/// What a device has said in this session besides its presence. Not replicated: the edge keeps what the shard tells it
-/// ([`ToEdge::Remember`]) and hands it to the next leader.
+/// The state that a device has set in this session besides its presence. Not replicated: the edge keeps the copy that
+/// the shard sends ([`ToEdge::Remember`]) and hands it to the next leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionFlags {
     /// It asked for the roster: it gets roster pushes (RFC 6121 §2.1.6).
@@ -225,22 +226,22 @@ pub struct SessionFlags {
     pub inactive: bool,
     /// It wants copies of what the account's other resources send and receive (XEP-0280 §4).
     pub carbons: bool,
-    /// To whom it has sent presence of its own accord (RFC 6121 §4.6).
+    /// The addresses to which it has sent directed presence (RFC 6121 §4.6).
     pub directed: Vec<Jid>,
-    /// What it wants to be notified of; `None` until that is known.
+    /// The nodes that it wants to be notified of; `None` until they are known.
     pub interests: Option<Interests>,
 }
 
-/// The pubsub nodes that a device wants to be notified of, whosever they are (XEP-0060 §9.2).
+/// The pubsub nodes, of any account, that a device wants to be notified of (XEP-0060 §9.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interests {
     /// Their ids, in their order.
     pub nodes: Arc<[Box<str>]>,
-    /// Since when that is known, in the shard's time. What it was notified of before, the device gets as a last item.
+    /// When the interests became known, in the shard's time. The device gets earlier publishes as last items.
     pub since: Timestamp,
 }
 
-/// What a bound or resumed session starts with at its edge.
+/// The initial state of a bound or resumed session at its edge.
 #[derive(Clone, Debug)]
 pub struct Binding {
     /// Which session.
@@ -255,9 +256,9 @@ pub struct Binding {
     pub managed: Option<Managed>,
     /// The last presence without a `to`, while available.
     pub presence: Option<Arc<Stanza>>,
-    /// What else the device has said, on a resumed session or together with its authentication.
+    /// The flags of a resumed session, or those that the device set together with its authentication.
     pub flags: Option<Arc<SessionFlags>>,
-    /// What the device was given lately at its former edges.
+    /// The origins of the latest deliveries to the device at its former edges.
     pub given: Vec<Origin>,
 }
 
@@ -288,55 +289,55 @@ pub struct ResumeRefused {
 pub enum ToEdge {
     /// A new term begins: attach. Nothing else is accepted until [`Self::Leading`].
     Lead,
-    /// All edges have attached: send what is unanswered, then go on.
+    /// All edges have attached: repeat the unanswered requests, then continue.
     Leading,
     /// Answers [`ToShard::Credentials`].
     Credentials {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
         /// The answer.
         credentials: Box<Credentials>,
     },
     /// Answers [`ToShard::Register`]: committed, or refused.
     Registered {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
         /// Done, or the error of XEP-0077 §3.1.
         result: Result<(), StanzaError>,
     },
     /// Answers [`ToShard::Redeem`].
     Redeemed {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
         /// The key's secret for [`KeyRequest::Look`], empty for the other steps; or the refusal.
         result: Result<String, StanzaError>,
     },
     /// Answers [`ToShard::Token`]: committed, or refused.
     Token {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
-        /// What came of it, or why nothing (RFC 6120 §6.5).
+        /// The grant, or the SASL failure (RFC 6120 §6.5).
         result: Result<Box<Granted>, sasl::Condition>,
     },
     /// Answers [`ToShard::Bind`]: committed, or refused.
     Bound {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
         /// The session, or the error of RFC 6120 §7.6.2, §7.7.2.
         result: Result<Box<Binding>, StanzaError>,
     },
-    /// Answers [`ToShard::Resume`]; what is unacknowledged follows as deliveries.
+    /// Answers [`ToShard::Resume`]; the unacknowledged stanzas follow as deliveries.
     Resumed {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
-        /// The session, or why not.
+        /// The session, or the refusal.
         result: Result<Box<Binding>, ResumeRefused>,
     },
     /// Answers [`ToShard::Enable`]; deliveries after it count.
     Managed {
-        /// Who asked.
+        /// The requesting connection.
         conn: Conn,
-        /// What was agreed.
+        /// The agreed parameters.
         managed: Managed,
     },
     /// The longest prefix of frames that is accepted, for each of these connections.
@@ -350,11 +351,11 @@ pub enum ToEdge {
     },
     /// A stanza for many devices.
     Fanout(Box<Fanout>),
-    /// What the device has said, to be attached with its session.
+    /// The session's flags, which the edge keeps for its next attachment.
     Remember {
         /// Its connection.
         conn: Conn,
-        /// In place of what was to be remembered before; `None` for nothing.
+        /// Replaces the previous flags; `None` for no flags.
         flags: Option<Arc<SessionFlags>>,
     },
     /// Asks for a stream to another server; answered by [`ToShard::Federation`]. Not below feature level 8.
@@ -375,14 +376,14 @@ pub enum ToEdge {
     MqttFanout(Box<mqtt::Fanout>),
     /// Answers [`ToShard::Detach`]: the edge may forget the session.
     Detached {
-        /// The connection that was.
+        /// The closed connection.
         conn: Conn,
     },
     /// Ends the stream; the session is no longer this connection's.
     Close {
         /// Its connection.
         conn: Conn,
-        /// What the device is told.
+        /// The stream error for the device.
         error: StreamError,
     },
 }

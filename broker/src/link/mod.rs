@@ -1,15 +1,15 @@
-//! Link protocol: what edges and shards, and shards among themselves, say to each other.
+//! Link protocol: the messages between edges and shards, and among shards.
 //!
-//! Edge and core are two parties that exchange these messages, also inside one process. Between any two of them messages
-//! arrive in the order they were sent or not at all: when one of them dies, or when the link between their nodes breaks, after
-//! which nothing follows in the same term. Every message carries the shard it is about
-//! and the [`Term`] in which its sender knows that shard: receivers remember the highest term per shard and refuse
-//! lower ones, so whoever led before cannot act any more. Between shards it carries both: that of the sender, and the one in which
-//! the sender knows the receiver.
+//! Edge and core are two parties that exchange these messages, also inside one process. Between any two parties,
+//! messages arrive in the order they were sent or not at all. They are lost when a party dies or the link between their
+//! nodes breaks, and nothing follows in the same term. Every message carries the shard it is about and the [`Term`] in
+//! which its sender knows that shard. Receivers remember the highest term per shard and refuse lower ones, so a former
+//! leader cannot act any more. A message between shards carries two terms: the sender's, and the one in which the
+//! sender knows the receiver.
 //!
-//! One rule keeps both sides simple: **nothing is sent into a term before that term has said [`ToEdge::Leading`]** (or, to other
-//! shards, that it leads). Until then an edge keeps what it read and a shard keeps what it wants to forward; both then send
-//! all that is unanswered again, in order, marked as a repeat.
+//! One rule keeps both sides simple: **nothing is sent into a term before its leader has sent [`ToEdge::Leading`]** (or
+//! has announced itself to other shards). Until then an edge keeps the frames that it has read and a shard keeps its
+//! forwards; both then send all unanswered ones again, in order, marked as repeats.
 
 pub mod address;
 mod delivery;
@@ -36,7 +36,7 @@ pub struct ShardId(pub u16);
 /// after a batch could not be committed (`round`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term {
-    /// Given by whoever decides where a shard is evaluated; never goes back.
+    /// Assigned by the layer that chooses the shard's leader; never decreases.
     pub term: u64,
     /// Counts the fresh starts within `term`.
     pub round: u32,
@@ -72,7 +72,8 @@ pub struct EdgeId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Conn(pub u64);
 
-/// One bound resource, from bind to unbind, across any number of sockets. Of two sessions with one full JID the higher wins.
+/// One bound resource, from bind to unbind, across any number of sockets. Of two sessions with one full JID the higher
+/// wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId {
     /// The term in which the session was bound.
@@ -107,8 +108,8 @@ impl SessionId {
     }
 }
 
-/// What a stanza stems from. The recipient's edge drops a stanza whose origin it has already had, so a repeat after a
-/// failover is not seen by the device.
+/// The origin of a stanza. The recipient's edge drops a stanza whose origin it has already had, so the device does not
+/// see a repeat after a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Origin {
     /// Sent by a device: the `frame`-th stanza of that session.
@@ -123,12 +124,12 @@ pub enum Origin {
         /// The frame that is answered.
         frame: u64,
     },
-    /// A stored stanza, by its place in the account's store.
+    /// A stored stanza, by its position in the account's store.
     Stored {
         /// The row's stamp.
         stamp: u64,
     },
-    /// A pubsub notification, by its place in its node's order. Not below feature level 9.
+    /// A pubsub notification, by its position in its node's order. Not below feature level 9.
     Notification(Serial),
     /// The broker's own, never repeated.
     None,

@@ -12,22 +12,22 @@ use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xml::Element;
 
-/// What the replicas of one shard say to each other when another of them begins to lead. Each message is about the term of the one
-/// that leads.
+/// Messages between the replicas of one shard when one of them begins to lead. Each is about the new leader's term.
 #[derive(Clone, Debug)]
 pub enum ToReplica {
-    /// The sender begins to lead: it wants what the receiver had under way when it led.
+    /// The sender begins to lead, and asks for the deliveries that the receiver had in flight as leader.
     NewLeader,
-    /// What the sender had under way, in parts.
+    /// The deliveries that the sender had in flight, in parts.
     UnderWay {
-        /// To whom, and what.
+        /// The sessions with their deliveries.
         sessions: Vec<UnderWay>,
         /// Nothing follows.
         last: bool,
     },
-    /// All of it is as safe as it can be: the receiver may forget it.
+    /// All those deliveries are as safe as they can be: the receiver may forget them.
     Safe,
-    /// That edge has not attached these sessions: the sender wants what the receiver knew of them when it led. Not below feature level 7.
+    /// An edge has not attached these sessions: the sender asks for the state that the receiver had of them as leader.
+    /// Not below feature level 7.
     Missing {
         /// Which edge.
         edge: EdgeId,
@@ -45,12 +45,12 @@ pub enum ToReplica {
     },
 }
 
-/// What devices had sent to a session, and was safe because a leader and the session's edge had it.
+/// Stanzas from devices to a session that counted as safe because a leader and the session's edge had them.
 #[derive(Clone, Debug)]
 pub struct UnderWay {
-    /// To which session.
+    /// The receiving session.
     pub session: SessionId,
-    /// What, in order.
+    /// The deliveries, in order.
     pub deliveries: Vec<Delivery>,
 }
 
@@ -68,13 +68,14 @@ pub enum ToPeer {
         /// Stanzas for that session: a result, an error, or nothing.
         replies: Vec<Arc<Stanza>>,
     },
-    /// Presence for accounts of the receiver. Ephemeral: kept by the sender until told.
+    /// Presence for accounts of the receiver. Ephemeral: kept by the sender until acknowledged.
     PresenceBroadcast(PresenceBroadcast),
-    /// Last items for a resource that has become available. Ephemeral: kept by the sender until told. Not below feature level 3.
+    /// Asks for last items for a resource that has become available. Ephemeral: kept by the sender until acknowledged.
+    /// Not below feature level 3.
     LastItemsRequest(Box<LastItemsRequest>),
-    /// A last item that was wanted. Not kept: what gets lost is wanted again, and may be another one then.
+    /// A requested last item. Not kept: after a loss the request is repeated, and may then find another item.
     LastItem(Arc<Stanza>),
-    /// Answers a [`Self::PresenceBroadcast`] or a [`Self::LastItemsRequest`]: it has been told.
+    /// Acknowledges a [`Self::PresenceBroadcast`] or a [`Self::LastItemsRequest`].
     Acknowledged {
         /// Which one.
         number: u64,
@@ -83,9 +84,9 @@ pub enum ToPeer {
     Durable {
         /// Its number, from 1.
         number: u64,
-        /// Its shard knows that those up to this number are done.
+        /// The sender knows that the effects up to this number are done.
         done: u64,
-        /// What is to be done.
+        /// The effect.
         effect: Durable,
     },
     /// Durable effects up to this number are done.
@@ -97,29 +98,30 @@ pub enum ToPeer {
     },
     /// Between sessions and topics of MQTT. Not below feature level 8.
     Mqtt(Box<PeerMessage>),
-    /// Asks what an account of the receiver thinks of somebody. Ephemeral: kept by the sender until answered.
+    /// Asks for an address's relation to an account of the receiver. Ephemeral: kept by the sender until answered.
     RelationQuery(Box<RelationQuery>),
     /// Answers a [`Self::RelationQuery`].
     RelationReply {
         /// Which one.
         number: u64,
-        /// What that is.
+        /// The relation according to the account's roster.
         roster_relation: RosterRelation,
-        /// What a pubsub node says that was asked.
+        /// The answer of a pubsub node, if the query was for one.
         relative: Box<[u8]>,
     },
 }
 
-/// What a pubsub node has to know before it answers somebody.
+/// A query that a pubsub node needs answered before it can answer a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelationQuery {
-    /// Names it to its sender.
+    /// Identifies the query to its sender.
     pub number: u64,
     /// The account that is asked.
     pub account: BareJid,
-    /// About whom.
+    /// The address whose relation is asked for.
     pub about: BareJid,
-    /// Empty, or what is asked of a pubsub node instead of the account ([`crate::pubsub::collection_nodes`]). Not below feature level 3.
+    /// Empty, or a question for a pubsub node instead of the account (`pubsub::collection_nodes`). Not below feature
+    /// level 3.
     pub relation: Bytes,
 }
 
@@ -136,31 +138,32 @@ pub struct Forward {
     pub repeat: bool,
     /// The stanza, `from` stamped.
     pub stanza: Arc<Stanza>,
-    /// What it asks of pubsub nodes, once a shard has read that. It stays in the process: other cluster nodes read it again.
+    /// The parsed pubsub request, once a shard has read it. It stays in the process: other cluster nodes parse it
+    /// again.
     pub query: Option<Arc<Element>>,
 }
 
-/// A resource wants the last items of those nodes of accounts that it is interested in (XEP-0163 §4.3.4).
+/// A request for the last items of the accounts' nodes that a resource is interested in (XEP-0163 §4.3.4).
 #[derive(Clone, Debug)]
 pub struct LastItemsRequest {
-    /// Names it to its sender.
+    /// Identifies the request to its sender.
     pub number: u64,
     /// Which resource.
     pub resource: FullJid,
-    /// Whose nodes.
+    /// The accounts that own the nodes.
     pub accounts: Vec<BareJid>,
     /// The ids of the nodes.
     pub nodes: Arc<[Box<str>]>,
 }
 
-/// What a resource shows to many (RFC 6121 §4), and whom it wants to see: one message per shard, the presence in it once.
+/// A resource's presence broadcast and probes (RFC 6121 §4): one message per shard, with one copy of the presence.
 #[derive(Clone, Debug)]
 pub struct PresenceBroadcast {
-    /// Names it to its sender.
+    /// Identifies the broadcast to its sender.
     pub number: u64,
     /// The presence, `from` stamped, without a `to`.
     pub presence: Arc<Stanza>,
-    /// Who shall have it.
+    /// The recipients.
     pub to: Vec<Jid>,
     /// Accounts whose presence its sender asks for (RFC 6121 §4.3).
     pub probes: Vec<BareJid>,

@@ -1,5 +1,5 @@
-//! Dispatches: what one evaluation of a room has the shards of its occupants do, as a list of steps; and what those shards
-//! send back. Both travel as durable effects, so every shard sees a room's steps once and in the room's order.
+//! Dispatches: the steps that one evaluation of a room sends to the shards of its occupants, and the stanzas that those
+//! shards send back. Both travel as durable effects, so every shard sees a room's steps once and in the room's order.
 
 use bytes::Bytes;
 
@@ -62,7 +62,7 @@ pub struct Dispatch {
     pub(crate) steps: Vec<Step>,
 }
 
-/// An action with the clients that it is for; for a broadcast, those that it is not for.
+/// An action with the clients that it is for; for a broadcast, the clients that are excluded.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Step {
     #[prost(message, repeated, tag = "1")]
@@ -71,7 +71,7 @@ pub(crate) struct Step {
     pub(crate) action: Option<Action>,
 }
 
-/// What a shard of occupants does. Stanzas are encoded and have no `to`.
+/// An action for a shard of occupants. Stanzas are encoded and have no `to`.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub(crate) enum Action {
     /// The clients get the room's broadcasts from here on.
@@ -91,7 +91,7 @@ pub(crate) enum Action {
     Close(Close),
 }
 
-/// What a listener's shard knows of its occupant.
+/// The data that a listener's shard keeps about its occupant.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Seat {
     #[prost(string, tag = "1")]
@@ -132,7 +132,8 @@ pub(crate) struct Close {
     pub(crate) secret: Bytes,
 }
 
-/// A stanza that a shard sends to a room for a client: the unavailable presence of a session that has ended, an account's vCard.
+/// A stanza that a shard sends to a room for a client: the unavailable presence of a session that has ended, an
+/// account's vCard.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Inbound {
     #[prost(message, required, tag = "1")]

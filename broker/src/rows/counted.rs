@@ -1,4 +1,4 @@
-//! Counted rows: the measure of what a piece of work has read.
+//! Counted rows: measures how many rows a piece of work has read.
 
 use std::cell::Cell;
 
@@ -16,7 +16,7 @@ impl<'a> Counted<'a> {
         Self { rows, read }
     }
 
-    /// How many have been read: one for each that was asked for, there or not, and each that a scan has found.
+    /// The number of rows read: one for each lookup, found or not, and one for each row that a scan has found.
     pub(crate) fn read(&self) -> usize {
         self.read.get()
     }

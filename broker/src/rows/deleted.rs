@@ -14,7 +14,7 @@ impl DeletedRanges {
         self.0.push_back((batch, range));
     }
 
-    /// Forgets the ranges of batches up to `batch`, which are applied. Says whether there were any.
+    /// Forgets the ranges of batches up to `batch`, which are applied. Returns whether there were any.
     pub(super) fn settle(&mut self, batch: u64) -> bool {
         let settled = self.0.partition_point(|(written_by, _)| *written_by <= batch);
         self.0.drain(..settled).count() > 0

@@ -114,7 +114,7 @@ pub(crate) fn decode<M: Message + Default>(row: Value) -> Result<M> {
     M::decode(row).map_err(|error| unreadable(format_args!("{}: {error}", std::any::type_name::<M>())))
 }
 
-/// Logs that the store has failed or a row is damaged, and returns what the client gets: `internal-server-error`.
+/// Logs that the store has failed or a row is damaged, and returns the error for the client: `internal-server-error`.
 #[cold]
 pub(crate) fn unreadable(error: impl std::fmt::Display) -> StanzaError {
     tracing::error!(%error, "a row cannot be read");

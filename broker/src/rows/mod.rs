@@ -1,4 +1,4 @@
-//! The rows of a shard as its entities see them: what is applied, and over it what is evaluated and not yet committed.
+//! Rows of a shard as its entities see them: the applied rows, and over them the writes that are not yet committed.
 
 mod counted;
 mod deadlines;

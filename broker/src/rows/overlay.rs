@@ -1,4 +1,4 @@
-//! Rows as an entity must see them: what is applied, and over it what is evaluated but not yet committed.
+//! Overlay: the applied rows, and over them the writes that are evaluated but not yet committed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -7,13 +7,13 @@ use super::deleted::DeletedRanges;
 use super::recent::Recent;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 
-/// The writes of batches in flight, over rows that nobody else writes.
+/// The writes of batches in flight, over rows that have no other writer.
 #[derive(Debug, Default)]
 pub struct Overlay {
     rows: BTreeMap<Key, Pending>,
     /// Keys by batch, oldest batch first, so that a commit touches only its own.
     keys: VecDeque<(u64, Key)>,
-    /// Ranges that hide applied rows. What `rows` says of a key is newer.
+    /// Ranges that hide applied rows. An entry in `rows` is newer.
     pub(super) deleted: DeletedRanges,
 }
 
@@ -24,9 +24,9 @@ struct Pending {
     value: Option<Value>,
 }
 
-/// What a batch that is applied now has made of a row.
+/// The state of a row after a batch has been applied.
 pub(super) enum Settled {
-    /// It is as this says, or gone.
+    /// The row has this value, or is deleted.
     Is(Option<Value>),
     /// A later batch changes it again.
     ChangesAgain,
@@ -50,7 +50,7 @@ impl Overlay {
         self.keys.push_back((batch, key.clone()));
     }
 
-    /// Forgets the oldest write of the batches up to `batch`, which are applied now: says which row it was of.
+    /// Forgets the oldest write of the batches up to `batch`, which are applied now, and returns its row.
     pub(super) fn settle_one(&mut self, batch: u64) -> Option<(Key, Settled)> {
         let (_, key) = self.keys.pop_front_if(|(written_by, _)| *written_by <= batch)?;
         match self.rows.entry(key) {

@@ -1,14 +1,15 @@
-//! Short ranges of applied rows that were read lately, such as the few followers of a busy pubsub node: an iterator of the store costs more than
-//! they do.
+//! Cache of short ranges of applied rows, such as the few subscribers of a busy pubsub node: an iterator of the store
+//! costs more than those rows do.
 
 use std::collections::BTreeMap;
 
 use heronry_rows::{Key, Rows, RowsError, Value};
 
-/// Rows that are remembered, a range without any counting as one. Full: all are forgotten, and read again as they are wanted.
+/// Rows in the cache; an empty range counts as one. Full: all are dropped, and read again on demand.
 const ROWS_MAX: usize = 1024;
 
-/// All rows under some prefixes as they are applied. No prefix begins with another one. True as long as nobody else writes: while the shard leads.
+/// All applied rows under some prefixes. No prefix begins with another one. Valid while the shard leads, since it is
+/// then the only writer.
 #[derive(Default)]
 pub(super) struct Ranges {
     by_prefix: BTreeMap<Key, Vec<(Key, Value)>>,
@@ -25,7 +26,7 @@ impl std::fmt::Debug for Ranges {
 }
 
 impl Ranges {
-    /// A row is no longer applied as it was.
+    /// Drops the range that contains a changed row.
     pub(super) fn changed(&mut self, key: &Key) {
         if !key.first_chunk().is_some_and(|table| self.tables.contains(table)) {
             return;

@@ -1,4 +1,4 @@
-//! Applied rows that were read lately: what is busy is evaluated without asking the store.
+//! Cache of recently read applied rows, so that a busy entity is evaluated without reading the store.
 
 use std::cell::RefCell;
 
@@ -13,13 +13,14 @@ use heronry_rows::{Key, RowsError, Value};
 /// Bytes of keys and values of one shard that are remembered.
 const BYTES_MAX: u64 = 256 << 10;
 
-/// The part of them that is for what is read again and again. The rest is for rows that were written and will be read once.
+/// The share of the cache for rows that are read repeatedly. The rest is for rows that were written and will be read
+/// once.
 const HOT: f64 = 0.5;
 
-/// What a row takes beside its key and value, about.
+/// The approximate overhead of a row beside its key and value.
 const ROW_BYTES: u64 = 64;
 
-/// Rows as they are applied, or that there is none. True as long as nobody else writes: while the shard leads.
+/// Applied rows, and keys known to have none. Valid while the shard leads, since it is then the only writer.
 pub(super) struct Recent(RefCell<Cache<Key, Option<Value>, Bytes>>);
 
 #[derive(Clone)]
@@ -56,8 +57,8 @@ impl std::fmt::Debug for Recent {
 }
 
 impl Recent {
-    /// A row is applied like that now. One that nobody has read is not remembered, for most are never read; but the order of items is, once,
-    /// when they go.
+    /// Notes an applied write. A row that has not been read is not cached, because most never are. Rows of the item
+    /// order are the exception: each is read once, when its item is removed.
     pub(super) fn note(&mut self, key: Key, value: Option<Value>) {
         let rows = self.0.get_mut();
         let is_order = is_of(&key, Table::PubsubItemOrder);
@@ -79,7 +80,7 @@ impl Recent {
         }
         let value = read()?;
         if value.is_none() && is_of(key, Table::PubsubItem) {
-            // It is published now, and then hardly asked for.
+            // The item is about to be published, and is rarely read afterwards.
             return Ok(None);
         }
         self.0.borrow_mut().insert(Key::copy_from_slice(key), value.clone());

@@ -1,11 +1,11 @@
-//! The rows of a shard that leads: what it has in flight, what of the applied rows it remembers, and where the others are.
+//! Working rows of a leading shard: its writes in flight and its caches, over the applied rows in the store.
 
 use super::overlay::{Overlay, Settled, View};
 use super::ranges::Ranges;
 use super::recent::Recent;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 
-/// The writes of batches in flight, and applied rows that were read lately. Nobody else writes these rows.
+/// The writes of batches in flight, and applied rows that were read lately. These rows have no other writer.
 #[derive(Debug, Default)]
 pub struct WorkingRows {
     in_flight: Overlay,
@@ -32,18 +32,18 @@ impl WorkingRows {
         }
     }
 
-    /// Forgets everything: others may have written since.
+    /// Forgets everything, because another leader may have written since.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Reads what is in flight, what is remembered, and `applied`.
+    /// Reads through the writes in flight and the cache into `applied`.
     pub fn over<'a>(&'a self, applied: &'a dyn Rows) -> View<'a> {
         self.in_flight.over_recent(Some(&self.recent), applied)
     }
 
-    /// All applied rows under a prefix, which names a table at least, without what is in flight, if there are no more than `max`. No prefix that is asked for may begin with
-    /// another one.
+    /// All applied rows under a prefix, without the writes in flight, if there are no more than `max`. The prefix names
+    /// at least a table, and may not begin with another prefix that is asked for.
     ///
     /// # Errors
     /// When the rows cannot be read.
@@ -61,7 +61,7 @@ impl WorkingRows {
 mod tests {
     use super::*;
 
-    /// Applied rows, which others could not change as the shard's memory expects.
+    /// Applied rows that a test can replace behind the cache.
     struct Applied(Vec<(Key, Value)>);
 
     impl Rows for Applied {
@@ -102,7 +102,7 @@ mod tests {
 
         let one = Applied(vec![row("00a/1", "x"), row("00b/1", "x")]);
         assert_eq!(read(&mut rows, &one), Some(vec![row("00a/1", "x")]));
-        // What is in flight does not show, and what is remembered is not read again.
+        // Writes in flight do not show, and a cached range is not read again.
         rows.write(1, &put("00a/2", "y"));
         assert_eq!(read(&mut rows, &Applied(Vec::new())), Some(vec![row("00a/1", "x")]));
 

@@ -1,33 +1,34 @@
-//! Lifecycle of tables: what becomes of the rows of each when a backup is restored, and when their account is removed.
+//! Lifecycle of tables: the treatment of their rows when a backup is restored, and when their account is removed.
 //!
-//! A backup has all rows of all shards. A restore leaves out what is no longer true in another cluster ([`OnRestore::LeftOut`]), and whoever
-//! gets the address of a removed account inherits nothing of it. Neither `match` has a `_`: a new table does not compile without its answers.
+//! A backup has all rows of all shards. A restore leaves out rows that are no longer true in another cluster
+//! ([`OnRestore::LeftOut`]), and a new account with the address of a removed one inherits nothing. Neither `match` has
+//! a `_`: a new table does not compile without its answers.
 
 use super::Table;
 
-/// What a restore does with the rows of a table.
+/// The treatment of a table's rows in a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnRestore {
-    /// They come back to the shard that has their slot, before accounts do: nobody is there before what is theirs.
+    /// They are restored to the shard that has their slot, before accounts, so that no account exists without its data.
     Belonging,
-    /// As [`Belonging`](Self::Belonging), and before those: they say which rows of these tables still count.
+    /// As [`Belonging`](Self::Belonging), but earlier: they determine which rows of those tables still count.
     BelongingFirst,
     /// They are the accounts.
     Account,
-    /// They come back when all accounts have, to the shards that [`Afterwards`] says.
+    /// They are restored after all accounts, to the shards that [`Afterwards`] names.
     Afterwards(Afterwards),
-    /// They are made anew, as they were, from rows that come back.
+    /// They are rebuilt from restored rows.
     MadeAnew,
-    /// The new cluster has its own: numbers of what shards say to each other, and when they look at something next.
+    /// The new cluster has its own: the numbers of effects between shards, and the shards' deadlines.
     BeginsAnew,
     /// They are about something that has ended.
     LeftOut(LeftOut),
 }
 
-/// Where rows of a shard come back to, which need not have the same slots as before.
+/// The destination of a shard's own rows. The new shards need not have the same slots as the old ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Afterwards {
-    /// Each is done again, by the shard of whoever caused it.
+    /// Each effect is performed again, by the shard of the entity that caused it.
     Effects,
     /// To all shards: it holds in each.
     Everywhere,
@@ -37,27 +38,27 @@ pub enum Afterwards {
     WithSubscriber,
 }
 
-/// What has ended when a backup is restored.
+/// The kinds of state that a restore leaves out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeftOut {
-    /// No device is connected, so nothing is remembered of what it has done or was about to do.
+    /// No device is connected, so the state of sessions is dropped.
     Sessions,
     /// A token (XEP-0484) that was void, or used, when the cluster was lost would be good again.
     Tokens,
-    /// Notifications of what was published while the backup was made; the items are there.
+    /// Notifications of items that were published while the backup was made; the items are restored.
     Notifications,
     /// Requests and presence for other servers, whose senders are gone. Messages in the same queues come back.
     Federation,
 }
 
-/// What happens to the rows of a table when the account is removed that they are about.
+/// The treatment of a table's rows when the account that they are about is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnRemoval {
     /// Those that begin with the account are deleted with it.
     Deleted,
-    /// They are deleted by what the removal causes: sessions end, contacts hear of it, pubsub nodes forget the account.
+    /// They are deleted by the removal's effects: sessions end, contacts are notified, pubsub nodes forget the account.
     Forgotten,
-    /// They are about no account, or about what is owed to others, who still get it.
+    /// They are about no account, or hold deliveries to others, which are still made.
     Stay,
 }
 
@@ -73,7 +74,7 @@ impl LeftOut {
     }
 }
 
-/// What a restore leaves out on purpose, in words.
+/// Descriptions of the state that a restore leaves out on purpose.
 pub fn not_restored() -> Vec<&'static str> {
     let mut words = Vec::new();
     for table in Table::ALL {
@@ -87,7 +88,7 @@ pub fn not_restored() -> Vec<&'static str> {
 }
 
 impl Table {
-    /// What a restore does with its rows.
+    /// The treatment of its rows in a restore.
     pub const fn on_restore(self) -> OnRestore {
         match self {
             Self::Account => OnRestore::Account,
@@ -97,7 +98,7 @@ impl Table {
             Self::ArchivePreferences | Self::PushRegistrations => OnRestore::Belonging,
             Self::PushPending | Self::PushDeadline => OnRestore::LeftOut(LeftOut::Notifications),
             Self::PubsubNode | Self::PubsubState => OnRestore::BelongingFirst,
-            // What waits for a session comes back as messages that are stored for its account.
+            // A session's queue is restored as stored messages of its account.
             Self::Queue
             | Self::Stored
             | Self::UploadQuota
@@ -180,7 +181,7 @@ impl Table {
         }
     }
 
-    /// What happens to its rows when an account is removed.
+    /// The treatment of its rows when an account is removed.
     pub const fn on_removal(self) -> OnRemoval {
         match self {
             Self::Account
@@ -219,7 +220,7 @@ impl Table {
             Self::MqttProgress => OnRemoval::Stay,
             // At their deadline.
             Self::PushPending | Self::PushDeadline => OnRemoval::Forgotten,
-            // What it has as a thing, and what it is to other things.
+            // Its rows as a thing, and its relations to other things.
             Self::ThingDevice
             | Self::ThingRecord
             | Self::ThingRules
@@ -236,7 +237,7 @@ impl Table {
             | Self::GeoSubscription
             | Self::ThingIndex => OnRemoval::Forgotten,
             Self::SoftwarePackage | Self::GeoChange => OnRemoval::Stay,
-            // Its nodes, and what it is to those of others.
+            // Its nodes, and its relations to other nodes.
             Self::PubsubNode
             | Self::PubsubState
             | Self::PubsubAffiliation
@@ -257,7 +258,7 @@ impl Table {
             | Self::PubsubFollowed
             | Self::PubsubDigest
             | Self::PubsubDirectedPresence
-            // Its sessions; a farewell stays until whoever saw one knows that it is gone.
+            // Its sessions. An `Unavailable` row stays until all recipients have the unavailable presence.
             | Self::Session
             | Self::Unavailable => OnRemoval::Forgotten,
             Self::Outbox

@@ -1,4 +1,4 @@
-//! Tables: every kind of row there is, how their keys begin, and what becomes of them on restore and removal.
+//! Tables: all kinds of rows, the prefixes of their keys, and their treatment on restore and removal.
 
 mod lifecycle;
 pub(crate) mod place;
@@ -45,7 +45,7 @@ pub enum Table {
     Account = 1,
     /// (account, session): a bound resource. Written by the session.
     Session = 2,
-    /// (account, session, order): what a session could not hand to its device yet. Written by the session.
+    /// (account, session, order): stanzas that a session could not hand to its device yet. Written by the session.
     Queue = 3,
     /// (account, stamp): messages stored while no resource could take them. Written by the account.
     Stored = 4,
@@ -59,31 +59,35 @@ pub enum Table {
     ArchiveWith = 47,
     /// (account): which conversations it archives (XEP-0441). Written by the account.
     ArchivePreferences = 48,
-    /// (account): where its push notifications go (XEP-0357). Written by the account, and by the shard when one is answered.
+    /// (account): where its push notifications go (XEP-0357). Written by the account, and by the shard when one is
+    /// answered.
     PushRegistrations = 49,
-    /// (account, sender's session): frames whose evaluation wrote something, and what was answered. Written by the account.
+    /// (account, sender's session): frames whose evaluation wrote something, with their answers. Written by the
+    /// account.
     Executed = 6,
     /// (account, element): XEP-0049. Written by the account.
     PrivateXml = 7,
-    /// (account, key): what gateways store about it; under the empty key, how much. Written by the account.
+    /// (account, key): records that gateways store about it; under the empty key, their amount. Written by the account.
     GatewayRecord = 220,
     /// (account, contact): an item of the roster, or a request that waits. Written by the account.
     Contact = 8,
-    /// (account, contact, resource): what an available resource of a foreign contact wants to be notified of. Written by the account.
+    /// (account, contact, resource): the interests of an available resource of a foreign contact. Written by the
+    /// account.
     ForeignResource = 70,
     /// (foreign domain): whether it offers multicast (XEP-0033). Written by the domain.
     ForeignMulticast = 71,
     /// (account): the roster as a whole. Written by the account.
     Roster = 9,
-    /// (account, address): whom it blocks. Written by the account.
+    /// (account, address): a blocked address. Written by the account.
     Blocked = 10,
-    /// (account, session): a resource that is gone, and not everybody who saw it knows. Written by the account.
+    /// (account, session): an ended resource whose unavailable presence has not reached all recipients. Written by the
+    /// account.
     Unavailable = 11,
     /// (node): its configuration, or where it has moved. Written by the pubsub node.
     PubsubNode = 12,
-    /// (node): what changes with every publish. Written by the pubsub node.
+    /// (node): the state that changes with every publish. Written by the pubsub node.
     PubsubState = 13,
-    /// (node, incarnation, account): what somebody is to it. Written by the pubsub node.
+    /// (node, incarnation, account): an affiliation. Written by the pubsub node.
     PubsubAffiliation = 14,
     /// (node, incarnation, address, SubID): a subscription. Written by the pubsub node.
     PubsubSubscription = 15,
@@ -91,10 +95,10 @@ pub enum Table {
     PubsubLease = 16,
     /// (node, incarnation, generation, item). Written by the pubsub node.
     PubsubItem = 17,
-    /// (node, incarnation, generation, place): the item there. Written by the pubsub node.
+    /// (node, incarnation, generation, position): the item at that position. Written by the pubsub node.
     PubsubItemOrder = 18,
-    /// (account, contact, node, incarnation): the contact is subscribed to a node because this account's roster lets it. Written by the
-    /// account.
+    /// (account, contact, node, incarnation): the contact is subscribed to a node because this account's roster lets
+    /// it. Written by the account.
     PubsubGrant = 19,
     /// (node, incarnation, address, SubID): a subscription that waits for approval. Written by the pubsub node.
     PubsubPending = 20,
@@ -112,11 +116,11 @@ pub enum Table {
     LastActivity = 25,
     /// (account, beginning): a command whose form is being filled in. Written by the account.
     Command = 26,
-    /// (account): nobody can log in to it. Written by the account.
+    /// (account): marks it as disabled. Written by the account.
     Disabled = 27,
-    /// (account): when somebody has last logged in to it. Written by the account.
+    /// (account): the time of its last login. Written by the account.
     LastLogin = 28,
-    /// (account): which notices to everybody it has been told. Written by the account.
+    /// (account): the notices that it has received. Written by the account.
     Heard = 29,
     /// (room): its configuration and subject. Written by the room.
     Room = 30,
@@ -150,7 +154,7 @@ pub enum Table {
     ThingRules = 82,
     /// (thing, node, key): a question that its owner has not answered. Written by the things service.
     ThingQuestion = 83,
-    /// (thing, subject): what it has not confirmed to have heard. Written by the things service.
+    /// (thing, subject): a notice that it has not confirmed. Written by the things service.
     ThingNotice = 84,
     /// (thing, number): a request that waits for it. Written by the things service.
     ThingCall = 85,
@@ -166,7 +170,7 @@ pub enum Table {
     ThingSearch = 90,
     /// (service, file name): a software package. Written by the things service.
     SoftwarePackage = 91,
-    /// (service, account): the packages that it wants to hear of. Written by the things service.
+    /// (service, account): the packages that it has subscribed to. Written by the things service.
     SoftwareSubscriber = 92,
     /// (service, creator, id): an item at a position. Written by the things service.
     GeoItem = 93,
@@ -196,7 +200,8 @@ pub enum Table {
     InboxLast = 130,
     /// (time, key): a row to look at when the time has come. Written by the shard.
     Deadline = 131,
-    /// (class, domain, stamp, account or room): the oldest message of that class in an archive. Written with the archive.
+    /// (class, domain, stamp, account or room): the oldest message of that class in an archive. Written with the
+    /// archive.
     ArchiveExpiry = 160,
     /// (stamp): a stanza that waits for another server. Written by the remote domain.
     FederationQueue = 190,
@@ -206,19 +211,21 @@ pub enum Table {
     PushDeadline = 162,
     /// Which backup the shard restores or has restored, and how far that is. Written by the shard.
     Restored = 132,
-    /// (component, disco node): what it offers for a namespace that is delegated to it (XEP-0355 §7.2). Written by the shard.
+    /// (component, disco node): its disco#info for a namespace that is delegated to it (XEP-0355 §7.2). Written by the
+    /// shard.
     DelegatedInfo = 185,
     /// (service, node): the shard's nodes, as a list shows them. Written by the pubsub node.
     PubsubNodeOfShard = 133,
     /// (service): how many they are. Written by the pubsub node.
     PubsubNodeCount = 134,
-    /// (service, account, node, incarnation): the shard's nodes where somebody is affiliated or subscribed. Written by the pubsub node.
+    /// (service, account, node, incarnation): the shard's nodes where an account is affiliated or subscribed. Written
+    /// by the pubsub node.
     PubsubNodeOfEntity = 135,
     /// (time, node): a node to look at when the time has come. Written by the pubsub node.
     PubsubDeadline = 136,
-    /// (stamp): what remains to be done about a node, in slices. Written by the pubsub node.
+    /// (stamp): remaining work on a node, which is done in slices. Written by the pubsub node.
     PubsubLeftover = 137,
-    /// (node of any shard, incarnation, address, SubID): whom of this shard to notify. Written by the shard.
+    /// (node of any shard, incarnation, address, SubID): a subscriber in this shard. Written by the shard.
     PubsubSubscriber = 138,
     /// (stamp): a notification that is being delivered. Written by the shard.
     PubsubNotifying = 139,
@@ -226,17 +233,19 @@ pub enum Table {
     PubsubEvent = 140,
     /// (service, term, node): the shard's nodes that a search finds by a term. Written by the pubsub node.
     PubsubTerm = 143,
-    /// (account, node, incarnation, address, SubID): a follower for whom its presence matters. Written by the shard.
+    /// (account, node, incarnation, address, SubID): a subscriber for which the account's presence matters. Written by
+    /// the shard.
     PubsubFollowed = 141,
-    /// (account): somebody who is gone and may still be something to nodes of this shard. Written by the shard.
+    /// (account): a removed account to which nodes of this shard may still refer. Written by the shard.
     PubsubDeparting = 142,
-    /// (part, follower): notifications that wait for their digest, and when that is due. Written by the shard.
+    /// (part, subscriber): notifications that wait for their digest, and when that is due. Written by the shard.
     PubsubDigest = 144,
-    /// (service): somebody is subscribed to its root collection; which root that is. Written by the shard.
+    /// (service): its root collection has a subscriber; the row identifies that root. Written by the shard.
     PubsubRooted = 145,
-    /// (which): what everybody is told who logs in. Written by the shard.
+    /// (kind): a notice that accounts get at login. Written by the shard.
     Notice = 146,
-    /// (account, device): a device of somebody that shows itself to an account of this shard without having a subscription. Written by the shard.
+    /// (account, device): a device without a subscription that has sent directed presence to an account of this shard.
+    /// Written by the shard.
     PubsubDirectedPresence = 150,
     /// (service, room): the shard's public rooms. Written by the room.
     RoomDirectory = 151,
@@ -252,7 +261,7 @@ pub enum Table {
     RoomProgress = 156,
     /// (which): the blacklist, the whitelist, or the list of administrators. Written by the shard.
     AccessList = 175,
-    /// (term, key): what finds a row of the things service. Written with that row.
+    /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }
 }

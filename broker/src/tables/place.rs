@@ -1,4 +1,4 @@
-//! Where a row of a backup is restored: in which phase, and by which shard.
+//! Placement of a backup's rows: the phase and the shard that restore each.
 
 use prost::Message as _;
 
@@ -14,12 +14,12 @@ use heronry_rows::Value;
 use heronry_xmpp::jid;
 use heronry_xmpp::stanza::Stanza;
 
-/// When a row of a backup comes back, and where.
+/// The phase and the shard in which a row of a backup is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestorePlace {
     /// In which phase.
     pub phase: Phase,
-    /// Before the others of that phase: they are refused or dropped without it.
+    /// Whether it precedes the other rows of that phase, which are refused or dropped without it.
     pub first: bool,
     /// To which shard; `None`: to every one.
     pub shard: Option<ShardId>,
@@ -31,12 +31,12 @@ pub enum UnknownRow {
     /// A newer program has written it.
     #[error("a row is of a table that this version does not know, its key is {0}")]
     Table(String),
-    /// It is not as any program has written it.
+    /// No version of the program writes such a row.
     #[error("a row cannot be read, its key is {0}")]
     Damaged(String),
 }
 
-/// When a row of a backup comes back and to which shard; `None`: it is left out.
+/// The phase and the shard in which a row of a backup is restored; `None`: it is left out.
 ///
 /// # Errors
 /// When it is not a row that this program knows.
@@ -77,7 +77,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                     Some(effect) => match PubsubEffect::decode(effect).filter(PubsubEffect::is_lasting) {
                         Some(PubsubEffect::Rooted { .. }) => None,
                         Some(effect) => Some(map.shard_of(effect.address().slot())),
-                        // Who was to be notified now has no session any more, and followers are made anew.
+                        // The sessions that were to be notified are gone, and subscriber rows are rebuilt.
                         None => return Ok(None),
                     },
                     None => match Durable::decode(value.clone()).ok_or_else(damaged)? {
@@ -87,7 +87,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Mqtt(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
-                        // Those of one sender stay in order.
+                        // Stanzas of one sender stay in order.
                         Durable::Stanza(stanza) => match &stanza.from {
                             Some(from) => of(from.bare_str()),
                             None => return Ok(None),

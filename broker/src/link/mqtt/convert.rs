@@ -7,7 +7,8 @@ use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::xep::payload::Payload;
 
 impl Message {
-    /// What XMPP has taken exactly once, so each subscriber gets it with the QoS of its subscription. Properties that MQTT cannot carry are left out.
+    /// Converts an XMPP payload. XMPP has accepted it exactly once, so each subscriber gets it with the QoS of its
+    /// subscription. Properties that MQTT cannot carry are left out.
     pub(crate) fn of_payload(topic: &str, payload: Payload) -> Self {
         let response_topic = payload.response_topic.filter(|name| topic::is_name(name));
         let correlation = payload.correlation.filter(|data| u16::try_from(data.len()).is_ok());
@@ -47,7 +48,7 @@ impl Message {
         payload
     }
 
-    /// The bound that it is beyond in whatever form it is stored: that on payloads, or that on an `item`.
+    /// The bound that the message exceeds in every stored form: that on payloads, or that on an `item`.
     pub(crate) fn exceeds(&self, payload_bytes_max: usize, item: Bound) -> Option<Bound> {
         if self.payload.len() > payload_bytes_max {
             return Some(Bound::payload(payload_bytes_max));
@@ -66,7 +67,7 @@ impl Message {
 /// The reason in a PUBACK or PUBREC (§3.4.2.1) for an error of a pubsub node or of a message's recipient.
 pub(crate) fn reason_of(error: &StanzaError) -> Reason {
     match error.condition {
-        // A node is not found by whoever may not create it.
+        // A publisher that may not create a node gets `item-not-found`.
         Condition::Forbidden | Condition::NotAuthorized | Condition::NotAllowed | Condition::ItemNotFound => {
             Reason::NOT_AUTHORIZED
         }

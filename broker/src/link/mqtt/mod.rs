@@ -1,8 +1,10 @@
-//! MQTT's part of the link protocol: what an edge and the shard of a client's account say to each other. Not below feature level 8.
+//! MQTT's part of the link protocol: the messages between an edge and the shard of a client's account. Not below
+//! feature level 8.
 //!
-//! The edge has authenticated the client and validated every topic, filter and property. When the shard gets a new leader the edge names the
-//! connection as [asking](crate::edge::Attach::Asking); after `Leading` it repeats an unanswered [`Connect`], or sends [`Action::Resume`] and then
-//! repeats its unanswered frames and its [`Disconnect`]. Publishes with QoS 0 that are not retained are never repeated.
+//! The edge has authenticated the client and validated every topic, filter and property. When the shard gets a new
+//! leader the edge names the connection as [asking](crate::edge::Attach::Asking); after `Leading` it repeats an
+//! unanswered [`Connect`], or sends [`Action::Resume`] and then repeats its unanswered frames and its [`Disconnect`].
+//! Publishes with QoS 0 that are not retained are never repeated.
 
 mod convert;
 
@@ -27,7 +29,8 @@ pub struct Message {
     /// The RETAIN flag.
     #[prost(bool, tag = "4")]
     pub retain: bool,
-    /// The properties that are forwarded unchanged, as on the wire: no alias, expiry, will delay or subscription identifier.
+    /// The properties that are forwarded unchanged, as on the wire: no alias, expiry, will delay or subscription
+    /// identifier.
     #[prost(bytes = "bytes", tag = "5")]
     pub properties: Bytes,
     /// Seconds until it expires (§3.3.2.3.3).
@@ -41,14 +44,14 @@ pub struct Request {
     /// The client's prepared full JID: its account, and its client identifier as the resource.
     #[prost(string, tag = "1")]
     pub client: String,
-    /// Numbers publishes, releases, subscribes and unsubscribes of a connection, ascending from 1; each is answered by [`Done`], in order.
-    /// 0 for all else, and for a publish with QoS 0 that is not retained and needs no answer.
+    /// Numbers publishes, releases, subscribes and unsubscribes of a connection, ascending from 1; each is answered by
+    /// [`Done`], in order. 0 for all else, and for a publish with QoS 0 that is not retained and needs no answer.
     #[prost(uint64, tag = "2")]
     pub frame: u64,
     /// Whether the frame was sent to a former leader.
     #[prost(bool, tag = "3")]
     pub repeat: bool,
-    /// What the client wants.
+    /// The client's action.
     #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub action: Option<Action>,
 }
@@ -62,10 +65,11 @@ pub const RETAINED_PAGES: usize = 48;
 /// The Receive Maximum of the server. Unreleased packet identifiers are rows, so a client may use all of them.
 pub const RECEIVE_MAX: u16 = u16::MAX;
 
-/// What a client wants.
+/// An action of a client or of its edge.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Action {
-    /// Answered by [`Notice::Connected`], [`Notice::InUse`] or [`Notice::Closed`]; nothing but [`Disconnect`] is sent until then.
+    /// Answered by [`Notice::Connected`], [`Notice::InUse`] or [`Notice::Closed`]; nothing but [`Disconnect`] is sent
+    /// until then.
     #[prost(message, tag = "4")]
     Connect(Box<Connect>),
     /// The connection is still there, and this is the highest [`Delivery::seq`] that it has had.
@@ -138,10 +142,10 @@ pub struct Publish {
     /// The packet identifier, by which the shard recognizes a repeat with QoS 2.
     #[prost(uint32, tag = "1")]
     pub id: u32,
-    /// What is published.
+    /// The message.
     #[prost(message, required, tag = "2")]
     pub message: Message,
-    /// It has QoS 2 and no DUP flag (§3.3.1.1). Older programs neither say nor read it.
+    /// It has QoS 2 and no DUP flag (§3.3.1.1). Older programs neither set nor read it.
     #[prost(bool, tag = "60")]
     pub is_first: bool,
 }
@@ -191,8 +195,7 @@ pub struct Acknowledged {
     /// The `seq` of each.
     #[prost(uint64, repeated, tag = "1")]
     pub seqs: Vec<u64>,
-    /// How many deliveries were skipped as too large for the client, since that was said last. Older programs ignore
-    /// it.
+    /// How many deliveries were skipped as too large for the client since the last report. Older programs ignore it.
     #[prost(uint32, tag = "60")]
     pub too_large: u32,
 }
@@ -232,11 +235,12 @@ pub enum Notice {
     /// Answered at once by [`Action::Echo`], whatever the socket does: it shows how far the edge is behind.
     #[prost(uint64, tag = "6")]
     Probe(u64),
-    /// Answers a [`Connect`] that yields. The edge sends it again without, unless the client has closed its socket meanwhile.
+    /// Answers a [`Connect`] that yields. The edge sends it again without, unless the client has closed its socket
+    /// meanwhile.
     #[prost(message, tag = "7")]
     InUse(()),
-    /// Another connection wants the session: answer [`Action::Checked`], or [`Action::Disconnect`] if that is what the socket holds.
-    /// Not below feature level 10.
+    /// Another connection wants the session: answer [`Action::Checked`], or [`Action::Disconnect`] if that is what the
+    /// socket holds. Not below feature level 10.
     #[prost(message, tag = "8")]
     Check(()),
 }
@@ -273,8 +277,8 @@ pub struct Done {
 
 /// PUBLISH or PUBREL for a client.
 ///
-/// A new leader delivers again what it has not heard to be complete. The edge writes no packet twice: for a `seq` that it has had it repeats
-/// [`Action::Received`] or [`Action::Acknowledged`] if the client has come that far.
+/// A new leader repeats every delivery that it does not know to be complete. The edge writes no packet twice: for a
+/// `seq` that it has had it repeats [`Action::Received`] or [`Action::Acknowledged`] if the client has come that far.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Delivery {
     /// Ascending within a session, with gaps; 0 with QoS 0.
@@ -297,7 +301,7 @@ pub struct Delivery {
 /// One delivery with QoS 0 for many connections of an edge.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Fanout {
-    /// What each gets.
+    /// The delivery for each connection.
     #[prost(message, required, tag = "1")]
     pub delivery: Delivery,
     /// The connections.
@@ -306,7 +310,7 @@ pub struct Fanout {
 }
 
 impl Fanout {
-    /// What each connection gets.
+    /// The notice for each connection.
     pub fn notices(&self) -> impl Iterator<Item = (Conn, Box<Notice>)> {
         let notice = || Box::new(Notice::Deliver(self.delivery.clone()));
         self.conns.iter().map(move |conn| (Conn(*conn), notice()))

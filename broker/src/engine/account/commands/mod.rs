@@ -1,8 +1,9 @@
-//! XEP-0050: Ad-Hoc Commands of the broker: `ping` for everybody, and for administrators those of
-//! [`administration`].
+//! XEP-0050: Ad-Hoc Commands of the broker: `ping` for all accounts, and those of [`administration`] for
+//! administrators.
 //!
-//! They are at the domain, and at the bare JID of whoever asks, where some clients look for them. A command is evaluated in the account of
-//! who executes it. What concerns other accounts is an [`Order`] for their shards, whose answers are the command's.
+//! Commands are offered at the domain, and at the requester's bare JID, where some clients look for them. A command is
+//! evaluated in the requester's account. One that concerns other accounts becomes an [`Order`] for their shards, whose
+//! answers make up the result.
 
 pub(crate) mod administration;
 pub(crate) mod orders;
@@ -28,20 +29,20 @@ pub struct Commands;
 /// Answers that the broker has to gather before a command is completed.
 #[derive(Clone, Debug)]
 pub struct Gather {
-    /// Which command.
+    /// The command's node.
     pub(crate) node: String,
-    /// Which execution of it.
+    /// The `sessionid` of the execution.
     pub(crate) session: String,
-    /// What it waited in, if it had a form: to be removed together with the answer.
+    /// The execution's row, if it had a form. It is deleted together with the answer.
     pub(crate) row: Option<Key>,
-    /// What is to be done.
+    /// The order for the shards.
     pub(crate) order: Order,
 }
 
 /// A command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Command {
-    /// Says that the broker is there, to clients whose users cannot send pings.
+    /// Shows that the broker is reachable, for clients whose users cannot send pings.
     Ping,
     /// XEP-0401 §5.1.
     Invite,
@@ -118,7 +119,7 @@ impl Command {
         }
     }
 
-    /// Whether who asks may execute it.
+    /// Whether the requester may execute the command.
     fn is_for(self, context: &Context<'_>) -> bool {
         match self {
             Self::Ping => true,
@@ -135,7 +136,7 @@ impl Command {
     }
 }
 
-/// Why there is no such command (§4.4, XEP-0133 §5).
+/// The error for an unknown command (§4.4, XEP-0133 §5).
 fn unknown(context: &Context<'_>, node: &str) -> StanzaError {
     match administration::is_node(node) {
         true if context.config.is_admin(context.origin) => StanzaError::feature_not_implemented(),
@@ -155,7 +156,7 @@ fn ping(context: &Context<'_>, request: &Request) -> Result<Element, StanzaError
     }
 }
 
-/// XEP-0401: an invitation at once, or after the form of an account.
+/// XEP-0401: returns an invitation, at once or after the form for a new account.
 fn invite(context: &mut Context<'_>, command: Command, request: &Request) -> Result<Element, StanzaError> {
     if let Some(id) = &request.session {
         let row = session::find(context, &request.node, id)?;
@@ -184,7 +185,7 @@ fn invite(context: &mut Context<'_>, command: Command, request: &Request) -> Res
     Ok(answer(&request.node, &session, Status::Completed).with_child(invitation.to_element()))
 }
 
-/// A form, and then the order that it makes; at once when no form is needed, or the client knows it.
+/// Returns the task's form, or starts the order if the task needs no form or the request already has one.
 fn administer(
     context: &mut Context<'_>,
     task: Task,
@@ -239,26 +240,27 @@ fn administer(
     }
 }
 
-/// §2.2: what disco#items and disco#info say about the node of all commands, or of one.
+/// §2.2: answers disco#items and disco#info for the command list or for one command.
 ///
 /// # Errors
-/// `item-not-found` when it is the node of something else, `forbidden` when the command is not for who asks.
+/// `item-not-found` for any other node, `forbidden` when the requester may not execute the command.
 pub(crate) fn discovered(
     context: &Context<'_>,
-    asked: &Stanza,
+    request: &Stanza,
     query: &Element,
     node: &str,
 ) -> Result<Element, StanzaError> {
     if Command::of(node).is_some_and(|command| !command.is_for(context)) {
         return Err(forbidden());
     }
-    let at = asked.to.as_ref().map_or(context.account.as_str(), |to| to.as_str());
+    let at = request.to.as_ref().map_or(context.account.as_str(), |to| to.as_str());
     let commands = Command::all().filter(|command| command.is_for(context));
     let commands: Vec<_> = commands.map(|command| (command.node(), command.name())).collect();
     described(query, node, at, &commands).ok_or_else(StanzaError::item_not_found)
 }
 
-/// The same of whoever has these commands, each with its node and its name; `None` when the node is neither that of all nor of one of them.
+/// As [`discovered`], for any entity with these commands (node and name). `None` when the node is neither the command
+/// list nor one of them.
 pub(crate) fn described(query: &Element, node: &str, at: &str, commands: &[(String, &'static str)]) -> Option<Element> {
     let answer = Element::new("query", query.ns().to_owned()).with_attr("node", node);
     let identity = |type_: &'static str, name: &'static str| {
@@ -295,12 +297,13 @@ pub(crate) fn described(query: &Element, node: &str, at: &str, commands: &[(Stri
     })
 }
 
-/// Whether a node of service discovery is that of all commands, or of one that only an account's own devices find there.
+/// Whether a disco node is the command list or an administrative command. At an account, only its own devices find
+/// these.
 pub(crate) fn is_node(node: &str) -> bool {
     node == NS || administration::is_node(node)
 }
 
-/// The answer to a request that is refused. Of a command it says which execution it is about: slixmpp knows that from nothing else.
+/// The error reply to a request. For a command it names the execution, because slixmpp has no other way to identify it.
 pub(crate) fn refusal(request: &Stanza, error: &StanzaError) -> Option<Stanza> {
     let command = is_command(request).then(|| request.payload_element().ok()).flatten();
     match command {

@@ -1,7 +1,8 @@
-//! Commands of administrators (XEP-0133): the shard of who asks gives an order to the shards that it concerns, and makes one answer of theirs.
+//! Execution of orders (XEP-0133): the administrator's shard sends an order to the shards that it concerns and merges
+//! their answers.
 //!
-//! A part that changes something is noted with its answer, which a repeat gets. If a failover has lost the note, the part is done again: what is
-//! done already stays as it is and counts as done.
+//! A part that changes something is recorded with its answer, and a repeat gets that answer. If a failover has lost the
+//! record, the part is executed again: changes that were already made stay and count as done.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -37,39 +38,39 @@ const GATHERINGS_MAX: usize = 64;
 /// Announcements under way. Beyond: the next fails.
 const ANNOUNCEMENTS_MAX: usize = 4;
 
-/// Sessions that hear of an announcement in one tick.
+/// Sessions that get an announcement in one tick.
 const ANNOUNCED: usize = 2048;
 
-/// What is under way.
+/// The announcements that are being delivered.
 #[derive(Debug, Default)]
 pub(crate) struct Commands {
     announcements: VecDeque<Announcement>,
 }
 
-/// What is being said to everybody who is available.
+/// A message that is being delivered to all available sessions.
 #[derive(Debug)]
 struct Announcement {
     message: Stanza,
-    /// Of a message of the day: since when it is there. Otherwise 0.
+    /// For a message of the day, the time when it was set. Otherwise 0.
     since: u64,
-    /// The sessions that have not heard it.
+    /// The sessions that have not received it yet.
     left: Vec<SessionId>,
 }
 
-/// What a shard makes of an order.
+/// The result of evaluating an order in one shard.
 enum Part {
-    /// It has done its part.
+    /// The shard has done its part.
     Done(Outcome),
-    /// The answer is in many rows.
+    /// The answer needs a scan of many rows.
     ToRead(Box<dyn Subject>),
     /// These accounts have many MQTT clients, which end first.
     AfterClients(Vec<Jid>, Cause),
 }
 
-/// Answers of shards.
+/// The answers of shards that have been collected for one order.
 #[derive(Debug)]
 pub(crate) struct Answers {
-    asked: Gather,
+    gather: Gather,
     request: Arc<Stanza>,
     parts: Vec<Outcome>,
     /// Why a shard has done nothing (XEP-0133 §5).
@@ -80,20 +81,20 @@ impl<H: Hooks> Administration<'_, H> {
     /// Gives an order to the shards that it concerns.
     pub(crate) fn order(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
-        asked: Gather,
+        gather: Gather,
         request: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        let mut shards: Vec<ShardId> = match asked.order.subjects.is_empty() {
+        let mut shards: Vec<ShardId> = match gather.order.subjects.is_empty() {
             true => (0..self.engine.config.map.shards()).map(ShardId).collect(),
-            false => asked
+            false => gather
                 .order
                 .subjects
                 .iter()
@@ -108,9 +109,9 @@ impl<H: Hooks> Administration<'_, H> {
             io.count_refusal(RefusalReason::CommandsFull);
             return self
                 .engine
-                .bounce(place, frame, request, StanzaError::resource_constraint(), io);
+                .bounce(index, frame, request, StanzaError::resource_constraint(), io);
         }
-        // To the domain: that is for no account, and the shards know what it is.
+        // The order is addressed to the domain, so that the shards do not take it for a stanza to an account.
         let Ok(domain) = BareJid::new(None, account.domain()) else {
             return;
         };
@@ -123,7 +124,7 @@ impl<H: Hooks> Administration<'_, H> {
             query: None,
         };
         let answers = Answers {
-            asked,
+            gather,
             request: Arc::new(request.clone()),
             parts: Vec::new(),
             conflict: None,
@@ -158,19 +159,19 @@ impl<H: Hooks> Administration<'_, H> {
         if !is_last {
             return Next::Wait(Collector::Order(answers));
         }
-        if let Some(place) = self.engine.sessions.find(session) {
-            self.complete(place, frame, *answers, io);
+        if let Some(index) = self.engine.sessions.find(session) {
+            self.complete(index, frame, *answers, io);
         }
         Next::Done
     }
 
-    fn complete(&mut self, place: SessionIndex, frame: u64, answers: Answers, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get(place) else {
+    fn complete(&mut self, index: SessionIndex, frame: u64, answers: Answers, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
         let Answers {
-            asked,
+            gather,
             request,
             parts,
             conflict,
@@ -178,19 +179,19 @@ impl<H: Hooks> Administration<'_, H> {
         if let Some(conflict) = conflict {
             return self
                 .engine
-                .settle(place, frame, commands::refusal(&request, &conflict), io);
+                .settle(index, frame, commands::refusal(&request, &conflict), io);
         }
-        self.audit(&asked.order, &session.full.clone().into(), io);
-        let outcome = Outcome::of_all(&asked.order, parts);
-        if let Task::Stop(stop) = asked.order.task
+        self.audit(&gather.order, &session.full.clone().into(), io);
+        let outcome = Outcome::of_all(&gather.order, parts);
+        if let Task::Stop(stop) = gather.order.task
             && outcome.problems.is_empty()
         {
-            io.out.push(Output::Stop(stop, asked.order.delay));
+            io.out.push(Output::Stop(stop, gather.order.delay));
         }
-        let command = answer(&asked.node, &asked.session, Status::Completed);
+        let command = answer(&gather.node, &gather.session, Status::Completed);
         let reply = Arc::new(request.result(Some(&outcome.add_to(command))));
         let mut transaction = Transaction::of(&account);
-        if let Some(row) = asked.row {
+        if let Some(row) = gather.row {
             transaction.delete(row);
             self.engine.note_executed(
                 &mut transaction,
@@ -202,15 +203,15 @@ impl<H: Hooks> Administration<'_, H> {
                 io,
             );
         }
-        self.engine.answer_to(&mut transaction, place, frame, reply, io);
+        self.engine.answer_to(&mut transaction, index, frame, reply, io);
         transaction.effects.push(Effect::Done(id, frame));
         self.router().finish(transaction, io);
     }
 
-    /// Who has ordered what, for the audit log.
+    /// Writes the order and its actor to the audit log.
     fn audit(&self, order: &Order, actor: &Jid, io: &mut Io<'_>) {
-        let everybody = order.subjects.is_empty().then_some("*");
-        for subject in order.subjects.iter().map(Jid::as_str).chain(everybody) {
+        let all_accounts = order.subjects.is_empty().then_some("*");
+        for subject in order.subjects.iter().map(Jid::as_str).chain(all_accounts) {
             io.out.push(Output::Audit(Box::new(Audit {
                 actor: actor.clone(),
                 act: act(order.task),
@@ -221,7 +222,7 @@ impl<H: Hooks> Administration<'_, H> {
 
     /// Does this shard's part of an order.
     pub(crate) fn ordered(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) {
-        // Whatever it does is in batches of several accounts.
+        // The order's changes are in separate batches of the accounts that it concerns.
         let mut transaction = Transaction::of_shard();
         let task = task_of(&forward.stanza);
         let replies = match self.engine.executed_part(forward, io) {
@@ -229,7 +230,7 @@ impl<H: Hooks> Administration<'_, H> {
             None => match self.outcome(task, forward, io) {
                 Ok(Part::ToRead(subject)) => return self.engine.scan(receipt, forward.clone(), subject, io),
                 Ok(Part::AfterClients(accounts, cause)) => {
-                    // It is begun: that an account has no session any more is no failure.
+                    // The order has begun, so it continues as a repeat: an account without sessions is then no failure.
                     let order = Box::new(Forward {
                         repeat: true,
                         ..forward.clone()
@@ -250,7 +251,7 @@ impl<H: Hooks> Administration<'_, H> {
             },
         };
         if task == Some(Task::DeleteUser) {
-            // Pubsub nodes let in nobody any more because of the account's roster.
+            // The answer waits until no pubsub node grants access through the account's roster any more.
             let answer = || Effect::Answer(receipt, replies.clone());
             self.engine
                 .answer_after_all_effects(&mut transaction, answer(), answer(), io);
@@ -329,7 +330,7 @@ impl<H: Hooks> Administration<'_, H> {
                     }
                 }
                 for subject in subjects {
-                    self.deal_with(&order, &subject, forward.repeat, &mut outcome, io);
+                    self.apply_to_account(&order, &subject, forward.repeat, &mut outcome, io);
                 }
             }
         }
@@ -339,8 +340,8 @@ impl<H: Hooks> Administration<'_, H> {
         }
     }
 
-    /// Does to one account what the order says.
-    fn deal_with(&mut self, order: &Order, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
+    /// Applies the order to one account.
+    fn apply_to_account(&mut self, order: &Order, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
         let account = subject.to_bare();
         let with_keys = || Account {
             jid: account.clone(),
@@ -370,7 +371,7 @@ impl<H: Hooks> Administration<'_, H> {
         self.router().finish(transaction, io);
         match done {
             Administered::Done => {}
-            // It is gone since this was done the first time.
+            // The first execution has deleted the account.
             Administered::Unknown if repeat && order.task == Task::DeleteUser => {}
             Administered::Exists => outcome.conflict = Some(format!("{account} exists")),
             Administered::Unknown => outcome.fails(format!("{account} does not exist")),
@@ -378,10 +379,10 @@ impl<H: Hooks> Administration<'_, H> {
         }
     }
 
-    /// §4.5: of a bare JID all sessions, of a full one that.
+    /// §4.5: ends all sessions of a bare JID, or the one session of a full JID.
     fn end_sessions(&mut self, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
         let account = subject.to_bare();
-        let places = match subject.resource() {
+        let indexes = match subject.resource() {
             Some(resource) => self
                 .engine
                 .sessions
@@ -391,16 +392,16 @@ impl<H: Hooks> Administration<'_, H> {
             None => self.engine.sessions.of_account(account.as_str()).to_vec(),
         };
         let has_clients = self.router().clients().end(subject, "ended-by-admin", io);
-        if places.is_empty() {
+        if indexes.is_empty() {
             if repeat || has_clients {
                 return;
             }
             return outcome.fails(format!("{subject} has no session"));
         }
         let mut transaction = Transaction::of(&account);
-        for place in places {
+        for index in indexes {
             self.engine
-                .expel(&mut transaction, place, StreamError::reset(), "ended-by-admin", io);
+                .expel(&mut transaction, index, StreamError::reset(), "ended-by-admin", io);
         }
         self.router().finish(transaction, io);
     }
@@ -424,7 +425,7 @@ impl<H: Hooks> Administration<'_, H> {
         }
     }
 
-    /// §4.10: of what the document names, that which the account's shard knows.
+    /// §4.10: reports those of the listed statistics that the account's shard knows.
     fn show_statistics(&self, account: &BareJid, outcome: &mut Outcome, io: &Io<'_>) {
         if !self.engine.account_exists(account, io) {
             return outcome.fails(format!("{account} does not exist"));
@@ -436,8 +437,8 @@ impl<H: Hooks> Administration<'_, H> {
         let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
         outcome.says("accountjids", account.as_str());
         outcome.says("rostersize", roster.items.to_string());
-        let places = self.engine.sessions.of_account(account.as_str()).iter();
-        for session in places.filter_map(|place| self.engine.sessions.get(*place)) {
+        let indexes = self.engine.sessions.of_account(account.as_str()).iter();
+        for session in indexes.filter_map(|index| self.engine.sessions.get(*index)) {
             outcome.says("onlineresources", session.full.resource());
         }
     }
@@ -446,7 +447,7 @@ impl<H: Hooks> Administration<'_, H> {
         self.engine.config.map.slots_of(self.engine.id).collect()
     }
 
-    /// The accounts with sessions such as these.
+    /// The accounts that are online, active or idle.
     fn present(&self, users: Users) -> HashSet<&str> {
         let sessions = || {
             self.engine
@@ -477,7 +478,8 @@ impl<H: Hooks> Administration<'_, H> {
         }
     }
 
-    /// §4.23: to every resource that is available. A message of the day is there `since` then, others since 0. Says whether there is room for it.
+    /// §4.23: queues an announcement for every available resource, and returns whether there was room. `since` is the
+    /// time when a message of the day was set, and 0 for other announcements.
     fn announce(&mut self, from: Option<&Jid>, text: &str, since: u64) -> bool {
         if self.engine.commands.announcements.len() >= ANNOUNCEMENTS_MAX {
             return false;
@@ -499,17 +501,17 @@ impl<H: Hooks> Administration<'_, H> {
         true
     }
 
-    /// Brings announcements to some more sessions. One that is under way when the shard gets another leader ends there.
+    /// Delivers the oldest announcement to some more sessions. A change of leader ends an unfinished announcement.
     pub(crate) fn tick_commands(&mut self, io: &mut Io<'_>) {
         let Some(mut announcement) = self.engine.commands.announcements.pop_front() else {
             return;
         };
         let left = &mut announcement.left;
         for id in left.split_off(left.len().saturating_sub(ANNOUNCED)) {
-            let Some(place) = self.engine.sessions.find(id) else {
+            let Some(index) = self.engine.sessions.find(id) else {
                 continue;
             };
-            let Some(full) = self.engine.sessions.get(place).map(|session| session.full.clone()) else {
+            let Some(full) = self.engine.sessions.get(index).map(|session| session.full.clone()) else {
                 continue;
             };
             let mut transaction = Transaction::of(&full.bare());
@@ -518,7 +520,7 @@ impl<H: Hooks> Administration<'_, H> {
             }
             let message = Arc::new(announcement.message.clone().with_to(full));
             self.engine
-                .enqueue(&mut transaction, place, Origin::None, message, None, io);
+                .enqueue(&mut transaction, index, Origin::None, message, None, io);
             self.router().finish(transaction, io);
         }
         if !announcement.left.is_empty() {

@@ -1,4 +1,5 @@
-//! Executions that wait for a form to be filled in, as rows of the account that executes: so they outlive whoever leads its shard.
+//! Command sessions: executions that wait for a form. They are rows of the executing account, so they survive a
+//! failover.
 
 use std::time::Duration;
 
@@ -11,23 +12,23 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::commands::{expired, refused};
 
-/// How long somebody may take to fill in a form.
+/// How long a user may take to fill in a form.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Forms that one account has open. Beyond: the oldest is forgotten.
 const OPEN_MAX: usize = 16;
 
-/// Begins an execution of a command: its id.
+/// Begins an execution of a command and returns its id.
 pub(super) fn begin(context: &mut Context<'_>, node: &str) -> Result<String, StanzaError> {
     let prefix = account_key(Table::Command, context.account.as_str(), &[]);
     let open = context.scan(&prefix, &prefix, 2 * OPEN_MAX)?;
     let too_many = (open.len() + 1).saturating_sub(OPEN_MAX);
-    for (place, (key, _)) in open.into_iter().enumerate() {
+    for (position, (key, _)) in open.into_iter().enumerate() {
         let began = key
             .get(prefix.len()..)
             .and_then(|rest| rest.try_into().ok())
             .map(u64::from_be_bytes);
-        if place < too_many || began.is_none_or(|began| is_late(context, began)) {
+        if position < too_many || began.is_none_or(|began| is_late(context, began)) {
             context.delete(key);
         }
     }
@@ -39,7 +40,8 @@ pub(super) fn begin(context: &mut Context<'_>, node: &str) -> Result<String, Sta
 /// The row of an execution that is under way.
 ///
 /// # Errors
-/// `bad-request` when there never was one with that id, or it is another command's; `not-allowed` when it is over (§4.4).
+/// `bad-request` when the id was never issued or belongs to another command; `not-allowed` when the execution has ended
+/// (§4.4).
 pub(super) fn find(context: &Context<'_>, node: &str, id: &str) -> Result<Key, StanzaError> {
     let began = u64::from_str_radix(id, 16)
         .ok()
@@ -53,7 +55,7 @@ pub(super) fn find(context: &Context<'_>, node: &str, id: &str) -> Result<Key, S
     }
 }
 
-/// The id of an execution that is over at once.
+/// The id of an execution that completes at once.
 pub(super) fn of_one_stage(context: &Context<'_>) -> String {
     name(context.now.0)
 }

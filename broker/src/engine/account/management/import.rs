@@ -1,4 +1,4 @@
-//! Many accounts at once.
+//! Import of many accounts in one batch.
 
 use std::collections::HashSet;
 
@@ -20,7 +20,7 @@ pub enum Existing {
     Refuse,
 }
 
-/// What became of one account of an import.
+/// The result of importing one account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Imported {
     /// It is new.
@@ -29,12 +29,13 @@ pub enum Imported {
     Replaced,
     /// It existed and is as it was; also whenever it has exactly these keys already, so that an import may be repeated.
     Kept,
-    /// It existed, and that was not wanted; or it is in the request before.
+    /// It existed and the import refuses such accounts, or it occurs earlier in the same request.
     Exists,
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Writes many accounts in one batch. All of them wait for it: nobody logs in with keys that are not committed.
+    /// Writes many accounts in one batch. All of them wait for it, so no client logs in with keys that are not
+    /// committed.
     pub(super) fn import(&mut self, ticket: u64, accounts: &[Account], existing: Existing, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         let mut seen = HashSet::with_capacity(accounts.len());
@@ -48,7 +49,7 @@ impl<H: Hooks> Router<'_, H> {
         let result = match imported.collect() {
             Ok(imported) => Administered::Imported(imported),
             Err(error) => {
-                // Those before it are imported: sessions of theirs may have ended.
+                // The accounts before this one stay imported, because their sessions may have been ended.
                 tracing::error!(%error, "an account cannot be read");
                 Administered::Unavailable
             }
@@ -167,7 +168,7 @@ mod tests {
             out
         }
 
-        /// Imports; gives what came of it and how many rows the one batch had.
+        /// Imports accounts, and returns the result and the number of rows in the one batch.
         fn import(&mut self, accounts: Vec<Account>, existing: Existing) -> (Administered, usize) {
             let accounts = accounts.into();
             let out = self.step(|shard, io| shard.administer(9, Administer::Import { accounts, existing }, io));
@@ -216,7 +217,7 @@ mod tests {
             (Existing::Refuse, Exists, 0),
             (Existing::Replace, Replaced, 1),
         ] {
-            // The same keys change nothing, others are what was asked for.
+            // The same keys change nothing; with other keys, `existing` decides.
             let again = lone.import(vec![account("a", 1), account("b", 2)], existing);
             assert_eq!(
                 again,
@@ -232,15 +233,15 @@ mod tests {
         let accounts: Arc<[Account]> = vec![account("a", 1)].into();
         let existing = Existing::Replace;
         lone.step(|shard, io| shard.administer(1, Administer::Import { accounts, existing }, io));
-        let ask = |account: &str| ToShard::Credentials {
+        let query = |account: &str| ToShard::Credentials {
             conn: Conn(1),
             account: BareJid::new(Some(account), "localhost").unwrap(),
             hash: None,
         };
         let term = lone.shard.term();
-        let asked = lone.step(|shard, io| shard.from_edge(EdgeId::default(), term, ask("a"), io));
+        let asked = lone.step(|shard, io| shard.from_edge(EdgeId::default(), term, query("a"), io));
         assert!(asked.is_empty(), "{asked:?}");
-        let other = lone.step(|shard, io| shard.from_edge(EdgeId::default(), term, ask("b"), io));
+        let other = lone.step(|shard, io| shard.from_edge(EdgeId::default(), term, query("b"), io));
         assert_eq!(other.len(), 1, "{other:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! AccountListing: the accounts of a shard counted or listed for an administrator (XEP-0133 §4.13, §4.14, §4.18, §4.19), a slice of rows at a time.
+//! Account listings: counts or lists the accounts of a shard for an administrator (XEP-0133 §4.13, §4.14, §4.18,
+//! §4.19), a slice of rows at a time.
 
 use crate::engine::account::commands::administration::{Outcome, Users};
 use crate::engine::scans::Subject;
@@ -13,10 +14,11 @@ use heronry_xmpp::stanza::StanzaError;
 /// Rows and empty slots that are looked at in one slice.
 const SLICE: usize = 256;
 
-/// Accounts of a shard that are counted one by one. When there are more, their number is estimated from the slots they are in: addresses are spread evenly.
+/// Accounts of a shard that are counted exactly. A larger number is estimated from the slots read so far, since
+/// addresses are spread evenly.
 const COUNTED: usize = 2000;
 
-/// What is looked for, and how far that is.
+/// A count or listing of accounts, and its progress.
 #[derive(Debug)]
 pub(crate) struct AccountListing {
     users: Users,
@@ -25,7 +27,7 @@ pub(crate) struct AccountListing {
     slots: Vec<u16>,
     /// Slots that have been looked at.
     done: usize,
-    /// The row that was looked at last of the slot that is being looked at.
+    /// The last row that was read in the current slot.
     last: Option<Key>,
 }
 
@@ -38,12 +40,12 @@ enum Wanted {
 }
 
 impl AccountListing {
-    /// Counts accounts in these slots. `None` for those that only sessions tell of.
+    /// Counts accounts in these slots. `None` for classes that depend on sessions instead of rows.
     pub(crate) fn count(users: Users, slots: Vec<u16>) -> Option<Self> {
         Self::of(users, slots, Wanted::Number(0))
     }
 
-    /// Lists up to `max` of them. `None` for those that only sessions tell of.
+    /// Lists up to `max` accounts. `None` for classes that depend on sessions instead of rows.
     pub(crate) fn list(users: Users, slots: Vec<u16>, max: usize) -> Option<Self> {
         Self::of(users, slots, Wanted::Addresses(Vec::new(), max))
     }
@@ -64,7 +66,7 @@ impl AccountListing {
         })
     }
 
-    /// Looks at the next slice of rows. Says whether that was the last.
+    /// Reads the next slice of rows, and returns whether it was the last.
     ///
     /// # Errors
     /// `internal-server-error` when rows cannot be read.
@@ -100,13 +102,13 @@ impl AccountListing {
 
     fn is_enough(&self) -> bool {
         match &self.wanted {
-            // A slot is counted to its end: an estimate takes whole ones.
+            // A slot is counted to its end, because the estimate needs whole slots.
             Wanted::Number(number) => *number >= COUNTED && self.last.is_none(),
             Wanted::Addresses(addresses, max) => addresses.len() >= *max,
         }
     }
 
-    /// What has been found.
+    /// The count or the list.
     pub(crate) fn outcome(self) -> Outcome {
         let mut outcome = Outcome::default();
         let (number, addresses) = self.users.fields();

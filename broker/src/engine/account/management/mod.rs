@@ -1,4 +1,4 @@
-//! Account management: what an operator does with accounts.
+//! Account management: an operator's requests about accounts, and their results.
 
 mod import;
 mod listing;
@@ -39,7 +39,7 @@ pub struct Account {
     pub keys: Vec<ScramKeys>,
 }
 
-/// What an operator asks for.
+/// An operator's request.
 #[derive(Clone, Debug)]
 pub enum Administer {
     /// Creates an account.
@@ -48,11 +48,12 @@ pub enum Administer {
     SetKeys(Account),
     /// Removes an account, its rows and its sessions.
     Delete(BareJid),
-    /// Ends an account's sessions and lets nobody log in to it until it is enabled. What it has stays.
+    /// Ends an account's sessions and refuses logins until it is enabled. Its data stays.
     Disable(BareJid),
-    /// Ends that.
+    /// Enables a disabled account.
     Enable(BareJid),
-    /// Changes nothing, and is done if the account is enabled. An account that was created later than `since` is unknown.
+    /// Changes nothing, and is done if the account is enabled. An account that was created later than `since` is
+    /// unknown.
     IsActive {
         /// Which account.
         account: BareJid,
@@ -61,36 +62,36 @@ pub enum Administer {
     },
     /// Manages registration keys.
     Keys(KeyCommand),
-    /// Tells which clients can log in with a token (XEP-0484).
+    /// Lists the clients that can log in with a token (XEP-0484).
     Tokens(BareJid),
     /// Makes tokens void. Sessions go on.
     Revoke {
-        /// Whose tokens.
+        /// The account that holds the tokens.
         account: BareJid,
         /// Of this client; `None`: of all.
         client: Option<UserAgent>,
     },
-    /// Tells of streams and queues for other servers.
+    /// Lists the streams and queues for other servers.
     Federation,
-    /// Tells of sessions.
+    /// Lists sessions.
     Sessions {
         /// Of this account; `None`: of all accounts of the shard, a page of them.
         account: Option<BareJid>,
-        /// Where the page begins: what the page before has said, or 0.
+        /// Where the page begins: `next` of the previous page, or 0.
         from: u32,
     },
     /// Ends a session.
     EndSession {
-        /// Whose.
+        /// The session's account.
         account: BareJid,
-        /// Which.
+        /// The session's resource.
         resource: String,
     },
-    /// Tells how many messages are stored for an account.
+    /// Counts the messages that are stored for an account.
     Messages {
         /// Which account.
         account: BareJid,
-        /// Some thousand of them are dropped, and those are told.
+        /// Whether to drop a few thousand of them and count only those.
         drop: bool,
     },
     /// Routes a message to the account in its `to`.
@@ -117,18 +118,18 @@ pub enum Administer {
     Inspect(Inspect),
 }
 
-/// What came of an operator's request.
+/// The result of an operator's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Administered {
     /// It is committed.
     Done,
-    /// An import is committed: what became of each account, in their order.
+    /// An import is committed: the result for each account, in the order of the request.
     Imported(Vec<Imported>),
-    /// The tokens there are, or those that have been made void.
+    /// The existing tokens, or those that were revoked.
     Tokens(Vec<HeldToken>),
     /// The domain pairs of the shard.
     Federation(Vec<crate::federation::PairStatus>),
-    /// Registration keys, as [`KeyCommand`] says.
+    /// Registration keys, as described at [`KeyCommand`].
     Keys(Vec<RegistrationKey>),
     /// Sessions.
     Sessions {
@@ -148,7 +149,7 @@ pub enum Administered {
     Full,
     /// The result of a request, or its error.
     Reply(Arc<Stanza>),
-    /// What a live trace has seen after the request before.
+    /// The steps that a live trace has recorded since the previous request.
     Traced {
         /// In order.
         steps: Vec<TraceStep>,
@@ -163,18 +164,18 @@ pub enum Administered {
     Unknown,
     /// The shard has no leader here, restores a backup, or its rows cannot be read: try again.
     Unavailable,
-    /// A step of a restore is committed, or changes nothing: how far the shard is.
+    /// A step of a restore is committed or changes nothing. Holds the shard's phase.
     Restoring(Phase),
-    /// A backup is restored only where there are no accounts, and here are some.
+    /// The shard has accounts, and a backup is restored only where there are none.
     HasAccounts,
     /// Another backup is being restored, or none.
     OtherRestore,
-    /// What is to be restored are no rows, or not of this shard.
+    /// The data to restore are not rows, or not rows of this shard.
     NotRows,
 }
 
 impl Administer {
-    /// The account whose MQTT clients it ends, and why.
+    /// The account whose MQTT clients the request ends, and the cause.
     fn ends_clients(&self) -> Option<(BareJid, Cause)> {
         match self {
             Self::Delete(jid) => Some((jid.clone(), Cause::Removed)),
@@ -184,7 +185,7 @@ impl Administer {
         }
     }
 
-    /// The one account it is about; `None` of a request about many.
+    /// The one account that the request concerns; `None` if it concerns many.
     fn account(&self) -> Option<&BareJid> {
         match self {
             Self::Add(Account { jid, .. })
@@ -260,7 +261,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Does to the account of this turn what is asked for.
+    /// Applies a request to the account that the transaction belongs to.
     pub(super) fn administer_account(
         &mut self,
         transaction: &mut Transaction,
@@ -276,7 +277,7 @@ impl<H: Hooks> Router<'_, H> {
                 tracing::error!(%error, "an account cannot be read");
                 Administered::Unavailable
             }
-            // Salts are random: it is this very request, which was carried out before.
+            // Salts are random, so equal keys mean a repeat of a request that was already executed.
             (Ok(Some(row)), Administer::Add(account) | Administer::SetKeys(account)) if row.has(&account.keys) => {
                 Administered::Done
             }
@@ -350,14 +351,15 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         self.clients().expel(transaction, account, reason, io);
-        for place in self.engine.sessions.of_account(account.as_str()).to_vec() {
-            self.engine.expel(transaction, place, error.clone(), reason, io);
+        for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+            self.engine.expel(transaction, index, error.clone(), reason, io);
         }
     }
 }
 
 impl Engine {
-    /// Notes whether the account blocks anybody, where every login and every stanza for it looks.
+    /// Records whether the account blocks any address. The flag is in the account's row, which is read for every login
+    /// and every stanza to the account.
     pub(crate) fn note_blocks(&self, transaction: &mut Transaction, account: &BareJid, any: bool, io: &Io<'_>) {
         match self.account(account, io) {
             Ok(Some(row)) if row.blocks != any => transaction.put(key(account), &row.with_blocks(any)),
@@ -366,9 +368,9 @@ impl Engine {
         }
     }
 
-    /// Whether the account blocks anybody, from its row.
+    /// Whether the account blocks any address, according to its row.
     pub(super) fn account_blocks(&self, account: &BareJid, io: &Io<'_>) -> bool {
-        // What cannot be read is looked for.
+        // An account whose row cannot be read counts as blocking no address.
         self.account(account, io)
             .is_ok_and(|row| row.is_some_and(|row| row.blocks))
     }

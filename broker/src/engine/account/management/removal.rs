@@ -1,4 +1,4 @@
-//! An account goes, with all it has and all it had with others.
+//! Account removal: deletes an account's rows and ends its sessions and subscriptions.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use heronry_xmpp::stream::StreamError;
 /// Rows of one table that are deleted one by one; more are deleted as a range.
 const FEW_ROWS: usize = 64;
 
-/// Rows of one table that are deleted below that level; the account's limits keep them fewer.
+/// Rows of one table that are deleted below the feature level of range deletions. An account's limits allow fewer.
 const ROWS: usize = 65_536;
 
 impl<H: Hooks> Router<'_, H> {
-    /// Removes the account of this turn.
+    /// Removes the account that the transaction belongs to.
     pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
         self.clients().remove(&account.into(), io);
         self.end_all(
@@ -49,14 +49,15 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.cancel_subscriptions(transaction, account, io);
         self.engine.announce_removal(transaction, account, io);
-        // What the ended sessions left to the store goes too.
+        // Messages that the ended sessions have just stored are dropped, too.
         let stored = account_key(Table::Stored, account.as_str(), &[]);
         transaction.take_back(&stored);
         transaction.delete(account_key(Table::StoredCount, account.as_str(), &[]));
         Administered::Done
     }
 
-    /// Both subscriptions with every contact end (RFC 6121 §2.5.2), so that nobody waits for somebody who is gone.
+    /// Cancels both subscriptions with every contact (RFC 6121 §2.5.2), so that no contact waits for the removed
+    /// account.
     fn cancel_subscriptions(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
         for (contact, row) in self.engine.contacts_of(account, io) {
             for verb in row.state().removal() {

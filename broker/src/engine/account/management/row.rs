@@ -19,10 +19,10 @@ pub(crate) struct AccountRow {
     /// In the shard's microseconds.
     #[prost(uint64, tag = "3")]
     pub(super) created: u64,
-    /// Whether it blocks anybody (XEP-0191): most do not, and then there is no row to look for.
+    /// Whether it blocks any address (XEP-0191). Most accounts do not, and the flag saves them a lookup.
     #[prost(bool, tag = "4")]
     pub(crate) blocks: bool,
-    /// Nobody can log in to it.
+    /// Whether logins are refused.
     #[prost(bool, tag = "5")]
     pub(crate) disabled: bool,
     /// Which other features it uses, once it has used any.
@@ -88,8 +88,7 @@ impl AccountRow {
         Self { version, keys, ..self }
     }
 
-    /// The account, to which nobody can log in from now on. Its version is another one: whoever is logging in right now does not get in, and
-    /// tokens are void.
+    /// The account, disabled. The new version makes logins in progress fail and voids tokens.
     pub(super) fn disable(self, version: u64) -> Self {
         Self {
             version,
@@ -98,7 +97,7 @@ impl AccountRow {
         }
     }
 
-    /// Ends that.
+    /// The account, enabled again.
     pub(super) fn enable(self) -> Self {
         Self {
             disabled: false,
@@ -106,7 +105,7 @@ impl AccountRow {
         }
     }
 
-    /// The account, which blocks somebody or nobody.
+    /// The account with this value of `blocks`.
     pub(super) fn with_blocks(self, blocks: bool) -> Self {
         Self { blocks, ..self }
     }
@@ -127,7 +126,7 @@ impl AccountRow {
         self
     }
 
-    /// The keys for that hash; the strongest when any will do. Of an account that is disabled it cannot be told that it exists.
+    /// The keys for that hash, or the strongest when any will do. A disabled account looks like an unknown one.
     pub(crate) fn credentials(&self, hash: Option<ScramHash>) -> Credentials {
         if self.disabled {
             return Credentials::UnknownUser;
@@ -161,7 +160,7 @@ pub(crate) fn key(account: &BareJid) -> Key {
     account_key(Table::Account, account.as_str(), &[])
 }
 
-/// The key of the row that says that an account is disabled: so those that are can be listed.
+/// The key of the row that marks an account as disabled, so that disabled accounts can be listed.
 pub(super) fn disabled_key(account: &BareJid) -> Key {
     account_key(Table::Disabled, account.as_str(), &[])
 }
@@ -190,7 +189,7 @@ pub fn accounts_of(
     accounts_beginning(rows, slot, "", after, limit)
 }
 
-/// As [`accounts_of`], of those whose address begins so. Others are not read.
+/// As [`accounts_of`], for the accounts whose address starts with `beginning`. Other rows are not read.
 ///
 /// # Errors
 /// As [`accounts_of`].

@@ -21,7 +21,7 @@ const FIRST_CLIENT: u32 = 1 << 31;
 /// Stored messages that are dropped at a time.
 const DROPPED: usize = 4096;
 
-/// A session, as operators are told of it.
+/// A session as it is shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionInfo {
     /// Its address.
@@ -30,13 +30,13 @@ pub struct SessionInfo {
     pub edge: NodeId,
     /// When it was bound, in seconds since the Unix epoch; 0: not known.
     pub bound_at: u32,
-    /// Since when it has no connection, in the shard's microseconds; `None`: it has one.
+    /// When it lost its connection, in the shard's microseconds; `None` while it is connected.
     pub detached_since: Option<u64>,
-    /// Whether its device can go on with it after its connection is lost (XEP-0198).
+    /// Whether its device can resume it after losing the connection (XEP-0198).
     pub resumable: bool,
     /// RFC 6121 §4.7.2.3; `None`: it is not available.
     pub priority: Option<i8>,
-    /// Stanzas that are on their way to its device and not confirmed. What waits in rows does not count.
+    /// Stanzas that are on their way to its device and not confirmed, without those queued in rows.
     pub unconfirmed: u32,
     /// Bytes of stanzas that this leader has queued in rows for it.
     pub queued_bytes: u64,
@@ -95,7 +95,7 @@ impl<H: Hooks> Router<'_, H> {
             };
         };
         // The first page has all XMPP sessions, of which an account has few.
-        let places = self
+        let indexes = self
             .engine
             .sessions
             .of_account(account.as_str())
@@ -106,12 +106,12 @@ impl<H: Hooks> Router<'_, H> {
         let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
         sessions.splice(
             ..0,
-            places.filter_map(|place| self.engine.sessions.get(*place).map(SessionInfo::from)),
+            indexes.filter_map(|index| self.engine.sessions.get(*index).map(SessionInfo::from)),
         );
         Administered::Sessions { sessions, next }
     }
 
-    /// Ends a session as if its device had to log in again: what it has not confirmed waits for the account. An MQTT
+    /// Ends a session, so that its device has to log in again; unconfirmed messages are kept for the account. An MQTT
     /// session ends with its subscriptions and its queue.
     pub(super) fn end_session(
         &mut self,
@@ -122,7 +122,7 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Administered {
         let client = account.with_resource(resource);
         let is_client = client.is_ok_and(|client| self.clients().end(&client.into(), "ended-by-operator", io));
-        let Some(place) = self.engine.sessions.of_resource(account.as_str(), resource) else {
+        let Some(index) = self.engine.sessions.of_resource(account.as_str(), resource) else {
             return if is_client {
                 Administered::Done
             } else {
@@ -130,11 +130,11 @@ impl<H: Hooks> Router<'_, H> {
             };
         };
         self.engine
-            .expel(transaction, place, StreamError::reset(), "ended-by-operator", io);
+            .expel(transaction, index, StreamError::reset(), "ended-by-operator", io);
         Administered::Done
     }
 
-    /// How many messages are stored for an account, and their bytes; with `drop` those that were, the oldest of them first.
+    /// Counts an account's stored messages and their bytes. With `drop` it deletes the oldest ones and counts those.
     pub(super) fn stored_messages(
         &mut self,
         transaction: &mut Transaction,

@@ -1,4 +1,5 @@
-//! Push notifications (XEP-0357): an app server is told when something waits for a client that sleeps (`docs/decisions/0020-archives-and-push.md`).
+//! Push notifications (XEP-0357): an app server is notified when a stanza waits for a sleeping client
+//! (`docs/decisions/0020-archives-and-push.md`).
 //!
 //! - this file: settings, and the requests that enable and disable; `rows`: registrations and pending notifications;
 //! - `reason`: which stanzas are worth a notification; `waking`: which registrations get one;
@@ -25,18 +26,18 @@ use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::push::{Detail, NS, NS_DETAIL, Registration};
 use heronry_xmpp::xml::Element;
 
-/// What an operator decides about push notifications.
+/// The operator's settings for push notifications.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Whether there are any.
+    /// Whether push notifications are enabled.
     pub enabled: bool,
     /// The domains of the push services that may be used; empty: all.
     pub services: Vec<String>,
     /// The summary for clients that choose none.
     pub summary: Detail,
-    /// The most that a summary tells, whatever a client has chosen.
+    /// The most detail that a summary may have, regardless of the client's choice.
     pub summary_max: Detail,
-    /// What stands for the body in summaries that have none.
+    /// The text that replaces the body in summaries that have none.
     pub placeholder: Option<String>,
 }
 
@@ -109,16 +110,16 @@ impl Feature for Push {
             .payload_element()
             .ok()
             .filter(|_| request.kind == Kind::Iq(IqType::Set));
-        let asked = Registration::parse(&payload.ok_or_else(StanzaError::bad_request)?)?;
+        let requested = Registration::parse(&payload.ok_or_else(StanzaError::bad_request)?)?;
         let key = registrations_key(context.account);
         let mut row = RegistrationsRow::decode(context.row(&key)?.unwrap_or_default()).unwrap_or_default();
         let enables = request.is_payload("enable", NS);
         // §5: the last request for a node counts. §6: without a node, all of the service are disabled.
-        let is_for_all = !enables && asked.node.is_none();
+        let is_for_all = !enables && requested.node.is_none();
         row.all
-            .retain(|known| known.service != asked.service.as_str() || !(is_for_all || known.node == asked.node));
+            .retain(|known| known.service != requested.service.as_str() || !(is_for_all || known.node == requested.node));
         if enables {
-            row.all.push(registration(context, asked)?);
+            row.all.push(registration(context, requested)?);
             let surplus = row
                 .all
                 .len()
@@ -131,22 +132,22 @@ impl Feature for Push {
     }
 }
 
-/// The row for what the asking resource enables.
-fn registration(context: &Context<'_>, asked: Registration) -> Result<RegistrationRow, StanzaError> {
-    if !context.config.push.allows(asked.service.domain()) {
+/// The row for a registration that the requesting resource enables.
+fn registration(context: &Context<'_>, requested: Registration) -> Result<RegistrationRow, StanzaError> {
+    if !context.config.push.allows(requested.service.domain()) {
         return Err(StanzaError::not_allowed().with_text("this server does not publish to that push service"));
     }
-    let (config, service) = (context.config, &asked.service);
+    let (config, service) = (context.config, &requested.service);
     let is_client = config.is_account(service) && !service.is_bare();
-    if !is_client && !config.is_foreign(service) && config.own_node(service, asked.node.as_deref()).is_none() {
+    if !is_client && !config.is_foreign(service) && config.own_node(service, requested.node.as_deref()).is_none() {
         let text = "a push service is a component, another domain, a pubsub node, or the full address of a client";
         return Err(StanzaError::not_acceptable().with_text(text));
     }
     let row = RegistrationRow {
-        service: asked.service.as_str().to_owned(),
-        node: asked.node,
-        options: asked.options,
-        detail: asked.detail.map(|detail| detail as u32),
+        service: requested.service.as_str().to_owned(),
+        node: requested.node,
+        options: requested.options,
+        detail: requested.detail.map(|detail| detail as u32),
         resource: context.origin.resource().unwrap_or_default().to_owned(),
         notified_at: context.now.0,
         ..RegistrationRow::default()
@@ -201,7 +202,7 @@ pub(crate) struct Pushes<'a> {
 }
 
 impl Engine {
-    /// Its push notifications.
+    /// The handler of push notifications.
     pub(crate) fn pushes(&mut self) -> Pushes<'_> {
         Pushes { engine: self }
     }

@@ -1,7 +1,8 @@
 //! Publishing of push notifications (XEP-0357 §7), their results and retries.
 //!
-//! A notification is a durable effect in the batch of the stanza that causes it, so it leaves once, whatever dies. A registration has one under way;
-//! messages that come meanwhile share the next. It is from the domain, and its random id names only the shard: the push service learns no address.
+//! A notification is a durable effect in the batch of the stanza that causes it, so it is sent once despite failures. A
+//! registration has at most one in flight; messages that arrive meanwhile share the next. It is from the domain, and
+//! its random id names only the shard, so the push service learns no address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use heronry_xmpp::random;
 use heronry_xmpp::stanza::{Condition, ErrorType, IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::push::{self, Detail, Summary};
 
-/// What the ids of notifications begin with. The number of the shard and a dot follow.
+/// The prefix of notification ids. The number of the shard and a dot follow.
 const ID_PREFIX: &str = "wake.";
 
 /// Deadlines that one tick looks at.
@@ -33,7 +34,7 @@ enum Outcome {
     Accepted,
     /// The push service does not want notifications for this registration.
     Refused,
-    /// Its deadline has come: there was no answer, or an error that may pass.
+    /// The deadline has passed without an answer, or after a temporary error.
     Late,
 }
 
@@ -90,7 +91,8 @@ impl Pushes<'_> {
         }
     }
 
-    /// Sends an answer to a notification on to the shard that waits for it. Says whether the stanza is one.
+    /// Routes the answer to a notification to the shard that waits for it. Returns whether the stanza is such an
+    /// answer.
     pub(crate) fn route_push_answer(
         &mut self,
         transaction: &mut Transaction,
@@ -212,20 +214,20 @@ impl Pushes<'_> {
         let Ok(account) = BareJid::parse(&pending.account) else {
             return;
         };
-        self.change_registrations(transaction, &account, io, |shard, transaction, registrations, io| {
+        self.change_registrations(transaction, &account, io, |pushes, transaction, registrations, io| {
             let Some(index) = registrations
                 .iter()
                 .position(|registration| registration.notification == id)
             else {
                 return;
             };
-            let (registration, limits) = (&mut registrations[index], &shard.engine.config.limits.push);
+            let (registration, limits) = (&mut registrations[index], &pushes.engine.config.limits.push);
             match outcome {
                 Outcome::Accepted => {
                     count("accepted", io);
                     registration.failures = 0;
                     if registration.count > pending.count {
-                        shard.publish_push(
+                        pushes.publish_push(
                             transaction,
                             &account,
                             registration,
@@ -235,7 +237,7 @@ impl Pushes<'_> {
                     }
                 }
                 Outcome::Late if pending.attempts < limits.attempts_max => {
-                    shard.publish_push(transaction, &account, registration, pending, io);
+                    pushes.publish_push(transaction, &account, registration, pending, io);
                 }
                 Outcome::Late if registration.failures + 1 < limits.failures_max => {
                     count("failed", io);
@@ -252,7 +254,8 @@ impl Pushes<'_> {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Takes a notification for a pubsub node of this shard, or the answer to one of this shard. Says whether the stanza is either.
+    /// Takes a notification for a pubsub node of this shard, or the answer to a notification of this shard. Returns
+    /// whether the stanza is either.
     pub(crate) fn take_push(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
         let is_notification =
             stanza.kind.is_request() && stanza.id.as_ref().is_some_and(|id| id.starts_with(ID_PREFIX));
@@ -284,7 +287,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 }
 
-/// §7.1: whether an error is about the push service being out of order, and not about the registration.
+/// §7.1: whether an error is a temporary failure of the push service, and not a refusal of the registration.
 fn may_pass(error: &StanzaError) -> bool {
     use Condition::{InternalServerError, RemoteServerNotFound, RemoteServerTimeout, ServiceUnavailable};
     error.type_ == ErrorType::Wait

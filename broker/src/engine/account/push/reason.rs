@@ -5,7 +5,8 @@ use heronry_xmpp::stanza::{Kind, MessageType, PresenceType, Stanza};
 use heronry_xmpp::xep::{carbons, hints, pubsub, stanza_ids};
 use heronry_xmpp::xml::{CLIENT, Element};
 
-/// Namespaces of what can wait until a client is awake anyway: receipts, markers, and what only accompanies something else.
+/// Namespaces of payloads that can wait until a client is awake anyway: receipts, markers, and elements that only
+/// accompany others.
 const CAN_WAIT: [&str; 8] = [
     "urn:xmpp:receipts",
     "urn:xmpp:chat-markers:0",
@@ -21,13 +22,13 @@ const CAN_WAIT: [&str; 8] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reason {
     pub(super) sender: String,
-    /// Of a message for a person, each of which is counted; empty when it has no readable body. `None` for what is meant for a program: one
-    /// notification is enough, however much follows.
+    /// The body of a message for a person; empty when it has no readable body. Each such message is counted. `None` for
+    /// a stanza that is meant for a program: one notification covers any number of those.
     pub(super) body: Option<String>,
 }
 
 impl Reason {
-    /// The reason that a stanza is, if any.
+    /// The reason to wake a client for this stanza, if there is one.
     pub(super) fn of(stanza: &Stanza) -> Option<Self> {
         let from = stanza.from.as_ref()?;
         let for_program = || Self {

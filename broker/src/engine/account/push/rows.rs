@@ -1,4 +1,5 @@
-//! Rows of push notifications: the registrations of an account, and the notifications of a shard that wait for their result.
+//! Rows of push notifications: the registrations of an account, and the notifications of a shard that wait for their
+//! result.
 
 use prost::Message;
 
@@ -17,7 +18,7 @@ pub(super) struct RegistrationsRow {
     pub(super) all: Vec<RegistrationRow>,
 }
 
-/// A [`Registration`](heronry_xmpp::xep::push::Registration), and what its client has missed.
+/// A [`Registration`](heronry_xmpp::xep::push::Registration), with the state of its notifications.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RegistrationRow {
     #[prost(string, tag = "1")]
@@ -53,16 +54,16 @@ pub(super) struct PendingRow {
     /// How often it was sent.
     #[prost(uint32, tag = "2")]
     pub(super) attempts: u32,
-    /// When the last attempt has failed, in the shard's microseconds.
+    /// When the last attempt counts as failed, in the shard's microseconds.
     #[prost(uint64, tag = "3")]
     pub(super) deadline: u64,
     /// [`RegistrationRow::count`] at the first attempt.
     #[prost(uint32, tag = "4")]
     pub(super) count: u32,
-    /// Of the last message, if the summary tells it.
+    /// The sender of the last message, if the summary includes it.
     #[prost(string, optional, tag = "5")]
     pub(super) sender: Option<String>,
-    /// Likewise.
+    /// The body of the last message, if the summary includes it.
     #[prost(string, optional, tag = "6")]
     pub(super) body: Option<String>,
 }

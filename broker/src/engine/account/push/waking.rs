@@ -1,4 +1,5 @@
-//! Which registrations are notified of a stanza. A registration belongs to the resource that enabled it.
+//! Waking: selects the registrations that are notified of a stanza. A registration belongs to the resource that enabled
+//! it.
 //!
 //! | the resource has | it is notified of |
 //! |---|---|
@@ -27,16 +28,16 @@ impl Session {
 }
 
 impl Pushes<'_> {
-    /// A session is given a stanza. Says whether a registration was notified.
+    /// Wakes a session that is given a stanza. Returns whether a registration was notified.
     pub(crate) fn wake_session(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) -> bool {
         let writes = transaction.writes.len();
-        if let Some(session) = self.engine.sessions.get(place).filter(|session| session.needs_waking()) {
+        if let Some(session) = self.engine.sessions.get(index).filter(|session| session.needs_waking()) {
             let full = session.full.clone();
             self.wake(transaction, &full.bare(), stanza, io, |_, registration| {
                 registration.resource == full.resource()
@@ -45,25 +46,26 @@ impl Pushes<'_> {
         transaction.writes.len() > writes
     }
 
-    /// An account that has registrations has accepted a message, for the sessions at `places`.
+    /// Notifies the registrations without a session of a message that the account has accepted for the sessions at
+    /// `indexes`.
     pub(crate) fn wake_absent(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        places: &[SessionIndex],
+        indexes: &[SessionIndex],
         (stanza, is_archived): (&Stanza, bool),
         io: &mut Io<'_>,
     ) {
         self.heed_push_service(transaction, account, stanza, io);
-        let sleeps = |place: &SessionIndex| self.engine.sessions.get(*place).is_some_and(Session::needs_waking);
-        if is_archived || places.iter().all(sleeps) {
-            self.wake(transaction, account, stanza, io, |shard, registration| {
-                shard.registered_session(account, registration).is_none()
+        let sleeps = |index: &SessionIndex| self.engine.sessions.get(*index).is_some_and(Session::needs_waking);
+        if is_archived || indexes.iter().all(sleeps) {
+            self.wake(transaction, account, stanza, io, |pushes, registration| {
+                pushes.registered_session(account, registration).is_none()
             });
         }
     }
 
-    /// A message that no session could take is stored.
+    /// Notifies registrations of a message that is stored because no session could take it.
     pub(crate) fn wake_for_stored(
         &mut self,
         transaction: &mut Transaction,
@@ -73,61 +75,64 @@ impl Pushes<'_> {
     ) {
         if self.engine.uses(account, io).is_some_and(|uses| uses.push) {
             self.heed_push_service(transaction, account, stanza, io);
-            self.wake(transaction, account, stanza, io, |shard, registration| {
-                shard
+            self.wake(transaction, account, stanza, io, |pushes, registration| {
+                pushes
                     .registered_session(account, registration)
                     .is_none_or(Session::needs_waking)
             });
         }
     }
 
-    /// A session is about to lose its socket: its device may not have read what it has not acknowledged.
-    pub(crate) fn wake_for_unconfirmed(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get(place).filter(|session| session.uses.push) else {
+    /// Notifies the registrations of a session that is about to lose its socket: its device may not have read the
+    /// unacknowledged stanzas.
+    pub(crate) fn wake_for_unconfirmed(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(index).filter(|session| session.uses.push) else {
             return;
         };
         let (full, account) = (session.full.clone(), session.full.bare());
         let reason = |(at, stanza): (Timestamp, Arc<Stanza>)| Some((at.0, reason_of(&stanza)?));
         let reasons: Vec<(u64, Reason)> = session.outbound.unconfirmed(&full).filter_map(reason).collect();
-        self.change_registrations(transaction, &account, io, |shard, transaction, registrations, io| {
+        self.change_registrations(transaction, &account, io, |pushes, transaction, registrations, io| {
             for registration in registrations
                 .iter_mut()
                 .filter(|registration| registration.resource == full.resource())
             {
                 let news = reasons.iter().filter(|(at, _)| *at > registration.notified_at);
                 let news: Vec<&Reason> = news.map(|(_, reason)| reason).collect();
-                shard.notify_registration(transaction, &account, registration, &news, io);
+                pushes.notify_registration(transaction, &account, registration, &news, io);
             }
         });
     }
 
-    /// The edge says whether a session's device is inactive (XEP-0352). Only accounts with registrations keep that.
-    pub(crate) fn client_state(&mut self, place: SessionIndex, inactive: bool, io: &mut Io<'_>) {
+    /// Takes the edge's report of whether a device is inactive (XEP-0352). Only accounts with registrations keep the
+    /// flag.
+    pub(crate) fn client_state(&mut self, index: SessionIndex, inactive: bool, io: &mut Io<'_>) {
         let changes = |session: &&Session| session.uses.push && session.needs_waking() != inactive;
-        let Some(session) = self.engine.sessions.get(place).filter(changes) else {
+        let Some(session) = self.engine.sessions.get(index).filter(changes) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
         match inactive {
             true => self
                 .engine
-                .remember(&mut transaction, place, |flags| flags.inactive = true),
-            false => self.note_awake(&mut transaction, place, io),
+                .remember(&mut transaction, index, |flags| flags.inactive = true),
+            false => self.note_awake(&mut transaction, index, io),
         }
         self.engine.finish(transaction, io);
     }
 
-    /// A device has bound or resumed a session, or is active again: counts begin anew, and notifications are not repeated.
-    pub(crate) fn note_awake(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get(place).filter(|session| session.uses.push) else {
+    /// A device has bound or resumed a session, or is active again: counts begin anew, and notifications are not
+    /// repeated.
+    pub(crate) fn note_awake(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(index).filter(|session| session.uses.push) else {
             return;
         };
         let (full, account) = (session.full.clone(), session.full.bare());
-        self.engine.remember(transaction, place, |flags| flags.inactive = false);
-        self.change_registrations(transaction, &account, io, |shard, _, registrations, _| {
+        self.engine.remember(transaction, index, |flags| flags.inactive = false);
+        self.change_registrations(transaction, &account, io, |pushes, _, registrations, _| {
             for registration in registrations {
                 // The device may have come back as another resource.
-                if shard
+                if pushes
                     .registered_session(&account, registration)
                     .is_none_or(|session| session.full == full)
                 {
@@ -163,10 +168,10 @@ impl Pushes<'_> {
         is_concerned: impl Fn(&Self, &RegistrationRow) -> bool,
     ) {
         let Some(reason) = reason_of(stanza) else { return };
-        self.change_registrations(transaction, account, io, |shard, transaction, registrations, io| {
+        self.change_registrations(transaction, account, io, |pushes, transaction, registrations, io| {
             for registration in registrations {
-                if is_concerned(shard, registration) {
-                    shard.notify_registration(transaction, account, registration, &[&reason], io);
+                if is_concerned(pushes, registration) {
+                    pushes.notify_registration(transaction, account, registration, &[&reason], io);
                 }
             }
         });
@@ -181,7 +186,7 @@ impl Pushes<'_> {
     }
 }
 
-/// What a client has asked for itself is no reason, nor is the end of a registration.
+/// As [`Reason::of`], except for results that the client has requested and for the message that ends a registration.
 fn reason_of(stanza: &Stanza) -> Option<Reason> {
     if is_result(stanza) || push::disabled_node(stanza).is_some() {
         return None;

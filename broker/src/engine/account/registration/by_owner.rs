@@ -1,4 +1,5 @@
-//! Accounts that their owners make, change and remove (XEP-0077). The edge has made the keys: a shard never sees a password.
+//! Registration, password change and removal by an account's owner (XEP-0077). The edge has derived the keys: a shard
+//! never sees a password.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
-/// Whether a request removes the account of the one who asks (XEP-0077 §3.2).
+/// Whether a request removes the requester's account (XEP-0077 §3.2).
 pub(crate) fn is_removal(from: &FullJid, request: &Stanza) -> bool {
     request.kind == Kind::Iq(IqType::Set)
         && registration::is_request(request)
@@ -23,7 +24,7 @@ pub(crate) fn is_removal(from: &FullJid, request: &Stanza) -> bool {
 }
 
 impl<H: Hooks> Registrar<'_, H> {
-    /// XEP-0077 §3.1: makes an account for somebody who has none to ask with.
+    /// XEP-0077 §3.1: creates an account for an unauthenticated client.
     pub(crate) fn register(
         &mut self,
         edge: EdgeId,
@@ -64,30 +65,30 @@ impl<H: Hooks> Registrar<'_, H> {
                 transaction.put(key(account), &AccountRow::new(at.0, at.0, keys));
                 Ok(())
             }
-            // Salts are random: it is this very request, which was carried out in an earlier term.
+            // Salts are random, so equal keys mean a repeat of a request that was executed in an earlier term.
             Ok(Some(row)) if row.has(keys) => Ok(()),
             Ok(Some(_)) => Err(StanzaError::conflict()),
             Err(error) => Err(unreadable(error)),
         }
     }
 
-    /// XEP-0077 §3.3: the account's password becomes the one of these keys. Its other sessions end: whoever changes a password
-    /// because somebody else knows it wants them gone.
+    /// XEP-0077 §3.3: replaces the account's keys. Its other sessions end, because the old password may have been
+    /// compromised.
     pub(crate) fn change_password(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: &Stanza,
         keys: &[ScramKeys],
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let repeat = repeat || session.inbound.is_repeat(frame);
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        if repeat && self.engine.answer_again(place, frame, &account, io) {
+        if repeat && self.engine.answer_again(index, frame, &account, io) {
             return;
         }
         let row = match self.engine.account(&account, io) {
@@ -95,14 +96,14 @@ impl<H: Hooks> Registrar<'_, H> {
             Ok(Some(_)) => {
                 return self
                     .engine
-                    .bounce(place, frame, stanza, StanzaError::service_unavailable(), io);
+                    .bounce(index, frame, stanza, StanzaError::service_unavailable(), io);
             }
             Ok(None) => {
                 return self
                     .engine
-                    .bounce(place, frame, stanza, StanzaError::registration_required(), io);
+                    .bounce(index, frame, stanza, StanzaError::registration_required(), io);
             }
-            Err(error) => return self.engine.bounce(place, frame, stanza, unreadable(error), io),
+            Err(error) => return self.engine.bounce(index, frame, stanza, unreadable(error), io),
         };
         let at = self.engine.stamp(io);
         let mut transaction = Transaction::of(&account);
@@ -111,7 +112,7 @@ impl<H: Hooks> Registrar<'_, H> {
             .clients()
             .expel(&mut transaction, &account, "password-changed", io);
         for other in self.engine.sessions.of_account(account.as_str()).to_vec() {
-            if other != place {
+            if other != index {
                 self.engine
                     .expel(&mut transaction, other, StreamError::reset(), "password-changed", io);
             }
@@ -126,25 +127,25 @@ impl<H: Hooks> Registrar<'_, H> {
             std::slice::from_ref(&reply),
             io,
         );
-        self.engine.answer_to(&mut transaction, place, frame, reply, io);
+        self.engine.answer_to(&mut transaction, index, frame, reply, io);
         transaction.effects.push(Effect::Done(id, frame));
         io.out.push(Output::Count(Event::Account("password-changed")));
         self.router().finish(transaction, io);
     }
 
-    /// XEP-0077 §3.2: the account goes, with everything it has; its sessions hear that they are not authorized any more.
-    pub(crate) fn remove_own(&mut self, place: SessionIndex, frame: u64, request: &Stanza, io: &mut Io<'_>) {
-        let Some(account) = self.engine.sessions.get(place).map(|session| session.full.bare()) else {
+    /// XEP-0077 §3.2: removes the account with all its data. Its sessions end with `not-authorized`.
+    pub(crate) fn remove_own(&mut self, index: SessionIndex, frame: u64, request: &Stanza, io: &mut Io<'_>) {
+        let Some(account) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         if !registration::asks_for_nothing_else(request) {
             return self
                 .engine
-                .bounce(place, frame, request, StanzaError::bad_request(), io);
+                .bounce(index, frame, request, StanzaError::bad_request(), io);
         }
         let mut transaction = Transaction::of(&account);
         let reply = Arc::new(request.result(None));
-        self.engine.answer_to(&mut transaction, place, frame, reply, io);
+        self.engine.answer_to(&mut transaction, index, frame, reply, io);
         if self.router().remove(&mut transaction, &account, io) == Administered::Done {
             io.out.push(Output::Count(Event::Account("removed")));
         }

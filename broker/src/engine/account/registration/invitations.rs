@@ -1,4 +1,5 @@
-//! XEP-0401: invitations that accounts make with ad-hoc commands. Each is a [registration key](super::keys) for one account.
+//! XEP-0401: invitations that accounts make with ad-hoc commands. Each is a [registration key](super::keys) for one
+//! account.
 
 use prost::Message as _;
 

@@ -1,11 +1,13 @@
 //! XEP-0077: In-Band Registration, when the configuration has it.
 //!
-//! Three parts do it. Before authentication the stream offers it and the edge asks the account's shard
-//! ([`ToShard::Register`](crate::link::ToShard::Register)). After it the edge takes the new password out of a request and puts
-//! keys in its place ([`Finding::NewPassword`](crate::link::Finding::NewPassword)), so that no password comes to a shard and none
-//! is hashed there. Removal is the shard's own. What is left for the feature is to say what is on file.
+//! The work has three parts. Before authentication the stream offers registration, and the edge asks the account's
+//! shard ([`ToShard::Register`](crate::link::ToShard::Register)). After authentication the edge replaces the new
+//! password in a request with keys ([`Finding::NewPassword`](crate::link::Finding::NewPassword)), so that a shard
+//! neither sees nor hashes a password. The shard handles removal alone. The feature itself only reports the registered
+//! data.
 //!
-//! Errors have conditions only: the numbers that §9 wants beside them (XEP-0086, deprecated) are not in RFC 6120's schema any more.
+//! Errors have conditions only: the numbers that §9 wants beside them (XEP-0086, deprecated) are not in RFC 6120's
+//! schema any more.
 
 pub(crate) mod by_owner;
 pub(crate) mod invitations;
@@ -20,7 +22,7 @@ use heronry_xmpp::xml::Element;
 
 pub(crate) use heronry_xmpp::xep::registration::NS;
 
-/// Says what is on file for an account.
+/// Reports the registered data of an account.
 #[derive(Debug)]
 pub struct Registration;
 
@@ -52,7 +54,7 @@ impl Feature for Registration {
         }
         match request.kind {
             Kind::Iq(IqType::Get) => Ok(Some(heronry_xmpp::xep::registration::registered(context.account))),
-            // The edge takes out what can be done.
+            // Valid sets are handled before they reach the feature.
             _ => Err(StanzaError::bad_request()),
         }
     }
@@ -63,7 +65,7 @@ pub(crate) fn is_request(request: &Stanza) -> bool {
     request.is_payload("query", NS)
 }
 
-/// Whether a request of an account is for its own server: to nobody, to the account itself, or to its domain.
+/// Whether a request of an account is for its own server: without `to`, to the account itself, or to its domain.
 pub(crate) fn is_for_server_of(account: &BareJid, request: &Stanza) -> bool {
     let to = request.to.as_ref().map(|to| to.as_str());
     to.is_none_or(|to| to == account.domain() || to == account.as_str())

@@ -1,5 +1,4 @@
-//! Roster changes. One change of one contact: its row, the roster's row, and the push that goes with it (RFC 6121
-//! §2.1.6, §2.6).
+//! Roster changes: updates a contact's row and the roster's row, and sends the push (RFC 6121 §2.1.6, §2.6).
 
 use super::row::{ContactRow, RemovedRow, RosterRow, contact_key, roster_key};
 use super::{item, payload};
@@ -11,10 +10,10 @@ use crate::feature::{Audience, Context};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 
-/// Items removed last that are remembered, to tell a client with an old version what has changed.
+/// Removed items that are remembered, so that a client with an old version can be sent the changes.
 const REMOVED: usize = 32;
 
-/// The contact as it is stored; `None` for a stranger.
+/// The stored contact; `None` if it has no row.
 ///
 /// # Errors
 /// `internal-server-error` when the row cannot be read.
@@ -27,7 +26,8 @@ pub(super) fn roster(context: &Context<'_>) -> Result<RosterRow, StanzaError> {
     Ok(context.rows.read(&roster_key(context.account))?.unwrap_or_default())
 }
 
-/// Stores the contact as it is from now on, and pushes it when the roster shows a difference. At most once in an evaluation.
+/// Stores the contact as it is from now on, and pushes it when the roster shows a difference. At most once in an
+/// evaluation.
 ///
 /// # Errors
 /// `resource-constraint` when the roster has no room for it; nothing is written then.
@@ -37,8 +37,8 @@ pub(crate) fn change(
     before: Option<&ContactRow>,
     mut after: ContactRow,
 ) -> Result<(), StanzaError> {
-    let nobody = ContactRow::default();
-    let before = before.unwrap_or(&nobody);
+    let absent = ContactRow::default();
+    let before = before.unwrap_or(&absent);
     if *before == after {
         return Ok(());
     }
@@ -78,7 +78,7 @@ pub(crate) fn change(
     Ok(())
 }
 
-/// What the change counts against the account's bounds.
+/// Counts the change against the account's limits.
 fn count(
     context: &Context<'_>,
     roster: &mut RosterRow,

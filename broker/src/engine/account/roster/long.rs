@@ -1,4 +1,4 @@
-//! Long rosters, which are read beside the shard's thread: those that clients ask for, and those that administrators do.
+//! Long rosters, which are read outside the shard's thread, for clients and for administrators.
 
 use crate::engine::account::commands::administration::Outcome;
 use crate::engine::account::roster::payload::{self, Item};
@@ -18,9 +18,9 @@ use heronry_xmpp::xml::Element;
 /// Rosters of accounts for an administrator (XEP-0133 §4.8), one after the other.
 #[derive(Debug)]
 pub(crate) struct RosterListing {
-    /// Those that are left; the next is the last.
+    /// The accounts that are left, in reverse order.
     accounts: Vec<BareJid>,
-    /// Contacts of one at most.
+    /// The maximum number of contacts to read per account.
     max: usize,
     outcome: Outcome,
 }
@@ -34,7 +34,7 @@ impl RosterListing {
         }
     }
 
-    /// Reads the next roster. Says whether that was the last.
+    /// Reads the next roster, and returns whether it was the last.
     pub(crate) fn read(&mut self, rows: &dyn Rows) -> bool {
         let Some(account) = self.accounts.pop() else {
             return true;
@@ -61,23 +61,23 @@ impl RosterListing {
         self.accounts.is_empty()
     }
 
-    /// What has been read.
+    /// The rosters that were read.
     pub(crate) fn outcome(self) -> Outcome {
         self.outcome
     }
 }
 
 impl Engine {
-    /// A client asks for a long roster.
+    /// Starts reading a long roster for a client.
     pub(crate) fn read_roster(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         reading: RosterReading,
         request: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.sessions.get(place) else {
+        let Some(session) = self.sessions.get(index) else {
             return;
         };
         let forward = Forward {
@@ -91,26 +91,27 @@ impl Engine {
         self.scan(Self::receipt(self.id, &forward), forward, Box::new(reading), io);
     }
 
-    /// It has been read. A change that came meanwhile has not been pushed to who does not have the roster: then it is read again.
+    /// Answers with a roster that has been read. If it has changed meanwhile it is read again, because the client got
+    /// no push of that change.
     pub(crate) fn roster_read(&mut self, receipt: Receipt, request: Forward, reading: RosterReading, io: &mut Io<'_>) {
         let (session, frame) = (request.session, request.frame);
-        let Some(place) = self.sessions.find(session) else {
+        let Some(index) = self.sessions.find(session) else {
             return;
         };
-        let Some(account) = self.sessions.get(place).map(|session| session.full.bare()) else {
+        let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
         let answer = match reading.answer(&self.overlay.over(io.rows)) {
             Ok(Some(answer)) => answer,
             Ok(None) => return self.scan(receipt, request, Box::new(reading), io),
-            Err(error) => return self.bounce(place, frame, &request.stanza, error, io),
+            Err(error) => return self.bounce(index, frame, &request.stanza, error, io),
         };
         let mut transaction = Transaction::of(&account);
         let reply = request.stanza.result(answer.content.as_ref());
-        self.answer_to(&mut transaction, place, frame, reply.into(), io);
-        self.remember(&mut transaction, place, |flags| flags.roster = true);
+        self.answer_to(&mut transaction, index, frame, reply.into(), io);
+        self.remember(&mut transaction, index, |flags| flags.roster = true);
         for change in &answer.changes {
-            self.push_change(&mut transaction, &account, Some(place), Audience::Origin, change, io);
+            self.push_change(&mut transaction, &account, Some(index), Audience::Origin, change, io);
         }
         transaction.effects.push(Effect::Done(session, frame));
         self.finish(transaction, io);

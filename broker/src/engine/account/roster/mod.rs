@@ -70,7 +70,7 @@ impl Feature for Roster {
     }
 }
 
-/// §2.2: whoever gets the roster hears of its changes from then on.
+/// §2.2: answers a roster get. The resource gets roster pushes from then on.
 fn get(context: &mut Context<'_>, version: Option<&str>) -> Result<Option<Element>, StanzaError> {
     context.remember(Said::Roster);
     // A privileged component (XEP-0356) has no session here that could get changes or a late answer.
@@ -96,7 +96,7 @@ fn get(context: &mut Context<'_>, version: Option<&str>) -> Result<Option<Elemen
     Ok(answer.content)
 }
 
-/// What has changed since a client's version, unless that is not known any more or a whole roster is shorter.
+/// The changes since a client's version, unless they are no longer known or the whole roster is shorter.
 fn changes_since(version: &str, roster: &RosterRow, contacts: &[(Jid, ContactRow)]) -> Option<Vec<(u64, Item)>> {
     let version: u64 = version.parse().ok()?;
     if version > roster.version || version < roster.forgotten || (version == 0 && roster.version > 0) {
@@ -115,7 +115,7 @@ fn changes_since(version: &str, roster: &RosterRow, contacts: &[(Jid, ContactRow
     (changes.len() <= PUSHES_MAX.min(items.max(1))).then_some(changes)
 }
 
-/// §2.3, §2.4: the item is exactly this from now on; its subscription stays what it is.
+/// §2.3, §2.4: adds or replaces an item. Its subscription does not change.
 fn put(context: &mut Context<'_>, jid: &Jid, name: Option<String>, groups: Vec<String>) -> Result<(), StanzaError> {
     let before = contact(context, jid)?;
     let after = ContactRow {
@@ -125,7 +125,7 @@ fn put(context: &mut Context<'_>, jid: &Jid, name: Option<String>, groups: Vec<S
         ..before.clone().unwrap_or_default()
     };
     if before.as_ref() == Some(&after) {
-        // §2.4.2: also when it was like that before. There are clients that wait for the push.
+        // §2.4.2: an unchanged item is pushed, too. Some clients wait for the push.
         let pushed = payload::query([&item(jid, &after)], change::roster(context)?.version);
         context.push(Audience::Interested, pushed);
         return Ok(());
@@ -133,7 +133,7 @@ fn put(context: &mut Context<'_>, jid: &Jid, name: Option<String>, groups: Vec<S
     change(context, jid, before.as_ref(), after)
 }
 
-/// §2.5: the item goes, and with it both subscriptions.
+/// §2.5: removes the item and cancels both subscriptions.
 fn remove(context: &mut Context<'_>, jid: &Jid) -> Result<(), StanzaError> {
     let Some(before) = contact(context, jid)?.filter(|row| row.listed) else {
         return Err(StanzaError::item_not_found());

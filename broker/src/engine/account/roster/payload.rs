@@ -1,4 +1,4 @@
-//! Roster payloads. What is in a roster's iqs (RFC 6121 §2.1): gets and sets are read, results and pushes written.
+//! Roster payloads (RFC 6121 §2.1): parses gets and sets, and writes results and pushes.
 
 use std::collections::HashSet;
 
@@ -21,17 +21,17 @@ pub struct ItemLimits {
     pub groups_max: usize,
 }
 
-/// What a client asks of its roster.
+/// A client's roster request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// The roster (§2.1.3).
     Get {
-        /// The version the client has, as it was told; empty when it has none but keeps them, `None` when it does not (§2.6.2).
+        /// The client's version; empty when it supports versioning but has no roster, `None` when it does not (§2.6.2).
         version: Option<Box<str>>,
     },
-    /// Adds or replaces an item (§2.3, §2.4): it will be exactly this, and its subscription stays what it is.
+    /// Adds or replaces an item (§2.3, §2.4). Its subscription does not change.
     Put {
-        /// Who.
+        /// The contact.
         jid: Jid,
         /// The handle; an empty one is none (§2.4.1).
         name: Option<String>,
@@ -40,17 +40,17 @@ pub enum Request {
     },
     /// Removes an item (§2.5).
     Remove {
-        /// Who.
+        /// The contact.
         jid: Jid,
     },
 }
 
 impl Request {
-    /// Reads the `<query/>` of an iq of type get or set. Who may ask is not looked at.
+    /// Parses the `<query/>` of an iq of type get or set. Does not check authorization.
     ///
     /// # Errors
-    /// - `bad-request`: a get with an item (§2.1.3), a set without exactly one (§2.1.5), an item without a `jid` (§2.1.2.3), a
-    ///   group twice (§2.3.3);
+    /// - `bad-request`: a get with an item (§2.1.3), a set without exactly one (§2.1.5), an item without a `jid`
+    ///   (§2.1.2.3), a group twice (§2.3.3);
     /// - `jid-malformed`: a `jid` that is no address (RFC 6120 §8.3.3.8);
     /// - `not-acceptable`: a group without a name, or something beyond `limits` (§2.3.3).
     pub fn parse(type_: IqType, query: &Element, limits: &ItemLimits) -> Result<Self, StanzaError> {
@@ -103,18 +103,18 @@ fn unacceptable(text: &str) -> StanzaError {
     StanzaError::not_acceptable().with_text(text)
 }
 
-/// A contact as its owner's clients see it: what a push is about is what changes here.
+/// A contact as its owner's clients see it. A change of this value causes a push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     /// It is in the roster.
     Listed {
-        /// Who.
+        /// The contact.
         jid: Jid,
         /// The handle.
         name: Option<String>,
         /// The groups, in the order they were set.
         groups: Vec<String>,
-        /// Who sees whom.
+        /// The state of the subscriptions.
         subscription: Subscription,
         /// The user has asked for a subscription and has no answer yet (§2.1.2.2).
         ask: bool,
@@ -123,7 +123,7 @@ pub enum Item {
     },
     /// It is in the roster no longer.
     Removed {
-        /// Who.
+        /// The contact.
         jid: Jid,
     },
 }
@@ -176,8 +176,8 @@ fn empty(jid: &Jid, subscription: &str) -> Element {
         .with_attr("subscription", subscription)
 }
 
-/// The `<query/>` of a result, or of a push when it has one item (§2.1.4, §2.1.6). Always with a version: clients that do not know
-/// about versions ignore it (§2.6.3).
+/// The `<query/>` of a result, or of a push when it has one item (§2.1.4, §2.1.6). Always with a version: clients that
+/// do not know about versions ignore it (§2.6.3).
 pub fn query<'a>(items: impl IntoIterator<Item = &'a Item>, version: u64) -> Element {
     Element::new("query", NS)
         .with_attr("ver", version.to_string())
@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(removed, Ok(Request::Remove { jid }));
     }
 
-    /// §2.1.2.1, §2.1.2.2, §2.1.2.5: what only the server may say is ignored, and so is what is not of this namespace.
+    /// §2.1.2.1, §2.1.2.2, §2.1.2.5: attributes that only the server sets are ignored, as are foreign elements.
     #[test]
     fn what_a_client_has_no_say_in_is_ignored() {
         let item = "<item jid='a@b' subscription='both' ask='subscribe' approved='true'><group xmlns='urn:x'/></item>";

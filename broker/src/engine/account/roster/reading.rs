@@ -1,4 +1,4 @@
-//! RosterReading: a long roster, read for a client beside the shard's thread.
+//! Reading of a long roster for a client, outside the shard's thread.
 
 use super::payload::{self, Item};
 use super::row::{ContactRow, RosterRow, contacts, roster_key};
@@ -9,33 +9,33 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xml::Element;
 
-/// A roster with more contacts than this is read beside the shard's thread.
+/// A roster with more contacts than this is read outside the shard's thread.
 pub(super) const AT_ONCE_MAX: usize = 128;
 
-/// A client asks for a roster (§2.2).
+/// A client's roster get that is being read (§2.2).
 #[derive(Clone, Debug)]
 pub struct RosterReading {
     account: BareJid,
     /// The version that the client has.
     known: Option<String>,
-    /// Contacts of a roster at most.
+    /// The maximum number of contacts to read.
     max: usize,
     answer: RosterAnswer,
 }
 
-/// What it gets.
+/// The answer to a roster get.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RosterAnswer {
-    /// Of the roster that was read.
+    /// The version of the roster that was read.
     pub(crate) version: u64,
     /// The whole roster; `None`: there are only changes.
     pub(crate) content: Option<Element>,
-    /// §2.6.3: what is pushed after the result, in the order in which it was changed.
+    /// §2.6.3: the pushes that follow the result, oldest change first.
     pub(crate) changes: Vec<Element>,
 }
 
 impl RosterReading {
-    /// Nothing has been read.
+    /// A reading that has not begun.
     pub(super) fn new(account: BareJid, known: Option<String>, max: usize) -> Self {
         Self {
             account,
@@ -45,7 +45,7 @@ impl RosterReading {
         }
     }
 
-    /// Reads all contacts, as they are at one moment. Says whether the roster has not changed meanwhile.
+    /// Reads all contacts. Returns whether the result is consistent: the roster has not changed meanwhile.
     ///
     /// # Errors
     /// `internal-server-error` when rows cannot be read.
@@ -59,7 +59,7 @@ impl RosterReading {
         Ok(is_same)
     }
 
-    /// What has been read, if the roster is still that one.
+    /// The answer that was read, unless the roster has changed since.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -74,7 +74,7 @@ impl RosterReading {
 }
 
 impl RosterAnswer {
-    /// Of a client that has the version `known`.
+    /// The answer for a client that has the version `known`.
     pub(super) fn of(roster: &RosterRow, contacts: &[(Jid, ContactRow)], known: Option<&str>) -> Self {
         let version = roster.version;
         if let Some(changes) = known.and_then(|known| changes_since(known, roster, contacts)) {

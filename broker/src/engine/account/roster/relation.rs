@@ -1,8 +1,8 @@
-//! What a roster says about one contact, for access rules.
+//! Roster relation: the part of a roster item that access rules use.
 
 use super::row::ContactRow;
 
-/// What somebody is to an account, as the account's roster says (§4.5).
+/// A contact's relation to an account, according to the account's roster (XEP-0060 §4.5).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RosterRelation {
     /// Whether it is subscribed to the account's presence.
@@ -12,13 +12,13 @@ pub struct RosterRelation {
 }
 
 impl RosterRelation {
-    /// Whether somebody who is `next` may be let in less than before.
+    /// Whether the contact may lose access when its relation becomes `next`.
     pub(crate) fn loses(&self, next: &Self) -> bool {
         let left = |group| !next.groups.contains(group);
         self.subscribed && (!next.subscribed || self.groups.iter().any(left))
     }
 
-    /// What a contact is, as its row says.
+    /// The relation in a contact's row.
     pub(crate) fn of(contact: ContactRow) -> Self {
         Self {
             subscribed: contact.state().discloses(),

@@ -1,4 +1,4 @@
-//! The rows of a roster: one per contact, and one that says how the roster as a whole stands.
+//! Rows of a roster: one per contact, and one for the roster as a whole.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// A contact. Also somebody whose request for a subscription waits, which no roster shows (RFC 6121 §3.1.3).
+/// A contact, or an entity with a pending subscription request, which the roster does not show (RFC 6121 §3.1.3).
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ContactRow {
     #[prost(string, optional, tag = "1")]
@@ -46,7 +46,7 @@ impl ContactRow {
         (self.to, self.from, self.approved) = (number(state.to), number(state.from), state.approved);
     }
 
-    /// What it counts against the bytes of its roster.
+    /// The bytes that the contact counts against the roster's limit.
     pub(super) fn size(&self, contact: &Jid) -> u64 {
         if !self.listed {
             return 0;
@@ -56,7 +56,7 @@ impl ContactRow {
     }
 }
 
-/// What an element around a text costs, about.
+/// The approximate bytes of the markup around a text.
 const MARKUP: usize = 64;
 
 fn side(number: u32) -> Side {
@@ -78,15 +78,15 @@ fn number(side: Side) -> u32 {
 /// A roster as a whole.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RosterRow {
-    /// Of the last change, in the shard's microseconds (RFC 6121 §2.6).
+    /// The time of the last change, in the shard's microseconds (RFC 6121 §2.6).
     #[prost(uint64, tag = "1")]
     pub(crate) version: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) items: u32,
-    /// Of the items as they are written, about.
+    /// The approximate size of the serialized items.
     #[prost(uint64, tag = "3")]
     pub(crate) bytes: u64,
-    /// Requests of people who are not in the roster.
+    /// The number of inbound subscription requests that are pending.
     #[prost(uint32, tag = "4")]
     pub(crate) requests: u32,
     /// The items removed last.
@@ -111,7 +111,7 @@ pub(crate) fn contact_key(account: &BareJid, contact: &str) -> Key {
     account_key(Table::Contact, account.as_str(), contact.as_bytes())
 }
 
-/// What the keys of an account's contacts begin with.
+/// The key prefix of an account's contacts.
 pub(crate) fn contacts_prefix(account: &BareJid) -> Key {
     account_key(Table::Contact, account.as_str(), &[])
 }
@@ -121,7 +121,7 @@ pub(crate) fn roster_key(account: &BareJid) -> Key {
     account_key(Table::Roster, account.as_str(), &[])
 }
 
-/// The state between an account and somebody, by the bare JID.
+/// The subscription state between an account and a bare JID.
 pub(crate) fn state_of(rows: &dyn Rows, account: &BareJid, contact: &str) -> Result<State, RowsError> {
     let row = rows.row(&contact_key(account, contact))?;
     row.map_or_else(

@@ -1,4 +1,4 @@
-//! Subscription stanzas (RFC 6121 §3) on their way: the sender's half, a durable effect, the recipient's half.
+//! Delivery of subscription stanzas (RFC 6121 §3): the sender's half, a durable effect, the recipient's half.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl<H: Hooks> Router<'_, H> {
-    /// A device says `verb` to another account.
+    /// Evaluates a subscription stanza that a device sends to another account.
     #[expect(clippy::too_many_arguments, reason = "which frame, and what is in it")]
     pub(crate) fn subscription_sent(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         repeat: bool,
         verb: Verb,
@@ -26,7 +26,7 @@ impl<H: Hooks> Router<'_, H> {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.sessions.get(place) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
@@ -38,7 +38,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         let done = || Effect::Answer(receipt, Vec::new());
         if repeat && account != *other && self.engine.executed(&account, id, frame, io).is_some() {
-            // Whoever led before may not have heard that all nodes know of it.
+            // The former leader may not have had the confirmation that all pubsub nodes know of the change.
             self.engine
                 .answer_after_all_effects(&mut transaction, done(), done(), io);
             return self.finish(transaction, io);
@@ -59,7 +59,7 @@ impl<H: Hooks> Router<'_, H> {
                         .note_executed(&mut transaction, &account, id, frame, settled, &[], io);
                 }
                 let waits = self.nodes().lose_access(&account, &consequences, io);
-                self.carry_out(&mut transaction, &account, Some(place), consequences, io);
+                self.carry_out(&mut transaction, &account, Some(index), consequences, io);
                 if waits {
                     self.engine.answer_after_revocation(&mut transaction, done(), done());
                 } else {
@@ -69,12 +69,12 @@ impl<H: Hooks> Router<'_, H> {
             }
             Err(error) => {
                 io.count_refusal(RefusalReason::Subscription);
-                self.engine.bounce(place, frame, stanza, error, io);
+                self.engine.bounce(index, frame, stanza, error, io);
             }
         }
     }
 
-    /// An account says `verb` to one of ours. Part of the turn that notes the durable effect.
+    /// Evaluates a subscription stanza for a local account, in the transaction that notes the durable effect.
     pub(crate) fn subscription_arrives(
         &mut self,
         transaction: &mut Transaction,
@@ -85,7 +85,7 @@ impl<H: Hooks> Router<'_, H> {
     ) {
         let Some(from) = stanza.from.clone() else { return };
         let is_blocked = self.engine.blocks(account, &from, io);
-        // A subscription that somebody gives up or takes back is over, whatever she thinks of him (§3).
+        // A cancellation ends the subscription even if its sender is blocked (§3).
         let ends = matches!(verb, Verb::Unsubscribe | Verb::Unsubscribed);
         // §8.5.1, XEP-0191 §3.3: to an unknown account and to one that blocks the sender alike, nothing happens.
         if !self.engine.account_exists(account, io) || (is_blocked && !ends) {
@@ -109,7 +109,7 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
-    /// Evaluates something in an account: what it writes, and what it causes.
+    /// Runs an evaluation in an account, and returns its writes and consequences.
     pub(crate) fn in_account(
         &mut self,
         account: &BareJid,

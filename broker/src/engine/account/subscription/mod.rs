@@ -1,4 +1,4 @@
-//! RFC 6121 §3: subscription stanzas as the account that sends them and the account they are for evaluate them. The states and their
+//! RFC 6121 §3: evaluation of subscription stanzas in the sender's and the recipient's account. The states and their
 //! changes are in [`states`]; each side commits its half, and the stanza between them is a durable effect.
 
 pub(crate) mod delivery;
@@ -24,7 +24,7 @@ impl Verb {
         }
     }
 
-    /// The type of a presence that says it.
+    /// The presence type of the verb.
     pub(crate) fn presence_type(self) -> PresenceType {
         match self {
             Self::Subscribe => PresenceType::Subscribe,
@@ -35,7 +35,7 @@ impl Verb {
     }
 }
 
-/// The account says `verb` to `other` (§3.1.2, §3.1.5, §3.2.2, §3.3.2, §3.4.2).
+/// The account sends `verb` to `other` (§3.1.2, §3.1.5, §3.2.2, §3.3.2, §3.4.2).
 ///
 /// # Errors
 /// When the roster has no room, or cannot be read; nothing is written then.
@@ -58,10 +58,10 @@ pub(crate) fn sent(context: &mut Context<'_>, verb: Verb, other: &BareJid, stanz
     Ok(())
 }
 
-/// `other` says `verb` to the account (§3.1.3, §3.1.6, §3.2.3, §3.3.3).
+/// The account receives `verb` from `other` (§3.1.3, §3.1.6, §3.2.3, §3.3.3).
 ///
 /// # Errors
-/// When there is no room for what has to be kept, or the roster cannot be read; nothing is written then.
+/// When the roster has no room, or cannot be read; nothing is written then.
 pub(crate) fn received(
     context: &mut Context<'_>,
     verb: Verb,
@@ -119,7 +119,7 @@ pub(crate) fn received(
     if !state.receives() && outcome.next.receives() {
         context.sees(other.clone());
     }
-    // A request that was granted before is answered with the presence too: whoever asks again has lost it.
+    // A request that was granted before is answered with presence, too: a contact that asks again has lost it.
     let asks_again = verb == Verb::Subscribe && outcome.next.discloses();
     match state.disclosure(outcome.next) {
         Some(Disclosure::Ends) => context.hide(jid),
@@ -161,7 +161,7 @@ fn store(
 ) -> Result<(), StanzaError> {
     let mut after = row.clone().unwrap_or_default();
     after.set_state(next);
-    // §3.1.3: a request that waits is no reason for an item; whatever else changes is.
+    // §3.1.3: a pending request alone creates no item; any other change does.
     after.listed |= state.shows_otherwise(next);
     if !next.is_requested() {
         after.request = None;

@@ -1,9 +1,10 @@
-//! RFC 6121 §3 and Appendix A: what the four subscription stanzas do to the state between a user and a contact.
+//! Subscription states (RFC 6121 §3, Appendix A): how the four subscription stanzas change the state between a user and
+//! a contact.
 //!
-//! A state has two sides that do not influence each other: the user's subscription to the contact and the contact's to the
-//! user. Three values each make the nine states of A.1, and each of the eight tables is a rule about one side. Pre-approval
-//! (§3.4) is a flag beside them. Always from the user's point of view: her server keeps this state, the contact's server one of
-//! its own, and the two converge by the stanzas they exchange.
+//! A state has two sides that do not influence each other: the user's subscription to the contact and the contact's to
+//! the user. Three values each make the nine states of A.1, and each of the eight tables is a rule about one side.
+//! Pre-approval (§3.4) is a flag beside them. Always from the user's point of view: her server keeps this state, the
+//! contact's server one of its own, and the two converge by the stanzas they exchange.
 
 /// The `subscription` attribute of a roster item (§2.1.2.5), without `remove`, which is no state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -43,14 +44,15 @@ pub enum Side {
     Subscribed,
 }
 
-/// What a user's server knows of her and one contact (A.1). The default is "None", which includes contacts it does not know.
+/// The state that a user's server keeps for one contact (A.1). The default is "None", which includes unknown contacts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     /// The user's subscription to the contact; pending is "Pending Out".
     pub to: Side,
     /// The contact's subscription to the user; pending is "Pending In".
     pub from: Side,
-    /// The user approved a request before there was one (§3.4). Kept until she sends `unsubscribed` or removes the item.
+    /// The user approved a request before there was one (§3.4). Kept until she sends `unsubscribed` or removes the
+    /// item.
     pub approved: bool,
 }
 
@@ -67,7 +69,7 @@ pub enum Verb {
     Unsubscribed,
 }
 
-/// The contact's view of the user's resources changes: what her server owes the contact.
+/// A change of the contact's access to the user's presence, and the presence that her server must then send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Disclosure {
     /// The current presence of every available resource of hers, after the stanza that granted it (§3.1.5).
@@ -77,7 +79,7 @@ pub enum Disclosure {
     Ends,
 }
 
-/// What a subscription stanza from the user to the contact causes at her server.
+/// The result of an outbound subscription stanza at the user's server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sent {
     /// The state afterwards.
@@ -86,15 +88,16 @@ pub(crate) struct Sent {
     pub route: bool,
 }
 
-/// What a subscription stanza from the contact causes at the user's server.
+/// The result of an inbound subscription stanza at the user's server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Received {
     /// The state afterwards.
     pub next: State,
-    /// Whether the user sees the stanza: a `subscribe` at her available resources, now and whenever one becomes available while
-    /// it is pending (§3.1.3); any other at her interested ones, before the push (§3.1.6, §3.2.3, §3.3.3).
+    /// Whether the user sees the stanza: a `subscribe` at her available resources, now and whenever one becomes
+    /// available while it is pending (§3.1.3); any other at her interested ones, before the push (§3.1.6, §3.2.3,
+    /// §3.3.3).
     pub deliver: bool,
-    /// What her server answers on her behalf, from bare JID to bare JID.
+    /// The reply that her server sends on her behalf, from bare JID to bare JID.
     pub reply: Option<Verb>,
 }
 
@@ -109,7 +112,7 @@ impl State {
         }
     }
 
-    /// Whether the roster item says `ask='subscribe'` (§2.1.2.2).
+    /// Whether the roster item has `ask='subscribe'` (§2.1.2.2).
     pub const fn asks(self) -> bool {
         matches!(self.to, Side::Pending)
     }
@@ -129,14 +132,14 @@ impl State {
         matches!(self.from, Side::Pending)
     }
 
-    /// Whether the roster shows something else after the change to `next`: then there is an item, and it is pushed. The contact's
-    /// pending request is the one thing a roster does not show.
+    /// Whether the roster shows something else after the change to `next`: then there is an item, and it is pushed. The
+    /// contact's pending request is the one thing a roster does not show.
     pub fn shows_otherwise(self, next: Self) -> bool {
         let shown = |state: Self| (state.subscription(), state.asks(), state.approved);
         shown(self) != shown(next)
     }
 
-    /// What the change to `next` means for the presence that the contact sees.
+    /// The effect of the change to `next` on the presence that the contact sees.
     pub fn disclosure(self, next: Self) -> Option<Disclosure> {
         match (self.discloses(), next.discloses()) {
             (false, true) => Some(Disclosure::Begins),
@@ -145,8 +148,9 @@ impl State {
         }
     }
 
-    /// What the user's server sends the contact when she removes the item (§2.5.2), in this order. The state afterwards is "None".
-    /// Requests that are not answered yet go with it: the user's is taken back, the contact's refused.
+    /// The stanzas that the user's server sends the contact when she removes the item (§2.5.2), in order. The state
+    /// afterwards is "None". Requests that are not answered yet go with it: the user's is taken back, the contact's
+    /// refused.
     pub fn removal(self) -> impl Iterator<Item = Verb> {
         let ends = [(self.to, Verb::Unsubscribe), (self.from, Verb::Unsubscribed)];
         ends.into_iter()
@@ -175,7 +179,7 @@ pub(crate) fn outbound(state: State, verb: Verb) -> Sent {
                 from: Side::Subscribed, ..
             },
         ) => (state, false),
-        // Table 5, §3.2.2: what is not there can still be a pre-approval.
+        // Table 5, §3.2.2: without a subscription or a request there can still be a pre-approval to cancel.
         (Verb::Unsubscribed, _) => {
             let next = with_approval(with_from(state, Side::None), false);
             (next, state.from != Side::None)
@@ -205,8 +209,8 @@ pub(crate) fn inbound(state: State, verb: Verb) -> Received {
             (with_from(state, Side::Subscribed), false, Some(Verb::Subscribed))
         }
         (Verb::Subscribe, _) => (with_from(state, Side::Pending), true, None),
-        // Table 7. The answer that its note recommends is left out: the contact's state has changed when the stanza was sent, and an answer
-        // would come behind a new request and cancel that.
+        // Table 7. The answer that its note recommends is left out: the contact's state has changed when the stanza was
+        // sent, and an answer would come behind a new request and cancel that.
         (Verb::Unsubscribe, State { from: Side::None, .. }) => unchanged(None),
         (Verb::Unsubscribe, _) => (with_from(state, Side::None), true, None),
         // Table 8.
@@ -460,7 +464,7 @@ mod tests {
             }
             assert!(!outbound(existing, Verb::Unsubscribed).next.approved, "{existing:?}");
         }
-        // §3.2.2, 2: nobody hears of it.
+        // §3.2.2, 2: the stanza is not routed.
         let cancelled = outbound(approved(TO), Verb::Unsubscribed);
         assert_eq!(cancelled, Sent { next: TO, route: false });
         assert!(approved(TO).shows_otherwise(TO));
@@ -525,7 +529,7 @@ mod tests {
         }
     }
 
-    /// Whatever two users send, once all has arrived their servers agree: §3's promise to "state that spans two accounts".
+    /// After any sequence of stanzas has arrived, the two servers agree (§3: "state that spans two accounts").
     #[test]
     fn two_servers_agree_again() {
         const VERBS: [Verb; 4] = [Verb::Subscribe, Verb::Unsubscribe, Verb::Subscribed, Verb::Unsubscribed];
@@ -546,7 +550,7 @@ mod tests {
         }
     }
 
-    /// Who asks, takes it back and asks again may have said all of it before the first answer comes.
+    /// A user may subscribe, unsubscribe and subscribe again before the first answer arrives.
     #[test]
     fn late_answers_cancel_nothing() {
         for (script, contact) in (0..1 << 6).flat_map(|script| [(script, NONE), (script, approved(NONE))]) {

@@ -49,7 +49,7 @@ impl AccessList {
         }
     }
 
-    /// What its form shows.
+    /// The entries that the list's form shows.
     pub(super) fn entries(self, config: &Config) -> Vec<String> {
         let configured = config
             .admins
@@ -129,14 +129,14 @@ impl Config {
         (blacklist.matches(jid) || !is_allowed) && !self.is_admin(jid)
     }
 
-    /// Whether its sender or its recipient is cut off.
+    /// Whether the stanza's sender or recipient is cut off.
     pub(crate) fn bars(&self, stanza: &Stanza) -> bool {
         stanza.from.iter().chain(&stanza.to).any(|jid| self.is_barred(jid))
     }
 }
 
 impl Engine {
-    /// A term begins.
+    /// Loads the lists from their rows at the start of a term.
     pub(crate) fn read_access_lists(&mut self, io: &Io<'_>) {
         let lists = AccessLists(AccessList::ALL.map(|list| {
             let row = self.overlay.over(io.rows).row(&self.access_list_key(list));
@@ -158,7 +158,7 @@ impl Engine {
         self.finish(transaction, io);
     }
 
-    /// An account is gone: the next one with its address is no administrator.
+    /// Takes a removed account off the list of administrators, so that a new account with its address is not one.
     pub(crate) fn dismiss_admin(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
         let admins = self.config.access_lists.of(AccessList::Admins);
         if admins.contains(account.as_str()) {
@@ -173,7 +173,7 @@ impl Engine {
         }
     }
 
-    /// Of the copies in a backup the newest counts. `None`: the row is damaged.
+    /// Restores a list from a backup; the newest of the shards' copies wins. `None`: the row is damaged.
     pub(crate) fn restore_access_list(
         &mut self,
         transaction: &mut Transaction,

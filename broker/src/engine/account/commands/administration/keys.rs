@@ -1,4 +1,4 @@
-//! Passwords in forms: the edge takes them out, and the shard puts the keys that were made of them in their place.
+//! Passwords in forms: the edge removes them, and the shard inserts the keys that were derived from them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,8 @@ use heronry_xmpp::xml::Element;
 /// Keys on their way from the shard of an administrator to that of the account.
 const NS_KEYS: &str = "urn:heronry:keys";
 
-/// What is left of a stanza that sets somebody's password, and the password: none when it cannot be one, or was not typed the same twice.
+/// Splits a command that sets a password into the stanza without it and the password. The password is `None` when it is
+/// invalid or differs from its confirmation.
 pub(crate) fn taken_out(stanza: &Stanza) -> Option<(Stanza, Option<Password>)> {
     if stanza.kind != Kind::Iq(IqType::Set) || !commands::is_command(stanza) {
         return None;
@@ -28,10 +29,10 @@ pub(crate) fn taken_out(stanza: &Stanza) -> Option<(Stanza, Option<Password>)> {
     let same = named(PASSWORD_VERIFY).is_none_or(|again| value(again).as_ref() == Some(&typed));
     let password = Password::new(&typed).ok().filter(|_| same);
     let is_secret = |field: &Element| matches!(field.attr("var"), Some(PASSWORD | PASSWORD_VERIFY));
-    let silent = form.clone();
-    let mut silent_form = Element::new("x", data_forms::NS).with_attr("type", "submit");
-    silent_form = silent_form.with_children(silent.into_children().filter(|field| !is_secret(field)));
-    command = with_children(&command, |child| !child.is("x", data_forms::NS), [silent_form]);
+    let original = form.clone();
+    let mut stripped_form = Element::new("x", data_forms::NS).with_attr("type", "submit");
+    stripped_form = stripped_form.with_children(original.into_children().filter(|field| !is_secret(field)));
+    command = with_children(&command, |child| !child.is("x", data_forms::NS), [stripped_form]);
     Some((stanza.with_payload(&command), password))
 }
 
@@ -64,7 +65,7 @@ pub(super) fn read(command: &Element) -> Vec<ScramKeys> {
     elements.filter_map(keys).collect()
 }
 
-/// An element with some of its children, and others.
+/// A copy of a command with the children that `keep` accepts, followed by `more`.
 fn with_children(
     element: &Element,
     keep: impl Fn(&Element) -> bool,
@@ -100,27 +101,27 @@ mod tests {
     fn a_password_is_taken_out_and_its_keys_are_put_in() {
         let password = "<field var='password'><value>R0m30</value></field>";
         let again = "<field var='password-verify'><value>R0m30</value></field>";
-        let (silent, taken) = taken_out(&submission(&format!("{password}{again}"))).expect("a password");
-        let command = silent.payload_element().expect("a command");
+        let (stripped, taken) = taken_out(&submission(&format!("{password}{again}"))).expect("a password");
+        let command = stripped.payload_element().expect("a command");
         assert!(!String::from_utf8_lossy(&command.to_bytes()).contains("R0m30"));
         let keys = ScramKeys::derive(ScramHash::Sha256, &taken.expect("a good one"), b"salt", 4096).expect("keys");
-        let said = put_in(&silent, std::slice::from_ref(&keys))
+        let with_keys = put_in(&stripped, std::slice::from_ref(&keys))
             .payload_element()
             .expect("a command");
-        let read = read(&said);
+        let read = read(&with_keys);
         assert_eq!(read.len(), 1);
         assert_eq!(read[0].stored_key(), keys.stored_key());
-        assert_eq!(said.attr("sessionid"), Some("1"));
-        assert!(said.child("x", data_forms::NS).is_some());
+        assert_eq!(with_keys.attr("sessionid"), Some("1"));
+        assert!(with_keys.child("x", data_forms::NS).is_some());
     }
 
     #[test]
     fn two_passwords_are_none() {
         let fields =
             "<field var='password'><value>a</value></field><field var='password-verify'><value>b</value></field>";
-        let (silent, taken) = taken_out(&submission(fields)).expect("passwords");
+        let (stripped, taken) = taken_out(&submission(fields)).expect("passwords");
         assert!(taken.is_none());
-        assert!(silent.payload_element().is_ok());
+        assert!(stripped.payload_element().is_ok());
         assert!(taken_out(&submission("")).is_none());
     }
 }

@@ -1,10 +1,10 @@
-//! §4.9: when somebody has last logged in. A device that has not for long may be lost.
+//! Last login times (§4.9). A device that has not logged in for a long time may be lost.
 
 use crate::tables::{Table, account_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 
-/// When somebody has last logged in to an account; resuming a session is none.
+/// The time of an account's last login. Resuming a session is not a login.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct LastLoginRow {
     /// In the shard's microseconds.

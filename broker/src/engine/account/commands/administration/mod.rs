@@ -19,10 +19,10 @@ pub(crate) use notices::{HeardRow, Notice, NoticeRow, heard_key};
 pub(crate) use order::Order;
 pub(crate) use outcome::Outcome;
 
-/// What the nodes of its commands begin with, and what its forms are for (§8.3).
+/// The prefix of the commands' nodes, and the `FORM_TYPE` of their forms (§8.3).
 const NS: &str = "http://jabber.org/protocol/admin";
 
-/// Its line among the extensions. Its commands are those of XEP-0050.
+/// The entry in the list of extensions. The commands are executed through XEP-0050.
 pub(crate) static SPEC: Spec = Spec {
     document: "XEP-0133",
     title: "Service Administration",
@@ -79,7 +79,7 @@ pub enum Stop {
     Shutdown,
 }
 
-/// Some of the accounts.
+/// A class of accounts to count or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Users {
     Registered,
@@ -166,12 +166,12 @@ impl Task {
         format!("{NS}#{}", self.texts().0)
     }
 
-    /// For people.
+    /// The command's human-readable name.
     pub(crate) fn name(self) -> &'static str {
         self.texts().1
     }
 
-    /// What is to be filled in, if anything is. A notice can be changed where it stands.
+    /// The command's form, if it has one. A form that edits a notice or a list is filled with the current content.
     ///
     /// # Errors
     /// When rows cannot be read.
@@ -261,7 +261,7 @@ impl Users {
     }
 }
 
-/// Whether this could be the node of a command; also of one that is not here.
+/// Whether a node has the prefix of these commands, even if no such command is implemented.
 pub(crate) fn is_node(node: &str) -> bool {
     node.strip_prefix(NS).is_some_and(|rest| rest.starts_with('#'))
 }

@@ -1,4 +1,4 @@
-//! §4.24 to §4.28: what everybody is told once who logs in: a message of the day, and a welcome to those who are new.
+//! Notices (§4.24 to §4.28): the message of the day and the welcome message, which an account gets once, at login.
 
 use prost::Message;
 
@@ -8,17 +8,17 @@ use heronry_rows::Key;
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::stanza::StanzaError;
 
-/// What there may be to tell.
+/// The kind of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Notice {
-    /// For whoever has not heard it.
+    /// For every account that has not received it yet.
     OfTheDay = 1,
     /// For accounts that were made after it.
     Welcome = 2,
 }
 
-/// A notice that is there. Each shard has its own copy.
+/// A stored notice. Each shard has its own copy.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct NoticeRow {
     #[prost(string, tag = "1")]
@@ -28,10 +28,10 @@ pub(crate) struct NoticeRow {
     pub(crate) since: u64,
 }
 
-/// What an account has been told.
+/// The notices that an account has received.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct HeardRow {
-    /// Since when the last message of the day was there that it has heard.
+    /// [`NoticeRow::since`] of the last message of the day that the account has received.
     #[prost(uint64, tag = "1")]
     pub(crate) of_the_day: u64,
     #[prost(bool, tag = "2")]
@@ -64,7 +64,7 @@ impl Notice {
     }
 }
 
-/// The key of what an account has been told.
+/// The key of an account's [`HeardRow`].
 pub(crate) fn heard_key(account: &BareJid) -> Key {
     account_key(Table::Heard, account.as_str(), &[])
 }

@@ -1,5 +1,5 @@
-//! Administrative orders: what an administrator wants done, read the same by the shard that is asked and by those that
-//! do it.
+//! Administrative orders: submitted commands, parsed in the same way by the administrator's shard and by the shards
+//! that execute them.
 
 use std::time::Duration;
 
@@ -16,19 +16,19 @@ const SUBJECTS_MAX: usize = 100;
 /// Addresses in one answer.
 const LISTED_MAX: usize = 1000;
 
-/// A command with what was filled in.
+/// A command with the values of its form.
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub(crate) task: Task,
-    /// Whom it is about: accounts of this cluster, or resources of them. None: it is about everybody.
+    /// The accounts of this cluster, or their resources, that the order concerns. Empty: all accounts.
     pub(crate) subjects: Vec<Jid>,
-    /// Of the password that was filled in.
+    /// The keys derived from the submitted password.
     pub(crate) keys: Vec<ScramKeys>,
-    /// What is to be announced.
+    /// The text of an announcement or a notice.
     pub(crate) text: String,
     /// The new content of an access list.
     pub(crate) entries: Vec<String>,
-    /// How many are to be shown at most.
+    /// The maximum number of addresses to list.
     pub(crate) max: usize,
     /// How long a restart or shutdown waits; zero when that is missing or invalid.
     pub(crate) delay: Duration,
@@ -38,7 +38,7 @@ impl Order {
     /// Reads a submitted command.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// A sentence for the administrator that describes the mistake.
     pub(crate) fn parse(task: Task, command: &Element, config: &Config) -> Result<Self, String> {
         let form = command
             .child("x", data_forms::NS)
@@ -62,7 +62,7 @@ impl Order {
         let mut subjects: Vec<Jid> = Vec::new();
         for jid in named.map(subject) {
             let jid = jid?;
-            // XEP-0004 §3.3: who is named twice is meant once.
+            // XEP-0004 §3.3: duplicate addresses are ignored.
             if !subjects.contains(&jid) {
                 subjects.push(jid);
             }

@@ -1,4 +1,4 @@
-//! Results of administrative orders. What came of an order: each shard says its part, and the parts are one answer.
+//! Results of administrative orders: each shard returns a part, and the parts are merged into one answer.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,21 @@ use heronry_xmpp::xep::commands::note;
 use heronry_xmpp::xep::data_forms::{self, Field, FieldType, Form, Kind};
 use heronry_xmpp::xml::Element;
 
-/// What a shard has done, or all of them.
+/// The result of one shard, or of all shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcome {
-    /// What has failed, for people.
+    /// Human-readable descriptions of failures.
     pub(crate) problems: Vec<String>,
     /// The fields of a result.
     pub(crate) fields: BTreeMap<String, Vec<String>>,
-    /// What else is in the result's form: rosters (§4.8).
+    /// Further children of the result's form: rosters (§4.8).
     pub(crate) elements: Vec<Element>,
-    /// Why nothing was done (§5): an error is said instead of all this.
+    /// The reason why nothing was done (§5). An error is then sent instead of the other fields.
     pub(crate) conflict: Option<String>,
 }
 
 impl Outcome {
-    /// Something did not work.
+    /// Records a failure.
     pub(crate) fn fails(&mut self, problem: impl Into<String>) {
         self.problems.push(problem.into());
     }
@@ -32,13 +32,13 @@ impl Outcome {
         self.fields.entry(var.to_owned()).or_default().push(value.into());
     }
 
-    /// Adds it to the answer of a command, or to what one shard tells another.
+    /// Adds the outcome to a `<command/>`: the final answer, or one shard's part.
     pub(crate) fn add_to(self, command: Element) -> Element {
         let notes = self.problems.into_iter().map(|problem| note("error", problem));
         let has_result = !self.fields.is_empty() || !self.elements.is_empty();
         let form = has_result.then(|| {
             let fields = self.fields.into_iter().map(|(var, values)| Field {
-                // Several values without a type are no field to some clients (XEP-0004 §3.3).
+                // Some clients reject a field with several values and no type (XEP-0004 §3.3).
                 type_: match var.ends_with("jids") {
                     true => Some(FieldType::JidMulti),
                     false => (values.len() > 1).then_some(FieldType::TextMulti),
@@ -72,7 +72,7 @@ impl Outcome {
         }
     }
 
-    /// What all shards say together: numbers are added up, lists are joined and cut.
+    /// Merges the parts of all shards: numbers are summed, lists are joined and truncated.
     pub(crate) fn of_all(order: &Order, parts: Vec<Self>) -> Self {
         let mut all = Self::default();
         for part in parts {

@@ -14,7 +14,7 @@ use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows as _};
 use heronry_xmpp::jid::BareJid;
 
-/// What one of the two shards has the other do.
+/// A durable effect of one of the two shards for the other.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RegistrationEffect {
     /// The account or issuer that carries it out.
@@ -48,7 +48,7 @@ struct Create {
     id: String,
     #[prost(message, required, tag = "3")]
     row: AccountRow,
-    /// The key is for this address alone, so a reservation does not keep it out.
+    /// The key is for this address alone, so a reservation does not block it.
     #[prost(bool, tag = "4")]
     named: bool,
     #[prost(bool, tag = "5")]

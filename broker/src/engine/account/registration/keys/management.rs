@@ -8,10 +8,12 @@ use heronry_rows::{Rows, RowsError};
 /// Keys in one command or answer: with the longest fields they fit into a log entry.
 pub const KEYS_AT_ONCE_MAX: usize = 256;
 
-/// A command for the shard of [`operator`]. Each may be repeated, and is answered with [`Administered::Keys`], without secrets.
+/// A command for the shard of [`operator`]. Each may be repeated, and is answered with [`Administered::Keys`], without
+/// secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyCommand {
-    /// Adds keys; one that exists with the same secret stays as it is. Answers with those whose id is taken, and adds none if there are any.
+    /// Adds keys; one that exists with the same secret stays as it is. Answers with those whose id is taken, and adds
+    /// none if there are any.
     Add(Vec<RegistrationKey>),
     /// Revokes the key of this id. Answers with it, if it exists.
     Revoke(String),

@@ -1,8 +1,9 @@
-//! Registration keys: the right to make a number of accounts. A key with a secret signs registration forms (XEP-0348); a key without one is an
-//! invitation (XEP-0401), stored under the hash of its token.
+//! Registration keys: the right to make a number of accounts. A key with a secret signs registration forms (XEP-0348);
+//! a key without one is an invitation (XEP-0401), stored under the hash of its token.
 //!
-//! A key is a row of its *issuer*: the account that invites, or [`operator`]. `docs/decisions/0023-registration-keys.md` explains how the quota stays
-//! exact while key and account are in different shards.
+//! A key is a row of its *issuer*: the account that invites, or [`operator`].
+//! `docs/decisions/0023-registration-keys.md` explains how the quota stays exact while key and account are in different
+//! shards.
 
 mod effect;
 mod management;
@@ -28,7 +29,7 @@ use heronry_xmpp::random::Random;
 /// Random bytes in the token of an invitation.
 const TOKEN_BYTES: usize = 16;
 
-/// What the ids of invitations begin with.
+/// The prefix of invitation ids.
 const INVITATION: &str = "invitation-";
 
 /// How accounts are made where registration is not open.
@@ -102,7 +103,8 @@ pub fn operator() -> BareJid {
     BareJid::new(Some("operator"), "registration.invalid").expect("a valid address")
 }
 
-/// A token for an invitation of this account, or of the operator: random bytes and the issuer's localpart, in hexadecimal.
+/// A token for an invitation of this account, or of the operator: random bytes and the issuer's localpart, in
+/// hexadecimal.
 pub fn new_token(issuer: Option<&BareJid>, random: &mut dyn Random) -> String {
     let mut bytes = [0; TOKEN_BYTES];
     random.fill(&mut bytes);
@@ -123,7 +125,8 @@ impl KeyAddress {
         }
     }
 
-    /// The address of the invitation whose token is presented at `domain`. A malformed token leads to an address without a key.
+    /// The address of the invitation whose token is presented at `domain`. A malformed token leads to an address
+    /// without a key.
     pub(crate) fn of_token(token: &str, domain: &str) -> Self {
         let local = token
             .get(2 * TOKEN_BYTES..)
@@ -150,7 +153,7 @@ impl RegistrationKey {
     /// Checks what an operator has written.
     ///
     /// # Errors
-    /// A sentence that says what is wrong.
+    /// A sentence that describes the mistake.
     pub fn validate(&self) -> Result<(), &'static str> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
         if self.id.len() > 64

@@ -16,7 +16,8 @@ use heronry_xmpp::stanza::StanzaError;
 pub enum KeyRequest {
     /// To the key's shard: asks whether the key is valid, and for its secret.
     Look(KeyAddress),
-    /// To the key's shard: counts one use and has the account made. Answered when the account's shard has done its part.
+    /// To the key's shard: counts one use and has the account made. Answered when the account's shard has done its
+    /// part.
     Redeem(KeyAddress, Account),
     /// To the account's shard: asks whether the account exists with these credentials.
     Confirm(Account),
@@ -64,7 +65,7 @@ impl<H: Hooks> Registrar<'_, H> {
 
     fn key_secret(&self, address: &KeyAddress, io: &Io<'_>) -> Result<String, StanzaError> {
         let key = self.unrevoked_key(address, io)?;
-        // That a signing key is used up is told only after the signature has been verified.
+        // An exhausted signing key is reported only after the signature has been verified.
         if !key.is_valid(io.now) || (key.is_invitation() && key.is_used_up()) {
             return Err(unknown());
         }
