@@ -1,9 +1,11 @@
 //! Aggregators: leaf nodes whose items are reductions of the items of other nodes (`docs/guides/aggregators.md`).
 //!
-//! The sources of an aggregator are its children, as if it were a collection (XEP-0248), so each publish reaches it exactly once, as a durable effect.
-//! The batch that notes the effect also changes the reduction, and the batch that closes a window also publishes it: a failover changes no figure.
+//! The sources of an aggregator are its children, as if it were a collection (XEP-0248), so each publish reaches it
+//! exactly once, as a durable effect. The batch that notes the effect also changes the reduction, and the batch that
+//! closes a window also publishes it: a failover changes no figure.
 //!
-//! `samples`: the numbers in an item; `reduction`: the functions; `windows`: rows, and when they are published; `item`: what is published.
+//! `samples` finds the numbers in an item, `reduction` has the functions, `windows` keeps the rows and publishes them
+//! when they are due, and `item` writes the payload.
 
 mod item;
 mod reduction;
@@ -23,7 +25,7 @@ pub(crate) const NS: &str = "urn:heronry:aggregate:0";
 /// Bytes of a tag by which sources are grouped. Longer tags are not sent with each publish.
 const TAG_BYTES_MAX: usize = 128;
 
-/// What an aggregator has to know of a notification besides its items.
+/// The data that an aggregator needs about a notification besides its items.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Provenance {
     /// When the source committed it, in microseconds of the source's shard.
@@ -32,7 +34,7 @@ pub struct Provenance {
     /// The source's tags of the form `key=value`.
     #[prost(string, repeated, tag = "2")]
     tags: Vec<String>,
-    /// Running totals that have led to it, each at once.
+    /// The number of running totals in the chain of immediate publishes that led to it.
     #[prost(uint32, tag = "3")]
     totals: u32,
 }
@@ -59,7 +61,7 @@ impl Config {
 }
 
 impl Evaluation<'_> {
-    /// The provenance of what a node publishes in this evaluation.
+    /// The provenance of the items that a node publishes in this evaluation.
     pub(crate) fn provenance(&self, node: &Node) -> Option<Box<Provenance>> {
         let tags = node
             .config
@@ -75,7 +77,7 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Checks what a configuration says about aggregation.
+    /// Checks the aggregation fields of a configuration.
     pub(crate) fn may_aggregate(&self, config: &Config) -> Result<(), StanzaError> {
         if config.is_aggregator() && self.feature_level < levels::AGGREGATORS {
             return Err(StanzaError::feature_not_implemented().with_text("aggregators need feature level 8"));
@@ -89,7 +91,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// A node that aggregates differently than `before` starts from nothing.
+    /// Drops the windows of a node that aggregates differently than `before`.
     pub(crate) fn aggregation_changed(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
         if !before.is_aggregator() || node.config.aggregation() == before.aggregation() {
             return Ok(());

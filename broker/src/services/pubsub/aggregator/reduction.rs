@@ -1,6 +1,7 @@
 //! Reductions: the functions of an aggregator, computed from a state of bounded size.
 
-/// Distinct values that are kept for percentiles. Beyond: all are rounded toward zero, one bit of the mantissa at a time.
+/// Distinct values that are kept for percentiles. Beyond: all are rounded toward zero, one bit of the mantissa at a
+/// time.
 const VALUES_MAX: usize = 512;
 
 /// A function of `heronry#aggregate`.
@@ -30,7 +31,7 @@ pub(super) struct Reduction {
     max: f64,
     #[prost(double, tag = "5")]
     sum: f64,
-    /// What rounding has taken from `sum` (Neumaier's summation).
+    /// The rounding error of `sum` (Neumaier's summation).
     #[prost(double, tag = "6")]
     compensation: f64,
     #[prost(double, tag = "7")]

@@ -4,13 +4,15 @@ use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xml::{Element, Limits};
 use serde_json::Value;
 
-/// The attributes for the name and the value of a field: in XEP-0323, in its successors and SenML (RFC 8428), in Sensor-Over-XMPP.
+/// The attributes for the name and the value of a field: in XEP-0323, in its successors and SenML (RFC 8428), in
+/// Sensor-Over-XMPP.
 const NAMED_VALUES: [(&str, &str); 3] = [("name", "value"), ("n", "v"), ("id", "typedValue")];
 
 /// No sum of numbers up to this magnitude overflows.
 const MAGNITUDE_MAX: f64 = 1e280;
 
-/// The numbers for `field` in the payload of an item. Bytes of another protocol are read as XML or JSON, whatever their media type says.
+/// The numbers for `field` in the payload of an item. Bytes of another protocol are read as XML or JSON, whatever their
+/// media type says.
 pub(super) fn samples(payload: &Element, field: &str) -> Vec<f64> {
     let found = Payload::unwrapped(payload).and_then(|content| in_content(content.text()?, field));
     // The wrapper has the user properties of MQTT.
@@ -33,7 +35,8 @@ fn in_content(text: &str, field: &str) -> Option<Vec<f64>> {
     })
 }
 
-/// Of members and SenML records of that name, at any depth. A name with dots is also a path from any object.
+/// The numbers of members and SenML records of that name, at any depth. A name with dots is also a path from any
+/// object.
 fn in_json(json: &Value, field: &str) -> Vec<f64> {
     let (mut samples, mut ahead) = (Vec::new(), vec![json]);
     while let Some(value) = ahead.pop() {
@@ -57,7 +60,7 @@ fn in_json(json: &Value, field: &str) -> Vec<f64> {
     samples
 }
 
-/// The number that a value is, or those of an array.
+/// The number in a value, or the numbers in an array.
 fn numbers(value: &Value) -> impl Iterator<Item = f64> {
     let values = match value {
         Value::Array(values) => values,
@@ -71,7 +74,8 @@ fn numbers(value: &Value) -> impl Iterator<Item = f64> {
     })
 }
 
-/// In document order: of sensor fields, elements and attributes of that name. Without a name, the payload's text.
+/// The numbers of sensor fields, elements and attributes of that name, in document order. Without a name, the payload's
+/// text.
 fn in_xml(payload: &Element, field: &str) -> Vec<f64> {
     if field.is_empty() {
         return Vec::from_iter(number(&payload.text()));

@@ -1,7 +1,7 @@
 //! Windows of an aggregator: a row for each window and group, ordered by the window's end.
 //!
-//! A sample belongs to the window in which its source committed it. A published window is kept for [`LATENESS_MAX`]: a sample that a failover has
-//! held up opens it again, and its item is published again under the same id.
+//! A sample belongs to the window in which its source committed it. A published window is kept for [`LATENESS_MAX`]: a
+//! sample that a failover has held up opens it again, and its item is published again under the same id.
 
 use super::Provenance;
 use super::item::{self, Member};
@@ -26,8 +26,8 @@ const DELAY: u64 = SECOND / 4;
 /// How long after its end a window takes samples. Later ones count in the current window. In microseconds.
 const LATENESS_MAX: u64 = 60 * SECOND;
 
-/// Rows that are published or deleted in one turn.
-const ROWS_PER_TURN: usize = 64;
+/// Rows that are published or deleted in one transaction.
+const ROWS_PER_TRANSACTION: usize = 64;
 
 /// The value of `heronry#aggregate_by` that makes each source a group.
 const BY_SOURCE: &str = "#node";
@@ -107,7 +107,7 @@ impl Evaluation<'_> {
     pub(crate) fn close_windows(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         for (phase, wait) in waits(node) {
             let prefix = self.windows_prefix(node, phase as u8);
-            for (key, row) in self.rows.scan(&prefix, &prefix, ROWS_PER_TURN)? {
+            for (key, row) in self.rows.scan(&prefix, &prefix, ROWS_PER_TRANSACTION)? {
                 let (end, group) = window_of(&key, &prefix)?;
                 if end.saturating_add(wait) > self.now.0 {
                     break;

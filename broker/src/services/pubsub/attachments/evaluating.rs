@@ -1,4 +1,4 @@
-//! Attachment nodes: what nodes with attachments, their targets and their summaries do.
+//! Evaluation of attachment nodes, their target nodes and their summary nodes.
 
 use super::summary::{Attachments, Summary};
 use super::{NS, Target, is_summary, summary_of};
@@ -13,10 +13,10 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xml::{Element, Limits};
 
-/// Nodes with attachments that hear at once of another access model; the others hear a moment later.
-const TOLD_AT_ONCE: usize = 64;
+/// Attachment nodes that are sent changed models in one slice; the others follow in later slices.
+const NODES_PER_SLICE: usize = 64;
 
-/// Who may see and publish, as a target node says it of what is attached to its items (§4.3).
+/// The access and publish models of a target node, which also apply to the attachments of its items (§4.3).
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Models {
     #[prost(enumeration = "AccessModel", tag = "1")]
@@ -30,26 +30,26 @@ pub(crate) struct Models {
     owners: Vec<String>,
 }
 
-/// What nodes that have to do with attachments tell each other, once and in order.
+/// A durable effect between target, attachment and summary nodes. It arrives once and in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Attached {
-    /// Of the target node.
+    /// The models of the target node.
     #[prost(message, optional, tag = "1")]
     models: Option<Models>,
-    /// To a summary: of this item. To a summary without one: the target's models have changed.
+    /// For a summary node: the item whose attachments have changed. Empty when the target's models have changed.
     #[prost(string, tag = "2")]
     item: String,
-    /// Whether one more has noticed it, or one less.
+    /// The change of the `noticed` count: 1, 0 or -1.
     #[prost(sint32, tag = "3")]
     noticed: i32,
     #[prost(string, repeated, tag = "4")]
     added: Vec<String>,
     #[prost(string, repeated, tag = "5")]
     removed: Vec<String>,
-    /// Nothing is attached any more.
+    /// All attachments of the item are gone.
     #[prost(bool, tag = "6")]
     cleared: bool,
-    /// Attachments of items up to this one know of new models.
+    /// The last item whose attachment node has been sent the new models.
     #[prost(string, tag = "7")]
     told: String,
 }
@@ -57,7 +57,7 @@ pub struct Attached {
 impl Eq for Attached {}
 
 impl Models {
-    /// Those of a node.
+    /// The models of a node.
     pub(crate) fn of(node: &Node) -> Self {
         let creator = std::iter::once(&node.row.creator).filter(|creator| node.row.owners.contains(creator));
         let others = node.row.owners.iter().filter(|owner| **owner != node.row.creator);
@@ -69,7 +69,8 @@ impl Models {
         }
     }
 
-    /// The configuration of a node with attachments, or of a summary, which the service alone publishes to.
+    /// Applies the models to the configuration of an attachment node, or of a summary node, to which only the service
+    /// publishes.
     fn applied(&self, config: Config, is_summary: bool) -> Config {
         let publish_model = if is_summary {
             PublishModel::Publishers as i32
@@ -86,19 +87,20 @@ impl Models {
 }
 
 impl Evaluation<'_> {
-    /// What this node is attached to, if it is one with attachments.
+    /// The target of this node, if it is an attachment node.
     pub(crate) fn target(&self) -> Option<Target> {
         (self.feature_level >= levels::ATTACHMENTS)
             .then(|| Target::of(self.address))
             .flatten()
     }
 
-    /// The node with attachments that is published to (§4.3): made if it is the first of its item. Its target says who may.
+    /// The attachment node for a publish (§4.3), created with the first attachment of its item. The target node decides
+    /// whether the publish is allowed.
     pub(crate) fn attachments_node(&mut self, target: &Target) -> Result<(Node, Affiliation), Refusal> {
         let models = self.relative(&target.node, Role::Target)?.models;
         let node = match self.node_if_any()? {
             Some(mut node) => {
-                // It may not have heard yet that they are others.
+                // The effect with changed models may not have arrived yet.
                 if let Some(models) = &models {
                     self.take_models(&mut node, models, false)?;
                 }
@@ -106,11 +108,11 @@ impl Evaluation<'_> {
             }
             None => self.node_of_service(&models.unwrap_or_default(), false)?,
         };
-        // Everybody has an item of its own.
+        // Each publisher has an item of its own.
         Ok((node, Affiliation::None))
     }
 
-    /// A node that the service makes in the name of the target's owners.
+    /// Creates a node in the name of the target's owners.
     fn node_of_service(&mut self, models: &Models, is_summary: bool) -> Result<Node, StanzaError> {
         let mut owners = models.owners.iter().filter_map(|owner| BareJid::parse(owner).ok());
         let creator = owners.next().ok_or_else(StanzaError::item_not_found)?;
@@ -128,7 +130,7 @@ impl Evaluation<'_> {
         Ok(node)
     }
 
-    /// Whether these are attachments of who asks (§4.5).
+    /// Checks that the items are attachments of the requester (§4.5).
     pub(crate) fn are_attachments(&self, items: &[NewItem]) -> Result<(), StanzaError> {
         let is_one = |item: &NewItem| {
             let payload = item.payload.as_ref();
@@ -143,7 +145,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The summary hears that somebody has attached something else; payloads, empty for nothing.
+    /// Sends the change of one entity's attachments to the summary node. `before` and `after` are payloads, empty for
+    /// none.
     pub(crate) fn attachments_changed(&mut self, node: &Node, target: &Target, before: &str, after: &str) {
         let (before, after) = (Attachments::of(before), Attachments::of(after));
         if before != after {
@@ -158,7 +161,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// All attachments of an item are gone, with their node or without it.
+    /// Reports to the summary node that all attachments of an item are gone, with or without their node.
     pub(crate) fn attachments_gone(&mut self, node: &Node) {
         if let Some(target) = self.target() {
             let attached = Attached {
@@ -170,7 +173,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// A node's access or publish model has changed: so do those of what is attached to its items (§4.3).
+    /// Passes a node's changed access or publish model on to the attachments of its items (§4.3).
     pub(crate) fn models_changed(&mut self, node: &Node) {
         if self.feature_level >= levels::ATTACHMENTS && !super::is_reserved(&self.address.node) {
             self.send_summary(node, &self.address.node.clone(), Attached::default());
@@ -184,14 +187,14 @@ impl Evaluation<'_> {
         }
     }
 
-    fn send_attached(&mut self, whom: &NodeId, attached: Attached) {
-        let address = NodeAddress::new(self.address.service.clone(), whom.clone());
+    fn send_attached(&mut self, recipient: &NodeId, attached: Attached) {
+        let address = NodeAddress::new(self.address.service.clone(), recipient.clone());
         let shard = self.config.map.shard_of(address.slot());
         let effect = PubsubEffect::Attached { address, attached };
         self.effects.push(NodeEffect::Durable(shard, effect));
     }
 
-    /// A summary hears of attachments, or a node of other models.
+    /// Applies changed attachments to a summary node, or changed models to a summary or attachment node.
     pub(crate) fn take_attached(&mut self, attached: &Attached) -> Result<(), StanzaError> {
         let models = attached.models.clone().unwrap_or_default();
         let is_summary = is_summary(&self.address.node);
@@ -210,7 +213,8 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// The node has the models that its target has. Says whether that is new; its state is the caller's to keep.
+    /// Gives the node the models of its target, and returns whether they have changed. The caller writes the node's
+    /// state.
     fn take_models(&mut self, node: &mut Node, models: &Models, is_summary: bool) -> Result<bool, StanzaError> {
         let before = node.config.clone();
         node.config = models.applied(before.clone(), is_summary);
@@ -223,7 +227,7 @@ impl Evaluation<'_> {
         Ok(true)
     }
 
-    /// Other models are told to the nodes with attachments, a slice at a time.
+    /// Sends changed models to the next slice of attachment nodes.
     fn send_next_attachments(&mut self, node: &Node, attached: &Attached) -> Result<(), StanzaError> {
         let target = self
             .address
@@ -237,12 +241,12 @@ impl Evaluation<'_> {
             "" => prefix.to_vec(),
             told => [&prefix[..], told.as_bytes(), &[0]].concat(),
         };
-        let rows = self.rows.scan(&prefix, &from, TOLD_AT_ONCE)?;
+        let rows = self.rows.scan(&prefix, &from, NODES_PER_SLICE)?;
         let items = rows
             .iter()
             .filter_map(|(key, _)| std::str::from_utf8(key.get(prefix.len()..)?).ok());
         let items: Vec<String> = items.map(str::to_owned).collect();
-        let last = items.last().filter(|_| items.len() == TOLD_AT_ONCE).cloned();
+        let last = items.last().filter(|_| items.len() == NODES_PER_SLICE).cloned();
         for item in items {
             let target = Target {
                 node: target.clone(),
@@ -269,7 +273,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// §4.6: the item of the summary is what all have attached.
+    /// §4.6: updates the summary item, which counts the attachments of all entities.
     fn summarise(&mut self, attached: &Attached, models: &Models) -> Result<(), StanzaError> {
         let mut node = match self.node_if_any()? {
             Some(mut node) => {

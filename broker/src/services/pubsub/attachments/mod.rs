@@ -1,10 +1,13 @@
-//! XEP-0470: Pubsub Attachments: whoever may publish to a node may attach something to its items, and a summary tells what all have attached.
+//! XEP-0470: Pubsub Attachments. An entity that may publish to a node may attach data to its items, and a summary
+//! counts all attachments.
 //!
-//! What is attached to an item are the items of a node of its own, one for each who attaches; it is made when the first comes. Node, attachments and
-//! summary are entities of different shards. Who publishes an attachment is let in by the target node, which is asked every time
-//! ([`Role::Target`](super::collection_nodes::relation::Role)); the summary hears what has changed as a durable effect ([`Attached`]).
+//! The attachments of an item are the items of a separate node, one for each attaching entity; the first attachment
+//! creates that node. Target, attachment and summary nodes are entities of different shards. The target node authorizes
+//! every publish of an attachment ([`Role::Target`](super::collection_nodes::relation::Role)); the summary node
+//! receives changes as a durable effect ([`Attached`]).
 //!
-//! [`Target`]: how nodes are named; [`summary`]: what is counted; `evaluating`: what the three kinds of nodes do.
+//! [`Target`] names the nodes, [`summary`] counts attachments, and `evaluating` has the behaviour of the three kinds of
+//! nodes.
 
 mod evaluating;
 mod summary;
@@ -31,10 +34,10 @@ pub static SPEC: Spec = Spec {
     account_features: SERVICE_FEATURES,
 };
 
-/// What a service says of it (§6).
+/// The features that a service advertises (§6).
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS];
 
-/// To what something is attached.
+/// The item that attachments refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     /// The node.
@@ -44,8 +47,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Reads the name of a node with attachments (§4.1.1). There is one way to write it, so that there is one node: everything but letters, digits
-    /// and `-._~` is percent-encoded.
+    /// Parses the name of an attachment node (§4.1.1). Only one spelling is accepted, so that an item has one such
+    /// node: everything but letters, digits and `-._~` is percent-encoded.
     pub(crate) fn of(address: &NodeAddress) -> Option<Self> {
         let uri = address.node.as_str().strip_prefix(NS)?.strip_prefix("/xmpp:")?;
         let (node, item) = uri
@@ -59,25 +62,25 @@ impl Target {
         (target.attachments(&address.service)? == address.node).then_some(target)
     }
 
-    /// The node with what is attached; `None`: its name would be too long.
+    /// The id of the attachment node; `None` if it would be too long.
     pub(crate) fn attachments(&self, service: &BareJid) -> Option<NodeId> {
         let (node, item) = (encoded(self.node.as_str()), encoded(&self.item));
         NodeId::new(&format!("{NS}/xmpp:{service}?;node={node};item={item}"))
     }
 }
 
-/// The node that summarises what is attached to the items of this one (§4.6); `None`: its name would be too long.
+/// The id of the node that summarises the attachments of this node's items (§4.6); `None` if it would be too long.
 pub(crate) fn summary_of(node: &NodeId) -> Option<NodeId> {
     NodeId::new(&format!("{NS_SUMMARY}/{node}"))
 }
 
-/// Whether a node is one that only the service makes (§4.4).
+/// Whether only the service may create this node (§4.4).
 pub(crate) fn is_reserved(node: &NodeId) -> bool {
     let rest = |ns: &str| node.as_str().strip_prefix(ns).is_some_and(|rest| rest.starts_with('/'));
     rest(NS) || rest(NS_SUMMARY)
 }
 
-/// Whether a node is a summary: nobody publishes to it (§4.6).
+/// Whether a node is a summary node, to which clients cannot publish (§4.6).
 pub(crate) fn is_summary(node: &NodeId) -> bool {
     is_reserved(node) && node.as_str().starts_with(NS_SUMMARY)
 }

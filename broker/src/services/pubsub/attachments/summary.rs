@@ -1,5 +1,5 @@
-//! Attachment summaries: what is attached, and how that is counted (§4.7.3, §4.8.2). What nobody here knows how to
-//! summarise is left out.
+//! Attachment summaries: the counts of an item's attachments (§4.7.3, §4.8.2). Unknown kinds of attachments are left
+//! out.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use heronry_xmpp::xml::{Element, Limits};
 /// Different reactions to one item that are counted. Those beyond are attached, and not counted.
 const REACTIONS_MAX: usize = 256;
 
-/// Reactions of one who attaches that are looked at.
+/// Reactions of one entity that are examined.
 const REACTIONS_EACH_MAX: usize = 64;
 
 /// The longest reaction that is counted, in bytes: an emoji of several code points.
 const REACTION_BYTES_MAX: usize = 64;
 
-/// What one entity has attached to an item, as far as it is counted.
+/// The countable attachments of one entity to an item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Attachments {
     pub(super) noticed: bool,
@@ -23,7 +23,7 @@ pub(super) struct Attachments {
 }
 
 impl Attachments {
-    /// Reads a payload; what is none counts for nothing.
+    /// Parses a payload; an invalid one counts as empty.
     pub(super) fn of(payload: &str) -> Self {
         // It was accepted as part of its stanza.
         let Ok(attachments) = Element::parse(payload, &Limits::trusted()) else {
@@ -44,11 +44,11 @@ impl Attachments {
     }
 }
 
-/// What all have attached to an item.
+/// The counts of all attachments of an item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     noticed: u64,
-    /// In the order in which they came first.
+    /// In the order of their first appearance.
     reactions: Vec<(String, u64)>,
 }
 
@@ -69,7 +69,7 @@ impl Summary {
         }
     }
 
-    /// Somebody has changed what it has attached.
+    /// Applies the change of one entity's attachments.
     pub(super) fn change(&mut self, noticed: i32, added: &[String], removed: &[String]) {
         self.noticed = self.noticed.saturating_add_signed(noticed.into());
         for gone in removed {
@@ -88,7 +88,7 @@ impl Summary {
         }
     }
 
-    /// Whether there is nothing to tell.
+    /// Whether all counts are zero.
     pub(super) fn is_empty(&self) -> bool {
         self.noticed == 0 && self.reactions.is_empty()
     }

@@ -1,6 +1,6 @@
-//! XEP-0248 §7.2, §7.5 and §7.6: who becomes a child of whom, and who is one no more.
+//! Association and dissociation of children (XEP-0248 §7.2, §7.5 and §7.6).
 //!
-//! Who wants it must own the child, and be let in by the collection (`pubsub#children_association_policy`).
+//! The requester must own the child and be admitted by the collection (`pubsub#children_association_policy`).
 
 use std::collections::BTreeSet;
 
@@ -21,13 +21,13 @@ use heronry_xmpp::xml::Element;
 const COLLECTION: &str = "pubsub#collection";
 const CHILDREN: &str = "pubsub#children";
 
-/// Collections that are looked at above a node, to find out whether it would be in itself. Beyond: `not-allowed`.
+/// Ancestors of a node that are examined in the search for a cycle. Beyond: `not-allowed`.
 const ANCESTORS_MAX: usize = 256;
 
-/// Children that a form shows. A node with more shows none there: who submits the form would lose the others.
+/// Children that a form shows. A node with more shows none, because submitting a partial list would remove the others.
 const CHILDREN_SHOWN_MAX: usize = 256;
 
-/// What a submitted configuration says about relatives; `None`: nothing.
+/// The collections and children in a submitted configuration; `None` for an absent field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Kinship {
     pub(crate) collections: Option<Vec<NodeId>>,
@@ -40,18 +40,19 @@ impl Kinship {
         [COLLECTION, CHILDREN].contains(&var)
     }
 
-    /// Whether the node is in exactly the collections that are said, if any are.
+    /// Whether the node is in exactly the named collections, if the form names any, and the form has no field of
+    /// children.
     pub(crate) fn is_of(&self, node: &Node) -> bool {
         let parents = node.row.parents.iter().map(|parent| &*parent.node);
         let known: BTreeSet<&str> = parents.collect();
-        let said = |ids: &Vec<NodeId>| ids.iter().map(NodeId::as_str).collect::<BTreeSet<_>>() == known;
-        self.collections.as_ref().is_none_or(said) && self.children.is_none()
+        let matches_parents = |ids: &Vec<NodeId>| ids.iter().map(NodeId::as_str).collect::<BTreeSet<_>>() == known;
+        self.collections.as_ref().is_none_or(matches_parents) && self.children.is_none()
     }
 
-    /// Reads a form. An empty value is the root, which everything is below of (§7.2.1).
+    /// Parses a form. An empty value stands for the root, which is above all nodes (§7.2.1).
     ///
     /// # Errors
-    /// An id that is none.
+    /// A node id is invalid.
     pub(crate) fn of(form: &Form) -> Result<Self, StanzaError> {
         let nodes = |var: &str| {
             let field = form.fields.iter().find(|field| field.var == var);
@@ -68,7 +69,7 @@ impl Kinship {
     }
 }
 
-/// §7.2.1: what a new node is configured with, and the collections and children it can be given with that.
+/// §7.2.1: the default configuration form, with the fields for collections and children.
 pub(crate) fn default_form(config: &Config) -> Form {
     let form = config.form(Kind::Form).with(collections_field(Kind::Form, Vec::new()));
     match config.node_type() {
@@ -97,7 +98,8 @@ fn relatives_field(kind: Kind, var: &str, label: &'static str, nodes: Vec<String
 }
 
 impl Evaluation<'_> {
-    /// Has the node the relatives that a configuration says; `created`: it is a new one. What changes of its row is the caller's to keep.
+    /// Gives the node the relatives that a configuration names; `created` marks a new node. The caller writes the
+    /// node's row.
     pub(crate) fn relate(&mut self, node: &mut Node, kinship: &Kinship, created: bool) -> Result<(), Refusal> {
         if let Some(collections) = &kinship.collections {
             self.be_in(node, collections, created)?;
@@ -117,7 +119,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// The node is a child of exactly these.
+    /// Makes the node a child of exactly these collections.
     fn be_in(&mut self, node: &mut Node, collections: &[NodeId], created: bool) -> Result<(), Refusal> {
         if collections.len() > PARENTS_MAX {
             return Err(errors::max_nodes_exceeded().into());
@@ -148,7 +150,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// The node is gone, and has said so.
+    /// Removes a node from its collections after it has announced its deletion.
     pub(crate) fn leave_collections(&mut self, node: &Node) {
         for parent in &node.row.parents {
             if let Some(id) = NodeId::new(&parent.node) {
@@ -157,7 +159,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// §7.5, §7.6: what an owner of the collection wants of its children.
+    /// §7.5, §7.6: associates and dissociates children for an owner of the collection.
     pub(crate) fn associate(&mut self, children: &[(NodeId, bool)]) -> Answer {
         let mut node = self.owned_node()?;
         if !node.config.takes_children() {
@@ -219,7 +221,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Whether a node is not among these collections, nor among those that they are in: otherwise it would come to be in itself.
+    /// Checks that a node is neither one of these collections nor an ancestor of one, which would make a cycle.
     fn is_not_above(&self, node: &NodeId, collections: &[NodeId]) -> Result<(), Refusal> {
         let mut seen = BTreeSet::new();
         let mut ahead = collections.to_vec();
@@ -238,7 +240,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// What a node that is to be a relative says, when it wants to.
+    /// The reply of a prospective relative; its objection becomes an error.
     pub(crate) fn relative(&self, node: &NodeId, role: Role) -> Result<Relative, Refusal> {
         if self.feature_level < crate::levels::COLLECTIONS {
             return Err(errors::unsupported("collections").into());
@@ -251,18 +253,18 @@ impl Evaluation<'_> {
         known.ok_or_else(|| Refusal::AskNode(node.clone(), role))
     }
 
-    /// Tells another node of the service something that it hears exactly once.
-    pub(super) fn send_to_relative(&mut self, node: &Node, whom: &NodeId, incarnation: u64, news: News) {
-        let address = NodeAddress::new(self.address.service.clone(), whom.clone());
+    /// Sends news to another node of the service, exactly once.
+    pub(super) fn send_to_relative(&mut self, node: &Node, recipient: &NodeId, incarnation: u64, news: News) {
+        let address = NodeAddress::new(self.address.service.clone(), recipient.clone());
         let shard: ShardId = self.config.map.shard_of(address.slot());
-        let kin = CollectionNotice {
+        let notice = CollectionNotice {
             address,
             incarnation,
             from: self.source(node),
             news,
         };
         self.effects
-            .push(NodeEffect::Durable(shard, PubsubEffect::CollectionNotice(kin)));
+            .push(NodeEffect::Durable(shard, PubsubEffect::CollectionNotice(notice)));
     }
 
     /// This node.
@@ -330,7 +332,7 @@ impl Evaluation<'_> {
         Ok(form.with(children_field(kind, children)))
     }
 
-    /// §5.2: the nodes in this one.
+    /// §5.2: lists the children of this node.
     pub(crate) fn list_children(&self, node: &Node, page: Option<&Page>) -> Answer {
         let prefix = children_prefix(self.address, node.incarnation());
         let most = self.limits().page_entries_max;

@@ -1,10 +1,12 @@
-//! XEP-0248: PubSub Collection Nodes: nodes that have other nodes as children, and tell of them.
+//! XEP-0248: PubSub Collection Nodes: nodes that have other nodes as children and relay their notifications.
 //!
-//! A child and its collections are entities of different shards (`docs/decisions/0013-collection-nodes.md`). The child knows its parents
-//! (`pubsub#collection`) and tells them what happens to it; a collection knows its children, tells its subscribers, and its own parents.
-//! What they owe each other are durable effects ([`notice`]). Before one becomes the other's, it is asked ([`relation`]).
+//! A child and its collections are entities of different shards (`docs/decisions/0013-collection-nodes.md`). The child
+//! knows its parents (`pubsub#collection`) and sends them its events; a collection knows its children, and passes their
+//! events on to its subscribers and its own parents. These messages are durable effects ([`notice`]). A node is queried
+//! before it becomes a child or a parent ([`relation`]).
 //!
-//! `associating`: who becomes a child of whom; `relaying`: how news go up, `root`: where they end; `rows`: what a collection keeps.
+//! `associating` adds and removes children, `relaying` passes notifications up, `root` is the root collection, and
+//! `rows` has the rows.
 
 mod associating;
 pub mod notice;
@@ -17,7 +19,7 @@ pub(crate) use associating::{Kinship, default_form};
 
 use heronry_xmpp::spec::Spec;
 
-/// What a service says of it (§5.1).
+/// The features that a service advertises (§5.1).
 pub(crate) static SERVICE_FEATURES: &[&str] = &[
     "http://jabber.org/protocol/pubsub#collections",
     "http://jabber.org/protocol/pubsub#multi-collections",
@@ -35,5 +37,5 @@ pub static SPEC: Spec = Spec {
 /// Collections that one node is a child of. Beyond: `not-allowed` with `max-nodes-exceeded`.
 pub(crate) const PARENTS_MAX: usize = 16;
 
-/// How far above a node news of it go.
+/// How many levels above a node its notifications are relayed.
 pub(crate) const DEPTH_MAX: u32 = 16;

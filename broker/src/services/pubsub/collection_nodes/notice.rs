@@ -1,4 +1,4 @@
-//! Collection notices: what a node and its collections owe each other, as durable effects.
+//! Collection notices: the durable effects between a node and its collections.
 
 use std::sync::Arc;
 
@@ -11,57 +11,57 @@ use heronry_xmpp::stanza::Stanza;
 /// News for a relative.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CollectionNotice {
-    /// For whom.
+    /// The receiving node.
     pub address: NodeAddress,
-    /// Which of the nodes that have had this address.
+    /// Its incarnation, which distinguishes the nodes that have had this address.
     pub incarnation: u64,
-    /// From whom: a node of the same service.
+    /// The sending node, which is of the same service.
     pub from: Source,
-    /// What.
+    /// The content.
     pub news: News,
 }
 
-/// Which node something is from.
+/// The node that a notice or a notification comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
     /// Its id.
     pub node: NodeId,
-    /// Which of the nodes that have had that id.
+    /// Its incarnation, which distinguishes the nodes that have had that id.
     pub incarnation: u64,
 }
 
-/// What relatives tell each other.
+/// The content of a notice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// To a collection: this is its child from now on.
+    /// To a collection: the sender has become its child.
     Joined {
-        /// It has just been made.
+        /// The child has just been created.
         created: bool,
     },
-    /// To a collection: this is its child no more.
+    /// To a collection: the sender is no longer its child.
     Left {
-        /// It is gone altogether, and has said so.
+        /// The child has been deleted, and has announced that.
         deleted: bool,
     },
-    /// To a child: this is its collection from now on.
+    /// To a child: the sender has become its collection.
     Adopted {
-        /// It is an aggregator.
+        /// The sender is an aggregator.
         by_aggregator: bool,
     },
-    /// To a child: this is its collection no more.
+    /// To a child: the sender is no longer its collection.
     Disowned,
-    /// To a collection: something has happened at a node below it.
+    /// To a collection: a notification of a descendant.
     Event(Event),
 }
 
 /// A notification on its way up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Whose it is.
+    /// The node where it originated.
     pub origin: Source,
     /// Its number in that node's sequence.
     pub number: u64,
-    /// How it comes.
+    /// Its path so far.
     pub way: Way,
     /// The message, as that node's own subscribers get it.
     pub stanza: Arc<Stanza>,
@@ -69,10 +69,10 @@ pub struct Event {
     pub provenance: Option<Box<Provenance>>,
 }
 
-/// How a notification comes to a collection, for its subscribers to choose (§6.1).
+/// The path of a notification to a collection, by which subscriptions filter (§6.1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Way {
-    /// How far below the collection its node is; 0: it is of the collection itself.
+    /// The depth of the originating node below the collection; 0 for the collection itself.
     pub depth: u32,
     /// It is about a node, and not about items.
     pub of_nodes: bool,
@@ -83,11 +83,11 @@ pub struct Way {
 /// A node whose subscribers have a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotifiedNode {
-    /// Which.
+    /// The node.
     pub node: Source,
-    /// How far below that the notification is from.
+    /// The depth of the originating node below it.
     pub depth: u32,
-    /// Its number there: who has subscribed since has not got it. 0: nobody knows.
+    /// The notification's number at that node; later subscriptions have not received it. 0 if unknown.
     pub number: u64,
 }
 
@@ -288,13 +288,13 @@ mod tests {
             News::Disowned,
             News::Event(event),
         ] {
-            let kin = CollectionNotice {
+            let notice = CollectionNotice {
                 address: address.clone(),
                 incarnation: 3,
                 from: from.clone(),
                 news,
             };
-            assert_eq!(CollectionNotice::of_row(address.clone(), 3, kin.row()), Some(kin));
+            assert_eq!(CollectionNotice::of_row(address.clone(), 3, notice.row()), Some(notice));
         }
     }
 }

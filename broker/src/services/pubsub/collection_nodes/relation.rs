@@ -1,4 +1,4 @@
-//! Collection queries: what one node asks another before it becomes its child or its collection.
+//! Collection queries: a node queries another before it becomes its child or its collection.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,17 +9,17 @@ use crate::pubsub::config::{AssociationPolicy, NodeType};
 use crate::pubsub::{Affiliation, Evaluation, NodeAddress, NodeId, errors};
 use heronry_xmpp::stanza::StanzaError;
 
-/// As what a node is asked.
+/// The role in which a node is queried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Role {
-    /// Whether who asks may put something into it.
+    /// May the requester add a child to the node?
     Collection = 0,
-    /// Whether who asks may put it into a collection.
+    /// May the requester add the node to a collection?
     Child = 1,
-    /// Only what it is in: a cycle is looked for.
+    /// Only the node's parents are needed, for the search for a cycle.
     Ancestor = 2,
-    /// Whether who asks may attach something to its items (XEP-0470), and who may see that.
+    /// May the requester attach to the node's items (XEP-0470), and which models apply to the attachments?
     Target = 3,
 }
 
@@ -41,30 +41,30 @@ impl Question {
         }
     }
 
-    /// Whom, and as what.
+    /// Decodes the queried node and its role.
     pub(crate) fn read(bytes: Bytes) -> Option<(NodeAddress, Role)> {
         let question = Self::decode(bytes).ok()?;
         Some((NodeAddress::of_entity(&question.entity)?, question.role()))
     }
 }
 
-/// Why a node does not want to.
+/// The reason why a node refuses a relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Objection {
-    /// It does.
+    /// The node agrees.
     None = 0,
     /// There is no such node.
     Missing = 1,
-    /// Who asks may not.
+    /// The requester lacks the right.
     Forbidden = 2,
     /// It is a leaf and has no children (§7.2.3.1).
     Leaf = 3,
-    /// It has as many as it may (§7.2.3.3).
+    /// It has the maximum of children or parents (§7.2.3.3).
     Full = 4,
 }
 
-/// What a node answers.
+/// A node's reply to a query.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Relative {
     #[prost(enumeration = "Objection", tag = "1")]
@@ -76,7 +76,7 @@ pub(crate) struct Relative {
     /// The collections it is in.
     #[prost(string, repeated, tag = "4")]
     pub(crate) parents: Vec<String>,
-    /// Of a target: who may see and publish.
+    /// The access and publish models, if it is queried as a target.
     #[prost(message, optional, tag = "5")]
     pub(crate) models: Option<Models>,
     #[prost(bool, tag = "45")]
@@ -84,7 +84,7 @@ pub(crate) struct Relative {
 }
 
 impl Relative {
-    /// Reads an answer; what cannot be read is one of nobody.
+    /// Decodes a reply; an undecodable one counts as that of a missing node.
     pub(crate) fn read(bytes: Bytes) -> Self {
         Self::decode(bytes).unwrap_or_else(|_| Self::objecting(Objection::Missing))
     }
@@ -96,7 +96,7 @@ impl Relative {
         }
     }
 
-    /// What it is, unless it does not want to.
+    /// The reply, or its objection as an error.
     pub(super) fn willing(&self) -> Result<&Self, StanzaError> {
         match self.objection() {
             Objection::None => Ok(self),
@@ -109,7 +109,7 @@ impl Relative {
 }
 
 impl Evaluation<'_> {
-    /// What this node answers to a relative; `origin` is who wants them to be.
+    /// This node's reply to a query; `origin` is the entity that requests the relation.
     pub(crate) fn answer_relative(&self, role: Role) -> Result<Relative, StanzaError> {
         let Ok(node) = self.node() else {
             return Ok(Relative::objecting(Objection::Missing));
@@ -151,7 +151,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// Nodes that have answered, by what they were asked as.
+/// The replies so far, by node and role.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Relatives(Vec<(NodeId, Role, Relative)>);
 

@@ -1,8 +1,7 @@
-//! XEP-0248 §5.3: what happens to a node is told through the collections it is in, and through those that they are in.
+//! Relaying of a node's notifications through its collections and their ancestors (XEP-0248 §5.3).
 //!
-//! Every collection tells of a notification once: of its own children's when they say it themselves; of what is further below when it
-//! comes for the first time. So it does no harm when nodes are associated at the same moment in such a way that they end up in
-//! themselves.
+//! Every collection relays a notification once: a child's when it comes directly from the child, a deeper descendant's
+//! when it arrives for the first time. So a cycle that simultaneous associations have formed does no harm.
 
 use std::sync::Arc;
 
@@ -19,14 +18,14 @@ use heronry_xmpp::xml::Element;
 const NS_SHIM: &str = "http://jabber.org/protocol/shim";
 
 impl Evaluation<'_> {
-    /// A relative has something to say.
-    pub(crate) fn take_collection_notice(&mut self, kin: &CollectionNotice) -> Result<(), StanzaError> {
+    /// Applies a notice from a relative.
+    pub(crate) fn take_collection_notice(&mut self, notice: &CollectionNotice) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
-        if node.incarnation() != kin.incarnation {
+        if node.incarnation() != notice.incarnation {
             return Ok(());
         }
-        let from = &kin.from;
-        match &kin.news {
+        let from = &notice.from;
+        match &notice.news {
             News::Event(event) => self.relay(&mut node, from, event)?,
             News::Joined { created } => {
                 if !self.address.node.is_root() {
@@ -42,7 +41,7 @@ impl Evaluation<'_> {
             }
             News::Adopted { .. } | News::Disowned => {
                 node.row.parents.retain(|parent| parent.node != from.node.as_str());
-                if let News::Adopted { by_aggregator } = kin.news {
+                if let News::Adopted { by_aggregator } = notice.news {
                     node.row.parents.push(ParentRow {
                         node: from.node.to_string(),
                         incarnation: from.incarnation,
@@ -57,7 +56,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// §5.3.1.2, §5.3.2: subscribers of a collection hear that there is a node in it, or no more.
+    /// §5.3.1.2, §5.3.2: notifies the subscribers of a collection that a child has been added or removed.
     pub(super) fn notify_of_child(&mut self, node: &mut Node, what: &'static str, child: &NodeId) {
         if node.config.is_aggregator() {
             return;
@@ -85,7 +84,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The collections that this node is in hear what it tells its subscribers.
+    /// Sends a notification of this node to its collections.
     pub(crate) fn notify_collections(&mut self, node: &Node, message: &Stanza, way: &Way) {
         if node.row.parents.is_empty() && self.root_above(node).is_none() {
             return;
@@ -121,7 +120,7 @@ impl Evaluation<'_> {
             {
                 continue;
             }
-            // Who is subscribed there as well has it from there.
+            // A subscriber of several collections gets it from this one.
             event.way.told.push(NotifiedNode {
                 node: Source { node: id, incarnation },
                 depth: event.way.depth,
@@ -137,8 +136,8 @@ impl Evaluation<'_> {
         }
         if from != origin {
             let key = heard_key(self.address, node.incarnation(), origin.node.as_str());
-            let heard: HeardRow = self.rows.read(&key)?.unwrap_or_default();
-            let is_known = heard.incarnation == origin.incarnation && heard.number >= event.number;
+            let last_relayed: HeardRow = self.rows.read(&key)?.unwrap_or_default();
+            let is_known = last_relayed.incarnation == origin.incarnation && last_relayed.number >= event.number;
             if is_known || self.is_child(node, &origin.node)? {
                 return Ok(());
             }
@@ -161,7 +160,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// §5.3.1: by which collection a notification comes.
+    /// §5.3.1: adds the header that names this collection.
     fn through_here(&self, message: Stanza) -> Stanza {
         let header = Element::new("header", NS_SHIM)
             .with_attr("name", "Collection")

@@ -1,7 +1,8 @@
-//! §8.1: the root collection of a service, which has no id. All nodes that are in no collection and open to everybody are below it.
+//! Root collection of a service (§8.1). It has no id. All open nodes that are in no collection are below it.
 //!
-//! It exists as soon as somebody subscribes to it. Its children do not know it, nor it them: while anybody is subscribed all shards know that, and
-//! nodes tell it what they tell their collections. While nobody is, a publish costs nothing for it.
+//! It exists from its first subscription on. Neither the root nor its children store their relation: while the root has
+//! a subscriber, all shards know that, and nodes notify it as they notify their collections. Without a subscriber it
+//! adds no cost to a publish.
 
 use super::notice::News;
 use crate::link::ShardId;
@@ -9,7 +10,7 @@ use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::{AccessModel, Config, Evaluation, Node, NodeEffect, NodeId, NodeRow, NodeType, StateRow};
 
 impl Evaluation<'_> {
-    /// The root, as it is before anybody has subscribed to it; `None`: another node is asked. Nobody owns it.
+    /// The root before its first subscription; `None` if the request is for another node. The root has no owner.
     pub(crate) fn root_if_asked(&self) -> Option<Node> {
         let is_root = self.address.node.is_root() && !self.address.is_of_account();
         (is_root && self.feature_level >= crate::levels::ROOT_COLLECTION).then(|| Node {
@@ -27,7 +28,7 @@ impl Evaluation<'_> {
         })
     }
 
-    /// All shards hear whether somebody is subscribed to the root.
+    /// Announces to all shards whether the root has a subscriber.
     pub(crate) fn announce_rooted(&mut self, node: &Node) {
         if !self.address.node.is_root() {
             return;
@@ -46,23 +47,24 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The collections that hear of a node: those that it is in, or the root, if anybody listens there.
+    /// The collections that get a node's notifications: its parents, or the root if that has a subscriber.
     pub(super) fn collections_of(&self, node: &Node) -> Vec<(NodeId, u64)> {
         let parents = node.row.parents.iter();
         let parents = parents.filter_map(|parent| Some((NodeId::new(&parent.node)?, parent.incarnation)));
         parents.chain(self.root_above(node)).collect()
     }
 
-    /// The root, if the node is directly below it and anybody listens there. It is open, so nothing else tells it anything (§10.1).
+    /// The root, if it has a subscriber and the node is directly below it. The root is open, so only open nodes notify
+    /// it (§10.1).
     pub(super) fn root_above(&self, node: &Node) -> Option<(NodeId, u64)> {
         let is_below = node.row.parents.iter().all(|parent| parent.is_aggregator) && !self.address.node.is_root();
-        // Anybody may subscribe to the root, and a topic is open to its domain only.
+        // Any entity may subscribe to the root, and a topic is open to its domain only.
         let is_open = node.config.access_model() == AccessModel::Open && !node.config.topic;
         let incarnation = self.rooted.filter(|_| is_below && is_open)?;
         Some((NodeId::root(), incarnation))
     }
 
-    /// The root hears of a new node.
+    /// Notifies the root of a new node.
     pub(crate) fn notify_root_of_new(&mut self, node: &Node) {
         if let Some((root, incarnation)) = self.root_above(node) {
             self.send_to_relative(node, &root, incarnation, News::Joined { created: true });

@@ -1,4 +1,4 @@
-//! Collection rows: what a collection keeps of its children, and a child of its collections.
+//! Collection rows: the children of a collection, and the collections of a child.
 
 use crate::pubsub::{NodeAddress, NodeId, of_node};
 use crate::tables::Table;
@@ -10,7 +10,7 @@ pub(crate) struct ParentRow {
     /// Its id.
     #[prost(string, tag = "1")]
     pub(crate) node: String,
-    /// Which of the nodes that have had that id.
+    /// Its incarnation, which distinguishes the nodes that have had that id.
     #[prost(uint64, tag = "2")]
     pub(crate) incarnation: u64,
     /// It is an aggregator: it neither lists its children nor passes their notifications on.
@@ -21,23 +21,24 @@ pub(crate) struct ParentRow {
 /// A child of a collection.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct ChildRow {
-    /// Which of the nodes that have had its id.
+    /// Its incarnation, which distinguishes the nodes that have had its id.
     #[prost(uint64, tag = "1")]
     pub(crate) incarnation: u64,
 }
 
-/// What has come to a collection from a node that is not its own child: what comes another way, too, is told once.
+/// The last notification that a collection has received from a descendant other than a child. With it, a notification
+/// that arrives on several paths is relayed once.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct HeardRow {
-    /// Which of the nodes that have had its id.
+    /// The descendant's incarnation.
     #[prost(uint64, tag = "1")]
     pub(crate) incarnation: u64,
-    /// The number of the last of its notifications.
+    /// The number of its last notification.
     #[prost(uint64, tag = "2")]
     pub(crate) number: u64,
 }
 
-/// What the keys of a collection's children begin with.
+/// The key prefix of a collection's children.
 pub(crate) fn children_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubChild, address, &incarnation.to_be_bytes())
 }
@@ -48,12 +49,12 @@ pub(crate) fn child_key(address: &NodeAddress, incarnation: u64, child: &NodeId)
     of_node(Table::PubsubChild, address, &rest)
 }
 
-/// Reads what follows the prefix in such a key.
+/// Parses the rest of such a key after the prefix.
 pub(crate) fn child_of(rest: &[u8]) -> Option<NodeId> {
     NodeId::new(std::str::from_utf8(rest).ok()?)
 }
 
-/// What the keys of [`HeardRow`] begin with.
+/// The key prefix of [`HeardRow`].
 pub(crate) fn heard_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubHeard, address, &incarnation.to_be_bytes())
 }

@@ -1,4 +1,4 @@
-//! Pubsub effects: what pubsub nodes and the shards of their subscribers owe each other, as durable effects.
+//! Pubsub effects: the durable effects between pubsub nodes and the shards of their subscribers.
 
 mod row;
 
@@ -17,12 +17,12 @@ use heronry_xmpp::stanza::Stanza;
 
 pub(crate) use super::config::SlowSubscribers;
 
-/// A notification for everybody in a shard who is subscribed.
+/// A notification for all subscribers in a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notify {
-    /// Of which node.
+    /// The node.
     pub address: NodeAddress,
-    /// Of which of the nodes that have had this address.
+    /// Its incarnation, which distinguishes the nodes that have had this address.
     pub incarnation: u64,
     /// Its number in the node's sequence: subscriptions that began there or later do not get it.
     pub number: u64,
@@ -30,11 +30,11 @@ pub struct Notify {
     pub only_available: bool,
     /// The node is gone: the subscriptions end with it.
     pub ends: bool,
-    /// Subscriptions end, and nobody is told (`pubsub#notify_delete`).
+    /// Subscriptions end without a notification (`pubsub#notify_delete`).
     pub silent: bool,
     /// How it is to be delivered.
     pub terms: Terms,
-    /// How it has come to the node, when that is a collection.
+    /// Its path to the node, when that is a collection.
     pub way: Way,
     /// The message, without a `to`.
     pub stanza: Arc<Stanza>,
@@ -47,16 +47,16 @@ impl Notify {
     }
 }
 
-/// How a node wants a notification to be delivered.
+/// A node's terms for the delivery of a notification.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Terms {
-    /// When it was published, in microseconds; 0: nobody has said.
+    /// When it was published, in microseconds; 0 if unknown.
     #[prost(uint64, tag = "1")]
     pub(crate) at: u64,
-    /// In how many milliseconds everybody shall have it; 0: whenever that is possible.
+    /// The milliseconds within which all subscribers shall have it; 0 for no deadline.
     #[prost(uint32, tag = "2")]
     pub(crate) within: u32,
-    /// What becomes of it when a subscriber cannot take it: one of [`SlowSubscribers`].
+    /// The policy for a subscriber that cannot take it: one of [`SlowSubscribers`].
     #[prost(int32, tag = "3")]
     pub(crate) slow: i32,
     /// The stamp of its [`Serial`]; 0: it has none.
@@ -67,16 +67,16 @@ pub struct Terms {
 impl Eq for Terms {}
 
 impl Terms {
-    /// When everybody shall have it, in microseconds.
+    /// The time by which all subscribers shall have it, in microseconds.
     pub(crate) fn deadline(&self) -> Option<u64> {
         (self.within > 0).then(|| self.at.saturating_add(u64::from(self.within) * 1000))
     }
 }
 
-/// What the subscriber's shard knows of a subscription.
+/// A subscription as the subscriber's shard stores it.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct SubscriberRow {
-    /// What the subscriber has chosen.
+    /// The subscriber's options.
     #[prost(message, optional, tag = "1")]
     pub(crate) options: Option<Options>,
     /// The number of the last notification before the subscription.
@@ -90,7 +90,7 @@ pub struct SubscriberRow {
 impl Eq for SubscriberRow {}
 
 impl SubscriberRow {
-    /// What a node's configuration and a subscription make of it.
+    /// The row for a subscription to a node with this configuration.
     pub(crate) fn of(config: &Config, subscription: &SubscriptionRow) -> Self {
         Self {
             options: subscription.options,
@@ -100,17 +100,16 @@ impl SubscriberRow {
     }
 }
 
-/// What a subscriber's shard has found out.
+/// A finding of a subscriber's shard, which is reported to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// A notification came back with an error that says that there is nobody (XEP-0060 §12.4).
+    /// A notification came back with an error that means that the recipient does not exist (XEP-0060 §12.4).
     Undeliverable,
     /// A temporary subscription is over: its subscriber is unavailable (§12.5).
     Unavailable,
-    /// A resource has become available and wants the last item (§12.2), or all that it has missed since then (XEP-0312), in
-    /// microseconds; 0: it does not say.
+    /// A resource has become available and wants the last item (§12.2), or all items that it has missed (XEP-0312).
     Available {
-        /// Since when it was away.
+        /// The start of its absence, in microseconds; 0 if its presence does not state one.
         since: u64,
     },
 }
@@ -120,91 +119,93 @@ pub enum Finding {
 pub enum PubsubEffect {
     /// Subscribers are notified.
     Notify(Notify),
-    /// Contacts of an account are notified of one of its nodes, at those of their resources that want to be (XEP-0163 §4.3.2). Not below
-    /// feature level 3.
+    /// Contacts of an account are notified of one of its nodes, at their interested resources (XEP-0163 §4.3.2). Not
+    /// below feature level 3.
     NotifyContacts {
-        /// Of what.
+        /// The notification.
         notify: Notify,
         /// Accounts of the shard; devices of it not below feature level 5.
         contacts: Vec<Jid>,
         /// Some of them may be subscribed, too; those are notified as subscribers.
         has_followers: bool,
     },
-    /// This subscription is notified from now on, or in another way.
+    /// The subscriber's shard adds or updates a subscription.
     Follow {
-        /// To which node.
+        /// The node.
         address: NodeAddress,
-        /// Of which of the nodes that have had this address.
+        /// Its incarnation.
         incarnation: u64,
         /// The subscribed address.
         jid: Jid,
-        /// Which of its subscriptions.
+        /// The SubID.
         subid: String,
-        /// What is asked of notifications.
+        /// The settings for its notifications.
         row: SubscriberRow,
     },
-    /// This subscription is not notified any more.
+    /// The subscriber's shard stops notifying a subscription.
     Unfollow {
-        /// To which node.
+        /// The node.
         address: NodeAddress,
-        /// Of which of the nodes that have had this address.
+        /// Its incarnation.
         incarnation: u64,
         /// The subscribed address.
         jid: Jid,
-        /// Which of its subscriptions.
+        /// The SubID.
         subid: String,
     },
-    /// Somebody is subscribed because an owner's roster lets it in: the owner's account says so when that changes. Not below feature level 3.
+    /// A subscription depends on an owner's roster, so the owner's account reports changes of the relation. Not below
+    /// feature level 3.
     Grant {
-        /// To which node.
+        /// The node.
         address: NodeAddress,
-        /// Which of the nodes that have had this address.
+        /// Its incarnation.
         incarnation: u64,
-        /// Whose roster.
+        /// The owner of the roster.
         owner: BareJid,
-        /// Who is subscribed.
+        /// The subscriber.
         contact: BareJid,
-        /// What the roster said.
+        /// The relation that granted access.
         roster_relation: RosterRelation,
     },
-    /// The roster of an owner says something else about a subscriber.
+    /// A subscriber's relation in the roster of an owner has changed.
     RelationChanged {
-        /// Which node is to hear of it.
+        /// The receiving node.
         address: NodeAddress,
-        /// Which of the nodes that have had this address.
+        /// Its incarnation.
         incarnation: u64,
-        /// Who is subscribed.
+        /// The subscriber.
         contact: BareJid,
-        /// What the roster says now.
+        /// The new relation.
         roster_relation: RosterRelation,
     },
-    /// A node hears of its child or its collection (XEP-0248). Not below feature level 3.
+    /// A notice from a node's child or collection (XEP-0248). Not below feature level 3.
     CollectionNotice(CollectionNotice),
-    /// Somebody is subscribed to the root collection of a service (XEP-0248 §8.1), or nobody any more. Not below feature level 4.
+    /// The root collection of a service (XEP-0248 §8.1) has got its first subscriber or lost its last. Not below
+    /// feature level 4.
     Rooted {
         /// The root.
         address: NodeAddress,
-        /// Which of the roots that the service has had; 0: nobody is.
+        /// Its incarnation; 0 when it has no subscriber.
         incarnation: u64,
     },
-    /// A node hears of attachments, or of who may see them (XEP-0470). Not below feature level 4.
+    /// Attachments or their models have changed (XEP-0470). Not below feature level 4.
     Attached {
-        /// Which node.
+        /// The receiving node.
         address: NodeAddress,
-        /// What it hears.
+        /// The change.
         attached: Attached,
     },
-    /// The node hears of its subscriber.
+    /// A subscriber's shard reports a finding to the node.
     Report {
-        /// Which node.
+        /// The node.
         address: NodeAddress,
-        /// Which of the nodes that have had this address; 0: whichever it is.
+        /// Its incarnation; 0 for any.
         incarnation: u64,
-        /// The subscribed address; of [`Finding::Available`] the resource.
+        /// The subscribed address; for [`Finding::Available`] the resource.
         jid: Jid,
-        /// Which of its subscriptions; empty: all of them.
+        /// The SubID; empty for all subscriptions of the address.
         subid: String,
-        /// What.
+        /// The finding.
         finding: Finding,
     },
 }
@@ -226,11 +227,12 @@ impl PubsubEffect {
         }
     }
 
-    /// Whether it changes what is kept about a node, and not only who is notified or what a device is sent now.
+    /// Whether it changes the stored state of a node, as opposed to only the recipients of notifications or a delivery
+    /// to a device.
     pub(crate) fn is_lasting(&self) -> bool {
         match self {
             Self::Notify(_) | Self::NotifyContacts { .. } | Self::Follow { .. } | Self::Unfollow { .. } => false,
-            Self::CollectionNotice(kin) => !matches!(kin.news, News::Event(_)),
+            Self::CollectionNotice(notice) => !matches!(notice.news, News::Event(_)),
             Self::Report { finding, .. } => !matches!(finding, Finding::Available { .. }),
             Self::Grant { .. } | Self::RelationChanged { .. } | Self::Rooted { .. } | Self::Attached { .. } => true,
         }

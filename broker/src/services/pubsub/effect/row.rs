@@ -1,4 +1,4 @@
-//! Encoding of pubsub effects. How effects are written: what is in an outbox, and what cluster nodes say to each other.
+//! Encoding of pubsub effects, for outboxes and for messages between cluster nodes.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ struct EffectRow {
     ends: bool,
     #[prost(bytes = "bytes", tag = "10")]
     stanza: Bytes,
-    /// In a row of an outbox, in place of the stanza: under which stamp it is kept, once for all shards.
+    /// In an outbox row, instead of the stanza: the stamp under which the stanza is stored once for all shards.
     #[prost(uint64, tag = "11")]
     event: u64,
     #[prost(string, repeated, tag = "12")]
@@ -70,7 +70,7 @@ const UNAVAILABLE: u32 = 5;
 const AVAILABLE: u32 = 6;
 const NOTIFY_CONTACTS: u32 = 7;
 const GRANT: u32 = 8;
-const STANDS: u32 = 9;
+const RELATION_CHANGED: u32 = 9;
 const COLLECTION_NOTICE: u32 = 20;
 const ROOTED: u32 = 21;
 const ATTACHED: u32 = 22;
@@ -81,7 +81,7 @@ impl PubsubEffect {
         self.row().encode_to_vec().into()
     }
 
-    /// As bytes that name the message instead of holding it.
+    /// As bytes that refer to the message by its stamp instead of holding it.
     pub(crate) fn encode_with_event(&self, event: u64) -> Bytes {
         let row = EffectRow {
             stanza: Bytes::new(),
@@ -109,7 +109,7 @@ impl PubsubEffect {
             ..row.clone()
         };
         let about = |incarnation, contact: &BareJid, roster_relation: &RosterRelation| EffectRow {
-            kind: STANDS,
+            kind: RELATION_CHANGED,
             incarnation,
             jid: contact.to_string(),
             subscribed: roster_relation.subscribed,
@@ -128,10 +128,10 @@ impl PubsubEffect {
                 has_followers: *has_followers,
                 ..notified(notify)
             },
-            Self::CollectionNotice(kin) => EffectRow {
+            Self::CollectionNotice(notice) => EffectRow {
                 kind: COLLECTION_NOTICE,
-                incarnation: kin.incarnation,
-                kin: Some(kin.row()),
+                incarnation: notice.incarnation,
+                kin: Some(notice.row()),
                 ..row
             },
             Self::Attached { attached, .. } => EffectRow {
@@ -148,14 +148,14 @@ impl PubsubEffect {
                 incarnation,
                 jid,
                 subid,
-                row: follower,
+                row: subscriber,
                 ..
             } => EffectRow {
                 kind: FOLLOW,
                 incarnation: *incarnation,
                 jid: jid.to_string(),
                 subid: subid.clone(),
-                follower: Some(*follower),
+                follower: Some(*subscriber),
                 ..row
             },
             Self::Unfollow {
@@ -216,7 +216,7 @@ impl PubsubEffect {
         Self::of_row(EffectRow::decode(bytes).ok()?)
     }
 
-    /// Reads what either of the two wrote; `event` finds the message that is named.
+    /// Decodes either encoding; `event` looks up a message by its stamp.
     pub(crate) fn decode_with_event(bytes: Bytes, event: impl FnOnce(u64) -> Option<Bytes>) -> Option<Self> {
         let mut row = EffectRow::decode(bytes).ok()?;
         if row.event > 0 {
@@ -225,7 +225,7 @@ impl PubsubEffect {
         Self::of_row(row)
     }
 
-    /// Under which stamp the message is kept that these bytes name.
+    /// The stamp of the message that these bytes refer to.
     pub(crate) fn event_of(bytes: Bytes) -> Option<u64> {
         let row = EffectRow::decode(bytes).ok()?;
         (row.event > 0).then_some(row.event)
@@ -274,7 +274,7 @@ impl PubsubEffect {
                     subid,
                 });
             }
-            GRANT | STANDS => {
+            GRANT | RELATION_CHANGED => {
                 let contact = BareJid::parse(&row.jid).ok()?;
                 let roster_relation = RosterRelation {
                     subscribed: row.subscribed,

@@ -1,7 +1,7 @@
 //! Places on the earth (RFC 5870), and the cells of an index of them.
 //!
-//! A cell's name is a text of hexadecimal digits. Each digit cuts latitude and longitude into four, so a cell's name begins with the names
-//! of all cells that it is in, and an area is a few ranges of names.
+//! A cell's name is a text of hexadecimal digits. Each digit cuts latitude and longitude into four, so a cell's name
+//! begins with the names of all cells that it is in, and an area is a few ranges of names.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(crate) struct GeoPoint {
     longitude: f64,
 }
 
-/// What is within a distance of a place.
+/// The points within a distance of a centre.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Area {
     centre: GeoPoint,
@@ -30,19 +30,19 @@ pub(crate) struct Area {
 }
 
 impl GeoPoint {
-    /// Reads a `geo` URI; an altitude and parameters are passed over.
+    /// Parses a `geo` URI; an altitude and parameters are ignored.
     pub(crate) fn parse(uri: &str) -> Option<Self> {
         let (coordinates, _) = uri.split_once(';').unwrap_or((uri, ""));
         let mut numbers = coordinates.strip_prefix("geo:")?.split(',').map(str::parse::<f64>);
-        let place = Self {
+        let point = Self {
             latitude: numbers.next()?.ok()?,
             longitude: numbers.next()?.ok()?,
         };
-        let is_on_earth = place.latitude.abs() <= 90.0 && place.longitude.abs() <= 180.0;
-        (is_on_earth && numbers.all(|altitude| altitude.is_ok())).then_some(place)
+        let is_on_earth = point.latitude.abs() <= 90.0 && point.longitude.abs() <= 180.0;
+        (is_on_earth && numbers.all(|altitude| altitude.is_ok())).then_some(point)
     }
 
-    /// The cell it is in.
+    /// The cell that contains the point.
     pub(crate) fn cell(self) -> String {
         self.cell_of(DIGITS)
     }
@@ -62,7 +62,7 @@ impl GeoPoint {
         (0..digits).filter_map(digit).collect()
     }
 
-    /// How far it is, in metres, along the surface.
+    /// The distance along the surface, in metres.
     fn distance(self, other: Self) -> f64 {
         let (from, to) = (self.latitude.to_radians(), other.latitude.to_radians());
         let east = (other.longitude - self.longitude).to_radians();
@@ -83,12 +83,12 @@ impl Area {
         })
     }
 
-    /// Whether a place is in it.
-    pub(crate) fn contains(&self, place: GeoPoint) -> bool {
-        self.centre.distance(place) <= self.radius
+    /// Whether a point is in the area.
+    pub(crate) fn contains(&self, point: GeoPoint) -> bool {
+        self.centre.distance(point) <= self.radius
     }
 
-    /// Up to four cells that everything in it is in.
+    /// Up to four cells that cover the area.
     pub(crate) fn cells(&self) -> BTreeSet<String> {
         let north = self.radius / METRES_PER_DEGREE;
         // Nearest to the pole a degree of longitude is shortest.

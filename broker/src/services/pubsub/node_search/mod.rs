@@ -1,7 +1,8 @@
-//! XEP-0055: Jabber Search: pubsub nodes are found by what their configuration says of them.
+//! XEP-0055: Jabber Search: pubsub nodes are found by fields of their configuration.
 //!
-//! A node has tags, features, a place, a payload namespace and a language. Each is a term in an index of its shard ([`terms`]), in the order
-//! of node ids; a request is gathered from all shards. What is asked for is a data form; [`FORM`] has its fields, which are ours.
+//! A node has tags, features, a location, a payload namespace and a language. Each is a term in an index of its shard
+//! ([`terms`]), in the order of node ids; a request is gathered from all shards. The query is a data form; [`FORM`] has
+//! its fields, which are ours.
 
 pub(crate) mod area;
 
@@ -27,15 +28,15 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// What a service says of it.
+/// The features that a service advertises.
 pub(crate) static SERVICE_FEATURES: &[&str] = &[NS];
 
 const AREA: &str = "heronry#area";
 
-/// The field that has the services of partners searched too.
+/// The field that extends a search to the services of partners.
 pub(crate) const PARTNERS: &str = "heronry#partners";
 
-/// A field to search by: its name, the letter of its terms, and what it means.
+/// The search fields: name, letter of the index terms, and label.
 const FORM: [(&str, char, &str); 4] = [
     ("heronry#tags", 't', "Tags that nodes must have, a line each"),
     ("heronry#features", 'f', "Features that nodes must have, a line each"),
@@ -46,10 +47,10 @@ const FORM: [(&str, char, &str); 4] = [
 /// Values of one request. Beyond: `not-acceptable`.
 const VALUES_MAX: usize = 32;
 
-/// What is searched for: all of it must be so.
+/// The criteria of a search, all of which must match.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Search {
-    /// In the words of the index.
+    /// The index terms.
     pub(crate) terms: BTreeSet<String>,
     pub(crate) area: Option<Area>,
 }
@@ -58,7 +59,7 @@ impl Search {
     /// Reads `<query/>` with a submitted form.
     ///
     /// # Errors
-    /// `bad-request` without one, `not-acceptable` for a field that makes no sense.
+    /// `bad-request` without a form, `not-acceptable` for an invalid field.
     pub(crate) fn of(query: &Element) -> Result<Self, StanzaError> {
         let form = query.child("x", data_forms::NS).ok_or_else(StanzaError::bad_request)?;
         let form = Form::parse(form).map_err(|_| StanzaError::bad_request())?;
@@ -85,7 +86,7 @@ impl Search {
     }
 }
 
-/// XEP-0055 §2.1: what can be searched by.
+/// XEP-0055 §2.1: the search form.
 pub(crate) fn form() -> Element {
     let multi = |letter| "tf".contains(letter);
     let fields = FORM.iter().map(|(var, letter, label)| {
@@ -119,7 +120,8 @@ fn term(letter: char, value: &str) -> String {
     format!("{letter}{}", value.to_lowercase())
 }
 
-/// Whether a node that is found by these terms has payloads of that namespace; an empty one: whether it does not say of which.
+/// Whether a node with these terms has payloads of that namespace. An empty namespace matches a node that declares
+/// none.
 pub(crate) fn is_of_type(terms: &[String], type_: &str) -> bool {
     match type_ {
         "" => !terms.iter().any(|term| term.starts_with('n')),
@@ -131,16 +133,16 @@ pub(crate) fn is_of_type(terms: &[String], type_: &str) -> bool {
 pub(crate) fn terms(config: &Config) -> BTreeSet<String> {
     let of = |letter: char, values: &[String]| values.iter().map(|value| term(letter, value)).collect::<Vec<_>>();
     let single = |letter, value: &String| (!value.is_empty()).then(|| term(letter, value));
-    let place = GeoPoint::parse(&config.location).map(|place| term('g', &place.cell()));
+    let location = GeoPoint::parse(&config.location).map(|point| term('g', &point.cell()));
     let mut terms: BTreeSet<String> = of('t', &config.tags).into_iter().collect();
     terms.extend(of('f', &config.features));
     terms.extend(single('n', &config.type_));
     terms.extend(single('l', &config.language));
-    terms.extend(place);
+    terms.extend(location);
     terms
 }
 
-/// What a found node is told by.
+/// The result item for a found node.
 pub(crate) fn found(node: &str, title: &str, location: &str) -> Element {
     let field = |(var, value): (&str, &str)| {
         let value = Element::new("value", data_forms::NS).with_text(value);

@@ -1,7 +1,7 @@
 //! Avatars: conversion between PEP (XEP-0084) and vCards (XEP-0153), as XEP-0398 has it.
 //!
-//! The PEP nodes are the source. A vCard gets its photo from them when it is read (§5.2), and publishes its photo there when it is set (§3.2). The
-//! account's row has the hash, which presence carries (§4).
+//! The PEP nodes are the source. A vCard gets its photo from them when it is read (§5.2), and publishes its photo there
+//! when it is set (§3.2). The account's row has the hash, which presence carries (§4).
 
 use std::collections::HashMap;
 
@@ -73,7 +73,8 @@ impl Image {
         Self::decode(media_type, photo.child("BINVAL", NS_VCARD)?)
     }
 
-    /// The avatar in the account's nodes, if the requester may read both (§7) and it has the hash that it claims (§3.1).
+    /// The avatar in the account's nodes, if the requester may read both (§7) and it has the hash that it claims
+    /// (§3.1).
     fn published(context: &Context<'_>) -> Option<Self> {
         let metadata = pep::payload(context, METADATA, None)?;
         let (hash, media_type) = stored_info(&metadata)?;
@@ -92,7 +93,8 @@ impl Image {
     }
 }
 
-/// The stored vCard with the published avatar as its photo. It is unchanged for an account that has never published one.
+/// The stored vCard with the published avatar as its photo. It is unchanged for an account that has never published
+/// one.
 pub(super) fn with_photo(context: &Context<'_>, vcard: Option<Element>) -> Result<Option<Element>, StanzaError> {
     if context
         .row(&node_key(&pep::address(context.account, METADATA)))?
@@ -115,7 +117,7 @@ pub(super) fn with_photo(context: &Context<'_>, vcard: Option<Element>) -> Resul
     ))
 }
 
-/// §3.2: has the photo of a new vCard published, unless it is already.
+/// §3.2: requests that the photo of a new vCard be published, unless it is published already.
 pub(super) fn publish_photo(context: &mut Context<'_>, vcard: &Element) {
     let image = photo_of(vcard);
     if image.as_ref().map(Image::hash) != Image::published(context).as_ref().map(Image::hash) {
@@ -182,7 +184,7 @@ impl PubsubService<'_> {
         self.publish_avatar_item(account, METADATA, image.map(Image::hash), &metadata, io)
     }
 
-    /// A node that this makes is as public as the vCard; an existing one keeps its access model.
+    /// Publishes one item. A node that this creates is as public as the vCard; an existing one keeps its access model.
     fn publish_avatar_item(
         &mut self,
         account: &BareJid,

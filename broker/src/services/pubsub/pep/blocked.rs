@@ -1,4 +1,5 @@
-//! Subscribers whom an account blocks are not notified of its nodes (XEP-0191 §3.3): their subscriptions stay, and count again when the block is over.
+//! Blocked subscribers of an account's nodes (XEP-0191 §3.3). They are not notified; their subscriptions stay, and take
+//! effect again when the block ends.
 
 use crate::engine::account::blocking;
 use crate::pubsub::effect::PubsubEffect;
@@ -7,11 +8,11 @@ use crate::rows::unreadable;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 
-/// Subscriptions to one node that are looked at when a whole domain is blocked.
+/// Subscriptions to one node that are examined when a whole domain is blocked.
 const SUBSCRIPTIONS: usize = 4096;
 
 impl Evaluation<'_> {
-    /// The account blocks this address from now on, or does so no more.
+    /// Applies to this node that the account has blocked or unblocked an address.
     pub(crate) fn take_block(&mut self, address: &Jid, blocked: bool) -> Result<(), StanzaError> {
         let Some(node) = self.node_if_any()? else { return Ok(()) };
         let found = match address.local() {
@@ -30,7 +31,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// The subscriber's shard does not notify this subscription, which stays.
+    /// Stops the notifications of a subscription in the subscriber's shard. The subscription stays.
     fn silence(&mut self, node: &Node, jid: &Jid, subid: &str) {
         let unfollow = PubsubEffect::Unfollow {
             address: self.address.clone(),
@@ -42,7 +43,7 @@ impl Evaluation<'_> {
         self.effects.push(NodeEffect::Durable(shard, unfollow));
     }
 
-    /// Whether the account whose node it is blocks somebody.
+    /// Whether the node belongs to an account that blocks this address.
     pub(crate) fn is_blocked(&self, jid: &Jid) -> Result<bool, StanzaError> {
         Ok(self.address.is_of_account()
             && blocking::matches(&self.rows.view(), &self.address.service, jid).map_err(unreadable)?)

@@ -1,5 +1,5 @@
-//! PEP recipients. Who is notified without having subscribed (XEP-0163 §4): contacts, as far as the node lets them in,
-//! and the account's own resources. Which of their resources want to be, is known where those are.
+//! PEP recipients without a subscription (XEP-0163 §4): the contacts that the node admits, and the account's own
+//! resources. The shard of each recipient knows which of its resources are interested.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::Form;
 
 impl Evaluation<'_> {
-    /// Everybody who may be notified of the node without having subscribed: accounts, and devices that show themselves to this one (XEP-0060
-    /// §9.1.3).
+    /// The addresses that may be notified without a subscription: accounts, and devices that have sent directed
+    /// presence to this account (XEP-0060 §9.1.3).
     pub(crate) fn contacts_to_notify(&self, node: &Node) -> Result<Vec<Jid>, StanzaError> {
         let account = &self.address.service;
         let max = self.config.limits.roster_items_max + self.config.limits.subscription_requests_max;
@@ -37,8 +37,8 @@ impl Evaluation<'_> {
         Ok(to)
     }
 
-    /// XEP-0060 §8.2.2: a form offers the groups of the account's roster, and those that it names already. At a service's node it does not know
-    /// whose roster it would be.
+    /// XEP-0060 §8.2.2: a form offers the groups of the account's roster, and those that it names already. A service's
+    /// node has no single roster to offer.
     pub(crate) fn offer_roster_groups(&self, form: &mut Form) -> Result<(), StanzaError> {
         let field = form
             .fields
@@ -55,7 +55,8 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Whether a device that shows itself to the account is notified for that reason: whoever is subscribed to the account's presence is anyway.
+    /// Whether a device is notified because of its directed presence. A subscriber to the account's presence is
+    /// notified as a contact instead.
     fn is_open_to_directed_presence(&self, node: &Node, device: &Jid) -> Result<bool, StanzaError> {
         let account = device.to_bare();
         let roster_relation = self.relation_here(&account)?;
@@ -63,13 +64,13 @@ impl Evaluation<'_> {
         Ok(is_open && !roster_relation.subscribed && self.welcomes(node, &account, &roster_relation)?)
     }
 
-    /// What the roster of the account whose node it is says about somebody.
+    /// The relation of a contact in the roster of the node's account.
     pub(crate) fn relation_here(&self, contact: &BareJid) -> Result<RosterRelation, StanzaError> {
         let row: Option<ContactRow> = self.rows.read(&contact_key(&self.address.service, contact.as_str()))?;
         Ok(row.map_or_else(RosterRelation::default, RosterRelation::of))
     }
 
-    /// Whether somebody who has not subscribed is let in by the node's access model (XEP-0060 §4.5).
+    /// Whether the node's access model admits an entity without a subscription (XEP-0060 §4.5).
     pub(crate) fn welcomes(
         &self,
         node: &Node,
@@ -79,7 +80,7 @@ impl Evaluation<'_> {
         if *entity == self.address.service {
             return Ok(true);
         }
-        // The owner is affiliated; most nodes know nobody else.
+        // The owner is affiliated; most nodes have no other affiliation.
         let affiliation = if node.state.affiliations > 1 {
             self.affiliation(node, entity)?
         } else {
@@ -117,7 +118,8 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Whether the account's list of nodes shows this one to who asks (§6.2): it may subscribe, or have the items.
+    /// Whether the account's list of nodes shows this one to the requester (§6.2), which must be allowed to subscribe
+    /// or to retrieve items.
     pub(crate) fn shows(&self, node: &Node) -> Result<bool, StanzaError> {
         let entity = self.origin.to_bare();
         let roster_relation = self.relation_here(&entity)?;

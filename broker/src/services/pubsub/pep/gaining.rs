@@ -1,5 +1,5 @@
-//! Last items on gaining access: who gains access to an account's node is brought its last item (XEP-0060 §12.2, 5 and
-//! 6), if its devices are interested in it.
+//! Last items on gaining access: a contact that gains access to an account's node is sent its last item (XEP-0060
+//! §12.2, 5 and 6), if its devices are interested.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
 impl Evaluation<'_> {
-    /// The node was configured like that before: whom it lets in now, and did not, has its last item.
+    /// Sends the last item to the contacts that the node admits now and did not admit with the configuration `before`.
     pub(crate) fn notify_admitted(&mut self, node: &Node, before: &Config) -> Result<(), StanzaError> {
         if !self.address.is_of_account() || !node.config.admits_others_than(before) {
             return Ok(());
@@ -25,7 +25,7 @@ impl Evaluation<'_> {
         self.bring_last_item(node, new)
     }
 
-    /// The account has put a contact into other groups of its roster.
+    /// Sends the last item to a contact whose new roster groups give it access.
     pub(crate) fn take_groups(
         &mut self,
         contact: &BareJid,
@@ -42,7 +42,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Whether somebody is a contact of an account and is notified of its node for that reason.
+    /// Whether an entity is notified of an account's node as a contact of the account.
     pub(crate) fn is_told(&self, node: &Node, contact: &BareJid) -> Result<bool, StanzaError> {
         if !self.address.is_of_account() {
             return Ok(false);
@@ -51,7 +51,7 @@ impl Evaluation<'_> {
         Ok(roster_relation.subscribed && self.welcomes(node, contact, &roster_relation)?)
     }
 
-    /// Notifies these of the last item, as far as they are interested.
+    /// Sends the last item to those of these contacts that are interested.
     pub(crate) fn bring_last_item(&mut self, node: &Node, contacts: Vec<Jid>) -> Result<(), StanzaError> {
         let sends = node.config.send_last_published_item() == SendLast::OnSubAndPresence;
         if contacts.is_empty() || !sends || !node.config.deliver_notifications {

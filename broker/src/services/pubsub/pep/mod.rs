@@ -1,8 +1,8 @@
 //! XEP-0163: Personal Eventing Protocol. Every account is a pubsub service: its nodes are evaluated as those of
 //! [`pubsub`](crate::pubsub) are, in the account's shard and in its name.
 //!
-//! Here is what is different: what a node is like that nobody configures, who is notified without having subscribed ([`contacts`]) or is from now
-//! on ([`gaining`]), and which stanzas to an account are for its nodes.
+//! This module has the differences: the default configuration, the recipients without a subscription ([`contacts`]),
+//! the last item for new recipients ([`gaining`]), and which stanzas to an account are for its nodes.
 
 pub mod avatars;
 mod blocked;
@@ -31,7 +31,7 @@ pub static SPEC: Spec = Spec {
     account_features: FEATURES,
 };
 
-/// What an account's nodes can do (§6.1) besides what all nodes can.
+/// The features of an account's nodes (§6.1) besides those of all nodes.
 static FEATURES: &[&str] = &[
     "http://jabber.org/protocol/pubsub#auto-subscribe",
     "http://jabber.org/protocol/pubsub#filtered-notifications",
@@ -40,7 +40,7 @@ static FEATURES: &[&str] = &[
     "http://jabber.org/protocol/pubsub#pubsub-on-a-jid",
 ];
 
-/// What a node of an account is like that nobody configures (§5): its contacts see the last thing published.
+/// The default configuration of an account's node (§5): contacts see the last published item.
 pub(crate) fn default_config(limits: &Limits) -> Config {
     Config {
         access_model: AccessModel::Presence as i32,
@@ -50,8 +50,8 @@ pub(crate) fn default_config(limits: &Limits) -> Config {
     }
 }
 
-/// Whether a stanza to an account is for its nodes: requests of XEP-0060, what owners say about subscriptions, and notifications that came
-/// back.
+/// Whether a stanza to an account is for its nodes: requests of XEP-0060, owners' verdicts on subscriptions, and
+/// bounced notifications.
 pub(crate) fn is_for_nodes(stanza: &Stanza) -> bool {
     let Some(payload) = stanza.payload() else { return false };
     match stanza.kind {

@@ -1,5 +1,5 @@
-//! XEP-0292: vCard4 Over XMPP. Accounts publish their vCard with PEP (§4); the domain answers a request for its own (§6), and so do accounts, for
-//! clients of earlier versions.
+//! XEP-0292: vCard4 Over XMPP. Accounts publish their vCard with PEP (§4); the domain answers a request for its own
+//! (§6), and so do accounts, for clients of earlier versions.
 
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::pubsub::pep;

@@ -1,4 +1,4 @@
-//! XEP-0054: vcard-temp. What an account says about itself, to everybody who asks (§5).
+//! XEP-0054: vcard-temp. An account's vCard, which any entity may read (§5).
 
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::pubsub::pep::avatars;
@@ -38,14 +38,14 @@ impl Feature for VcardTemp {
             return Err(StanzaError::service_unavailable());
         }
         if request.kind == Kind::Iq(IqType::Set) {
-            // §3.2: `forbidden` to anybody else.
+            // §3.2: any other sender gets `forbidden`.
             target.own_only()?;
             return set(context, request).map(|()| None);
         }
         match (target, avatars::with_photo(context, stored(context)?)?) {
             (Target::Own | Target::Other, Some(vcard)) => Ok(Some(vcard)),
             (Target::Own, None) => Err(StanzaError::item_not_found()),
-            // §3.3: the same as of an account that does not exist.
+            // §3.3: the same error as for an account that does not exist.
             (Target::Other | Target::Host, _) => Err(StanzaError::service_unavailable()),
         }
     }

@@ -1,4 +1,4 @@
-//! Request routing. Whom a stanza for a pubsub service is for: the service, one of its nodes, all of them.
+//! Request routing: a stanza for a pubsub service goes to the service itself, to one of its nodes, or to all of them.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
 use heronry_xmpp::xml::Element;
 
-/// Whom a stanza is for.
+/// The destination of a stanza.
 pub(super) enum Asked {
-    /// Nobody: it needs no answer.
+    /// None: the stanza needs no answer.
     Nothing,
     /// The service itself: this is the content of its answer.
     Service(Option<Element>),
@@ -30,8 +30,8 @@ pub(super) enum Asked {
 }
 
 impl PubsubService<'_> {
-    /// As [`Self::asked`], for the sender's shard. It leaves a publish unread if it can: the node's shard may refuse it, or be in another
-    /// process.
+    /// As [`Self::asked`], for the sender's shard. It leaves a publish unread if it can: the node's shard may refuse
+    /// it, or be in another process.
     pub(super) fn destination_of(&self, forward: &mut Forward) -> Result<Asked, StanzaError> {
         match published_to(&forward.stanza) {
             Some(address) if self.engine.feature_level() >= levels::PUBSUB => Ok(Asked::Node(address)),
@@ -39,7 +39,8 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Whom a stanza for a pubsub service is for. The same wherever it is asked; what has been read of it stays with it.
+    /// The destination of a stanza for a pubsub service. Every shard finds the same; the parsed query is cached in
+    /// `forward`.
     pub(super) fn asked(&self, forward: &mut Forward) -> Result<Asked, StanzaError> {
         let stanza = &forward.stanza;
         let to = stanza.to.as_ref().ok_or_else(StanzaError::bad_request)?;
@@ -47,7 +48,7 @@ impl PubsubService<'_> {
         if self.engine.feature_level() < levels::PUBSUB {
             return match stanza.kind {
                 Kind::Presence(_) => Ok(Asked::Nothing),
-                // A node that has just started does not know yet.
+                // A cluster node that has just started does not know the feature level yet.
                 _ if self.engine.feature_level() == 0 => Err(StanzaError::resource_constraint()),
                 _ => Err(StanzaError::service_unavailable()),
             };
@@ -133,7 +134,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// The node of a publish that begins as most clients write it (XEP-0060 §7.1.1). `None`: it takes a parser to tell.
+/// The node of a publish that begins as most clients write it (XEP-0060 §7.1.1). `None`: the stanza has to be parsed.
 fn published_to(stanza: &Stanza) -> Option<NodeAddress> {
     let (ns, rest) = literal_value(stanza.content().0.strip_prefix(b"<pubsub xmlns=")?)?;
     let (node, rest) = literal_value(rest.strip_prefix(b"><publish node=")?)?;
@@ -157,7 +158,7 @@ fn literal_value(xml: &[u8]) -> Option<(&str, &[u8])> {
     Some((value, rest[end..].strip_prefix(&[*quote])?))
 }
 
-/// What a request asks: read once in a process.
+/// The payload of a request, parsed once in a process.
 fn query_of(forward: &mut Forward) -> Result<Arc<Element>, StanzaError> {
     if let Some(query) = &forward.query {
         return Ok(Arc::clone(query));
@@ -168,7 +169,7 @@ fn query_of(forward: &mut Forward) -> Result<Arc<Element>, StanzaError> {
     Ok(query)
 }
 
-/// An owner's verdict on a subscription, or a notification that came back.
+/// The destination of an owner's verdict on a subscription, or of a bounced notification.
 fn message(service: &BareJid, message: &Stanza) -> Result<Asked, StanzaError> {
     let node = if message.kind.is_error() {
         match message.id.as_deref().and_then(node_of_notification) {
@@ -185,7 +186,8 @@ fn message(service: &BareJid, message: &Stanza) -> Result<Asked, StanzaError> {
     Ok(Asked::Node(NodeAddress::new(service.clone(), node)))
 }
 
-/// The id of a node whose creator has chosen none (XEP-0060 §8.1.1). The same when the frame is sent again, so there is one node.
+/// The id of a node whose creator has chosen none (XEP-0060 §8.1.1). The same when the frame is sent again, so there is
+/// one node.
 fn instant_node(session: SessionId, frame: u64) -> NodeId {
     let hash = Sha256::new()
         .chain_update(session.to_bytes())

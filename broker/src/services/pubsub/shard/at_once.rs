@@ -1,8 +1,10 @@
-//! A notification that all its few subscribers can take now needs no row in their shard: it is given to their sessions as it comes, as
-//! messages are. The outbox of the node's shard keeps it until it hears that it is done.
+//! Immediate notifications. A notification whose few subscribers can all take it now needs no row in their shard: it
+//! goes to their sessions on arrival, as messages do. The outbox of the node's shard keeps it until it is reported as
+//! done.
 //!
-//! On a lone node that is at once, for publisher and subscribers share the process' fate. In a cluster it is when the edges have confirmed
-//! it (`shard/durable/unconfirmed.rs`), and they recognize a repeat by its [`Serial`](crate::link::Serial).
+//! On a single cluster node that is immediately, because publisher and subscribers share the fate of the process. In a
+//! cluster it is when the edges have confirmed it (`engine/durable/unconfirmed.rs`), and they recognize a repeat by its
+//! [`Serial`](crate::link::Serial).
 
 use super::fanout::Subscriber;
 use super::notifying::count_notified;
@@ -16,15 +18,15 @@ use crate::pubsub::{PubsubService, subscribers_prefix};
 use heronry_xmpp::stanza::Kind;
 
 impl PubsubService<'_> {
-    /// Gives a notification of a node in this shard its serial. One that may be stored gets none: a stored message has a stamp of its
-    /// account's shard as its key, which only a row there keeps the same under the next leader.
+    /// Gives a notification of a node in this shard its serial. One that may be stored gets none: a stored message has
+    /// a stamp of its account's shard as its key, which only a row there keeps the same under the next leader.
     pub(super) fn assign_serial(&mut self, notify: &mut Notify, io: &Io<'_>) {
         if !self.engine.is_alone() && self.engine.feature_level() >= levels::SERIALS && !is_storable(&notify.stanza) {
             notify.terms.serial = self.engine.stamp(io).0;
         }
     }
 
-    /// Notifies everybody in this shard at once, if nobody has to wait.
+    /// Notifies all subscribers in this shard at once, if none of them has to wait.
     pub(crate) fn notify_at_once(&mut self, effect: &PubsubEffect, io: &mut Io<'_>) -> Option<Notified> {
         let PubsubEffect::Notify(notify) = effect else {
             return None;
@@ -36,25 +38,26 @@ impl PubsubService<'_> {
         }
         let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation);
         let few = self.few_subscribers(&prefix, io)?;
-        let followers = Subscriber::read_all(few, prefix.len());
-        let one_each = followers
+        let subscribers = Subscriber::read_all(few, prefix.len());
+        let one_each = subscribers
             .windows(2)
             .all(|pair| matches!(pair, [one, other] if one.jid != other.jid));
         if !one_each {
             return None;
         }
         let mut sessions = Vec::new();
-        for follower in &followers {
-            sessions.extend(self.takers(notify, follower, io)?);
+        for subscriber in &subscribers {
+            sessions.extend(self.takers(notify, subscriber, io)?);
         }
         let stamp = self.stamp_of_notification(io);
         self.pubsub.notifying.burst += notify.stanza.size();
-        self.notify_these(notify, stamp, &followers, io);
+        self.notify_these(notify, stamp, &subscribers, io);
         count_notified(notify, stamp, io);
         Some(Notified { stamp, sessions })
     }
 
-    /// Whether a notification may leave now: nothing of its node is before it, neither others nor subscriptions that are being committed.
+    /// Whether a notification may leave now: neither an earlier notification of its node nor an uncommitted
+    /// subscription precedes it.
     fn is_next(&self, notify: &Notify) -> bool {
         let notifying = &self.pubsub.notifying;
         self.engine.is_settled(notify.address.evaluator())
@@ -62,20 +65,21 @@ impl PubsubService<'_> {
             && !notifying.turns.has(&notify.address)
     }
 
-    /// Whether another notification at once does not make a session look slow before its edge has had a turn.
-    fn keeps_up(&self, place: SessionIndex) -> bool {
+    /// Whether a session can take another immediate notification without looking slow before its edge has had time to
+    /// run.
+    fn keeps_up(&self, index: SessionIndex) -> bool {
         let bytes_max = self.engine.config().limits.session_credit_bytes / 4 * 3;
         self.may_burst()
             || self
                 .engine
-                .session(place)
+                .session(index)
                 .is_some_and(|session| session.outbound.bytes() < bytes_max)
     }
 
     /// The sessions of a subscriber that are to get a notification, if all of them can take it now.
-    fn takers(&self, notify: &Notify, follower: &Subscriber, io: &Io<'_>) -> Option<Vec<SessionIndex>> {
-        let (jid, options) = (&follower.jid, follower.options());
-        if follower.row.since >= notify.number || !options.deliver {
+    fn takers(&self, notify: &Notify, subscriber: &Subscriber, io: &Io<'_>) -> Option<Vec<SessionIndex>> {
+        let (jid, options) = (&subscriber.jid, subscriber.options());
+        if subscriber.row.since >= notify.number || !options.deliver {
             return Some(Vec::new());
         }
         let account = jid.to_bare();
@@ -85,9 +89,9 @@ impl PubsubService<'_> {
         if !options.is_plain() || self.engine.config().is_foreign(jid) || self.engine.blocks(&account, service, io) {
             return None;
         }
-        let can_take = |place: &SessionIndex| self.engine.can_share(*place, jid).is_some() && self.keeps_up(*place);
+        let can_take = |index: &SessionIndex| self.engine.can_share(*index, jid).is_some() && self.keeps_up(*index);
         match self.engine.dispose(kind, jid, &account, io) {
-            Disposition::Deliver(places) if places.iter().all(can_take) => Some(places),
+            Disposition::Deliver(indexes) if indexes.iter().all(can_take) => Some(indexes),
             _ => None,
         }
     }

@@ -1,4 +1,4 @@
-//! An account blocks somebody who is subscribed to its nodes, or does so no more.
+//! Blocking and unblocking of subscribers to an account's nodes.
 
 use std::collections::HashMap;
 
@@ -7,11 +7,11 @@ use crate::pubsub::{NodeAddress, NodeId, PubsubService, entity_prefix, node_coun
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// Nodes of one account that hear of it; it has no more.
+/// Nodes of one account that a block is applied to; an account has no more.
 const NODES: usize = 4096;
 
 impl PubsubService<'_> {
-    /// The account's nodes notify this address no more, or again.
+    /// Stops or resumes the notifications of the account's nodes to this address.
     pub(crate) fn apply_block(
         &mut self,
         transaction: &mut Transaction,
@@ -26,8 +26,8 @@ impl PubsubService<'_> {
         if self.engine.feature_level() < crate::levels::PEP || !has_nodes {
             return;
         }
-        let is_somebody = address.local().is_some();
-        let prefix = if is_somebody {
+        let has_localpart = address.local().is_some();
+        let prefix = if has_localpart {
             entity_prefix(self.engine.id(), account, &address.to_bare())
         } else {
             nodes_prefix(self.engine.id(), account)
@@ -37,13 +37,13 @@ impl PubsubService<'_> {
         };
         for (key, _) in found {
             let rest = key.get(prefix.len()..).unwrap_or_default();
-            let node = match is_somebody {
+            let node = match has_localpart {
                 true => node_of_entity(rest).map(|(node, _)| node),
                 false => std::str::from_utf8(rest).ok().and_then(NodeId::new),
             };
             let Some(node) = node else { continue };
             let node = NodeAddress::new(account.clone(), node);
-            let told = self.at_node(
+            let outcome = self.at_node(
                 transaction,
                 &node,
                 &Jid::from(account),
@@ -54,7 +54,7 @@ impl PubsubService<'_> {
                     Ok(None)
                 },
             );
-            if let Err(refusal) = told {
+            if let Err(refusal) = outcome {
                 tracing::error!(?refusal, "a pubsub node cannot take that somebody is blocked");
             }
         }

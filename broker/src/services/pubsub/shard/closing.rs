@@ -1,7 +1,8 @@
-//! Nodes that are being closed: whoever another access model shuts out is not notified of what is published afterwards (XEP-0060 §14.3).
+//! Closing of nodes: a subscriber that a new access model excludes is not notified of later publishes (XEP-0060 §14.3).
 //!
-//! The subscriptions of a node are looked at a slice at a time, as fast as slices are committed. Until the last one, requests to the node wait, in their
-//! order, and so does the answer to the one that closes it. What remains to be looked at is a row, so the next leader goes on.
+//! The subscriptions of a node are checked a slice at a time, as fast as slices are committed. Until the last slice,
+//! requests to the node wait in order, and so does the answer to the request that closes it. The remaining work is a
+//! row, so the next leader continues it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,13 +18,13 @@ use crate::pubsub::{LeftoverRow, NodeAddress, PubsubService, leftovers_prefix};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-/// Rows of what remains to be done about nodes that a new leader reads at once.
+/// Leftover rows that a new leader reads at once.
 const ROWS: usize = 256;
 
-/// A node of which not everybody has been looked at.
+/// A node whose subscriptions have not all been checked.
 #[derive(Debug, Default)]
 pub(super) struct Closing {
-    /// The rows that say what remains.
+    /// The keys of the leftover rows with the remaining work.
     left: BTreeSet<Key>,
     answers: Vec<(Receipt, Vec<Arc<Stanza>>)>,
     requests: VecDeque<(Receipt, Forward, Known)>,
@@ -36,7 +37,7 @@ impl super::Pubsub {
 }
 
 impl PubsubService<'_> {
-    /// The turn closes a node, and this row says what remains to be looked at.
+    /// Begins to close a node in this transaction. `left` is the key of the row with the remaining work.
     pub(super) fn begin_closing(&mut self, transaction: &mut Transaction, address: &NodeAddress, left: Key) {
         let closing = self.pubsub.closing.entry(address.clone()).or_default();
         closing.left.insert(left);
@@ -45,7 +46,7 @@ impl PubsubService<'_> {
             .push(PubsubTask::GoOnClosing(address.clone()).into());
     }
 
-    /// Answers a request to a node in this turn, or as soon as the node is closed.
+    /// Answers a request to a node in this transaction, or as soon as the node is closed.
     pub(super) fn answer_of_node(
         &mut self,
         transaction: &mut Transaction,
@@ -59,7 +60,8 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Whether a request has to wait because its node is being closed. Then it is evaluated afterwards.
+    /// Returns the request unless its node is being closed. In that case the request is evaluated afterwards, or
+    /// refused if too many wait.
     pub(super) fn waits_for_closing(
         &mut self,
         address: &NodeAddress,
@@ -82,7 +84,7 @@ impl PubsubService<'_> {
         None
     }
 
-    /// A slice has been committed: looks at the next one.
+    /// Checks the next slice, after the previous one has been committed.
     pub(crate) fn continue_closing(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
         let Some(closing) = self.pubsub.closing.get(address) else {
             return;
@@ -124,7 +126,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// A term begins: nodes that were being closed are closed on.
+    /// Resumes the closing of nodes at the start of a term.
     pub(super) fn load_closing(&mut self, io: &mut Io<'_>) {
         let prefix = leftovers_prefix(self.engine.id());
         let mut from = prefix.clone();

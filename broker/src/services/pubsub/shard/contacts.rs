@@ -1,5 +1,5 @@
-//! Contacts are notified of an account's nodes without having subscribed (XEP-0163 §4.3): the account's shard knows who may be, the
-//! contact's shard which of its resources want to be.
+//! Notification of contacts, which need no subscription to an account's nodes (XEP-0163 §4.3). The account's shard
+//! knows the admitted contacts, and a contact's shard knows its interested resources.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
 
 impl PubsubService<'_> {
-    /// Has the shards of an account's contacts notify them, as far as the account does not block them (§4.3.3).
+    /// Sends a notification to the shards of an account's contacts, except for blocked contacts (§4.3.3).
     pub(super) fn send_to_contacts(
         &mut self,
         transaction: &mut Transaction,
@@ -61,7 +61,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Gives a notification to the resources that want it; each gets its own, to its full JID (§4.3.2).
+    /// Delivers a notification to the interested resources; each gets its own copy, to its full JID (§4.3.2).
     pub(super) fn notify_contacts(
         &mut self,
         notify: &Notify,
@@ -97,9 +97,9 @@ impl PubsubService<'_> {
             if interested.is_empty() || self.engine.blocks(&account, &service, io) {
                 continue;
             }
-            for (place, full) in interested {
+            for (index, full) in interested {
                 if !(has_followers && self.has_subscription(notify, &full, io)) {
-                    self.notify_session(&mut transaction, &mut page, place, &full, None, io);
+                    self.notify_session(&mut transaction, &mut page, index, &full, None, io);
                 }
             }
             self.finish_within(&mut page, transaction, io);
@@ -116,18 +116,19 @@ impl PubsubService<'_> {
         })
     }
 
-    /// A resource wants last items of accounts of this shard. They leave no rows: when they may have got lost, they are wanted again.
-    pub(crate) fn answer_last_items_request(&mut self, from: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
-        let resource = Jid::from(&want.resource);
-        // What is read may be in a batch of any of them.
+    /// Answers a resource's request for the last items of accounts in this shard. No rows are written: the request is
+    /// repeated when the items may have been lost.
+    pub(crate) fn answer_last_items_request(&mut self, from: ShardId, request: LastItemsRequest, io: &mut Io<'_>) {
+        let resource = Jid::from(&request.resource);
+        // The rows that are read may be in an uncommitted batch of any of the accounts.
         let mut transaction = Transaction::of_shard();
-        for account in &want.accounts {
+        for account in &request.accounts {
             let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
             // Most accounts have published nothing.
             if !matches!(nodes, Ok(Some(_))) || self.engine.blocks(account, &resource, io) {
                 continue;
             }
-            for node in want.nodes.iter().filter_map(|node| NodeId::new(node)) {
+            for node in request.nodes.iter().filter_map(|node| NodeId::new(node)) {
                 let address = NodeAddress::new(account.clone(), node);
                 let item = self.last_item(&address, &resource, io);
                 transaction
@@ -136,7 +137,7 @@ impl PubsubService<'_> {
             }
         }
         if from != self.engine.id() {
-            let message = ToPeer::Acknowledged { number: want.number };
+            let message = ToPeer::Acknowledged { number: request.number };
             transaction.effects.push(Effect::Peer(from, message));
         }
         self.engine.finish(transaction, io);

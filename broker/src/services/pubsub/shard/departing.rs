@@ -1,4 +1,4 @@
-//! Pubsub nodes forget the accounts that have been removed.
+//! Removal of deleted accounts from pubsub nodes.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,8 @@ use heronry_xmpp::jid::{BareJid, Jid};
 type Node = Option<(NodeAddress, u64)>;
 
 impl PubsubService<'_> {
-    /// The rows that say that an account is something to nodes of this shard, with the nodes and their incarnations.
+    /// The index rows of an account's affiliations and subscriptions in this shard, with the nodes and their
+    /// incarnations.
     pub(super) fn nodes_of(&self, account: &BareJid, max: usize, io: &Io<'_>) -> Result<Vec<(Key, Node)>, RowsError> {
         let mut found = Vec::new();
         let rows = self.engine.rows(io);

@@ -1,7 +1,8 @@
-//! Digests: whoever subscribes with `pubsub#digest` (XEP-0060 §16.4.2) gets several notifications in one message, at intervals.
+//! Digests: a subscription with `pubsub#digest` (XEP-0060 §16.4.2) gets several notifications in one message, at
+//! intervals.
 //!
-//! What waits is rows of the subscriber's shard, so it survives its leaders: a row for each notification, one that knows how many they are, and
-//! one by the time at which they are due. A digest that is full goes at once.
+//! A pending digest is stored in the subscriber's shard, so it survives a failover: a row for each notification, one
+//! with their count, and one keyed by the due time. A full digest is sent at once.
 
 use std::sync::Arc;
 
@@ -23,40 +24,41 @@ use heronry_xmpp::stanza::Stanza;
 /// Digests that are sent in one tick.
 const DIGESTS: usize = 256;
 
-/// How many bytes follow the slot and the table in a follower's key before its own name begins.
+/// The bytes of slot and table in a subscriber's key, before the name of the subscription.
 const KEY_BEGINS: usize = 3;
 
-/// What waits for one subscription.
+/// The pending digest of one subscription.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct DigestRow {
-    /// The stamp of the last notification that was put here. A new leader delivers notifications again: those up to this one are known.
+    /// The stamp of the last notification that was put here. A new leader delivers notifications again: those up to
+    /// this one are known.
     #[prost(uint64, tag = "1")]
     last: u64,
-    /// When they are sent, in microseconds; 0: nothing waits.
+    /// When the digest is sent, in microseconds; 0 if it is empty.
     #[prost(uint64, tag = "2")]
     due: u64,
     #[prost(uint64, tag = "3")]
     notifications: u64,
     #[prost(uint64, tag = "4")]
     bytes: u64,
-    /// The node notifies nobody who is not available.
+    /// The node notifies only available resources.
     #[prost(bool, tag = "5")]
     only_available: bool,
 }
 
-/// The rows about digests, by what they are.
+/// The kinds of digest rows.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 enum Part {
-    /// (follower): [`DigestRow`].
+    /// (subscriber): [`DigestRow`].
     Head = 0,
-    /// (time, follower): nothing.
+    /// (time, subscriber): nothing.
     Due = 1,
-    /// (follower, stamp): a message.
+    /// (subscriber, stamp): a message.
     Notification = 2,
 }
 
-/// For whom a row about digests is, from its key.
+/// The subscriber in the key of a digest row.
 pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
     let (part, rest) = key.get(KEY_BEGINS..)?.split_first()?;
     let name = match *part {
@@ -69,7 +71,7 @@ pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
 }
 
 impl PubsubService<'_> {
-    /// A backup has a row about digests: it names the follower as here.
+    /// Restores a digest row from a backup, under a key of this shard.
     pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
         let key = shard_key(
             Table::PubsubDigest,
@@ -87,23 +89,23 @@ impl PubsubService<'_> {
         )
     }
 
-    /// What waits for a follower; the turn that is under way has not changed it.
-    fn digest(&self, follower: &[u8], io: &Io<'_>) -> Option<DigestRow> {
-        let row = self.engine.rows(io).row(&self.digest_key(Part::Head, &[follower]));
+    /// The digest of a subscriber, without the changes of the current transaction.
+    fn digest(&self, subscriber: &[u8], io: &Io<'_>) -> Option<DigestRow> {
+        let row = self.engine.rows(io).row(&self.digest_key(Part::Head, &[subscriber]));
         DigestRow::decode(row.ok()??).ok()
     }
 
-    /// A notification waits for the digest of a follower instead of being delivered; `stanza` is what that one is told.
+    /// Adds a notification to a subscriber's digest instead of delivering it; `stanza` is its form for that subscriber.
     pub(super) fn add_to_digest(
         &self,
         transaction: &mut Transaction,
         notify: &Notify,
         stamp: u64,
-        follower: &Subscriber,
+        subscriber: &Subscriber,
         stanza: &Stanza,
         io: &Io<'_>,
     ) {
-        let Some(name) = follower.key.get(KEY_BEGINS..) else {
+        let Some(name) = subscriber.key.get(KEY_BEGINS..) else {
             return;
         };
         let mut digest = self.digest(name, io).unwrap_or_default();
@@ -120,7 +122,7 @@ impl PubsubService<'_> {
             digest.notifications >= limits.page_entries_max as u64 || digest.bytes >= limits.page_bytes_max as u64;
         let due = match digest.due {
             _ if full => io.now.0.max(1),
-            0 => io.now.0.saturating_add(follower.options().digest_interval()),
+            0 => io.now.0.saturating_add(subscriber.options().digest_interval()),
             due => due,
         };
         if due != digest.due {
@@ -143,7 +145,7 @@ impl PubsubService<'_> {
             if self.digest(&name, io).is_some_and(|digest| digest.due == at) {
                 self.send_digest(&name, io);
             } else {
-                // Nothing waits for it.
+                // No digest is due at this time.
                 let mut transaction = Transaction::of_shard();
                 transaction.delete(key);
                 self.engine.finish(transaction, io);
@@ -151,12 +153,13 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Sends what waits for a follower, if anything does.
+    /// Sends the digest of a subscriber, unless it is empty.
     fn send_digest(&mut self, name: &[u8], io: &mut Io<'_>) {
         let Some((_, _, jid, _)) = split_followed_key(name) else {
             return;
         };
-        // Its account's: what its sessions hear leaves in the order in which it was numbered.
+        // The transaction is the account's, so that deliveries to its sessions leave in the order in which they were
+        // numbered.
         let mut transaction = Transaction::of(&jid.to_bare());
         self.deliver_digest(&mut transaction, &jid, name, io);
         if !transaction.writes.is_empty() {
@@ -174,10 +177,10 @@ impl PubsubService<'_> {
                 .engine
                 .durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
         }
-        let follower = shard_key(Table::PubsubSubscriber, self.engine.id().0, name);
-        let follower = self.engine.rows(io).row(&follower).ok().flatten();
-        let follower = follower.and_then(|row| SubscriberRow::decode(row).ok());
-        let Some(options) = follower.and_then(|row| row.options) else {
+        let subscriber = shard_key(Table::PubsubSubscriber, self.engine.id().0, name);
+        let subscriber = self.engine.rows(io).row(&subscriber).ok().flatten();
+        let subscriber = subscriber.and_then(|row| SubscriberRow::decode(row).ok());
+        let Some(options) = subscriber.and_then(|row| row.options) else {
             return;
         };
         let stanza = Arc::new(stanza.with_to(jid.clone()));
@@ -194,13 +197,13 @@ impl PubsubService<'_> {
             .from
             .as_ref()
             .is_some_and(|from| self.engine.blocks(&jid.to_bare(), from, io));
-        for place in self.shown_as(jid, &options).into_iter().filter(|_| !blocked) {
-            self.engine.enqueue_durably(transaction, place, Arc::clone(&stanza), io);
+        for index in self.shown_as(jid, &options).into_iter().filter(|_| !blocked) {
+            self.engine.enqueue_durably(transaction, index, Arc::clone(&stanza), io);
         }
     }
 
-    /// Takes what waits for a follower out of its rows, as one message: as much as fits, unless it is to be `all`; what is left is due now.
-    /// Its id is that of the last notification in it.
+    /// Takes a subscriber's digest out of its rows, as one message with the id of its last notification. Unless `all`
+    /// is set, the message has only as much as fits, and the rest is due now.
     fn take_digest(&self, transaction: &mut Transaction, name: &[u8], all: bool, io: &Io<'_>) -> Option<Stanza> {
         let digest = self.digest(name, io).filter(|digest| digest.due > 0)?;
         let limits = &self.engine.config().limits.pubsub;
@@ -243,7 +246,7 @@ impl PubsubService<'_> {
         Some(first.with_children_of(others).with_id(id))
     }
 
-    /// The last notification of a node, behind what still waits for a subscriber of it; `None`: nothing does.
+    /// A subscriber's pending digest with the last notification of its node appended; `None` if no digest is pending.
     pub(super) fn last_of_digest(
         &self,
         transaction: &mut Transaction,
@@ -251,9 +254,9 @@ impl PubsubService<'_> {
         last: &Stanza,
         io: &Io<'_>,
     ) -> Option<Stanza> {
-        let digesting = subscriptions.iter().filter(|follower| follower.options().digest);
+        let digesting = subscriptions.iter().filter(|subscriber| subscriber.options().digest);
         let mut waited =
-            digesting.filter_map(|follower| self.take_digest(transaction, follower.key.get(KEY_BEGINS..)?, true, io));
+            digesting.filter_map(|subscriber| self.take_digest(transaction, subscriber.key.get(KEY_BEGINS..)?, true, io));
         let waited = waited.next()?.with_children_of([last]);
         Some(match &last.id {
             Some(id) => waited.with_id(id.clone()),
@@ -261,24 +264,24 @@ impl PubsubService<'_> {
         })
     }
 
-    /// A subscription is over: what waits for it is not sent any more.
-    pub(super) fn forget_digest(&self, transaction: &mut Transaction, follower: &Key, io: &Io<'_>) {
-        let Some(name) = follower.get(KEY_BEGINS..) else { return };
+    /// Discards the digest of a subscription that has ended.
+    pub(super) fn forget_digest(&self, transaction: &mut Transaction, subscriber: &Key, io: &Io<'_>) {
+        let Some(name) = subscriber.get(KEY_BEGINS..) else { return };
         if self.digest(name, io).is_some() {
             self.take_digest(transaction, name, true, io);
             transaction.delete(self.digest_key(Part::Head, &[name]));
         }
     }
 
-    /// Sends at once what waits for a follower: it wants no digests any more, or its node is gone.
-    pub(super) fn end_digest(&mut self, follower: &Key, io: &mut Io<'_>) {
-        if let Some(name) = follower.get(KEY_BEGINS..) {
+    /// Sends a subscriber's digest at once, because it has turned digests off or its node is gone.
+    pub(super) fn end_digest(&mut self, subscriber: &Key, io: &mut Io<'_>) {
+        if let Some(name) = subscriber.get(KEY_BEGINS..) {
             self.send_digest(name, io);
         }
     }
 }
 
-/// A notification with a text for people, if anybody knows what its payload says (§12.8).
+/// The notification with a human-readable body, if the format of its payload is known (§12.8).
 pub(super) fn with_body(notification: &Stanza) -> Option<Stanza> {
     body_of(notification).map(|body| notification.with_appended(&body))
 }

@@ -1,8 +1,8 @@
-//! A device that shows itself to an account without being subscribed to its presence is notified of the account's open nodes while it does
-//! (XEP-0060 §9.1.3).
+//! Directed presence: a device that sends presence to an account without being subscribed to the account's presence is
+//! notified of its open nodes while it is available (XEP-0060 §9.1.3).
 //!
-//! It is a row of the account's shard, so it survives leaders. It goes when the device is unavailable to the account; where nobody was left to say
-//! so, when the next notification finds no such device.
+//! Each such device is a row of the account's shard, so it survives a failover. The row is deleted on unavailable
+//! presence or, if that was never sent, when the next notification finds no such device.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::PresenceType;
 
-/// The SubID by which their shards speak of them; those of subscriptions are numbers.
+/// The SubID in reports about these devices; those of subscriptions are numbers.
 pub(super) const DIRECTED_PRESENCE: &str = "presence";
 
 /// Devices that one account knows. Beyond: the next are not notified.
@@ -24,7 +24,7 @@ const DIRECTED_PRESENCE_MAX: usize = 256;
 const ROWS_MAX: usize = 1 << 20;
 
 impl PubsubService<'_> {
-    /// A device has sent presence to an account of its own accord.
+    /// Applies a device's directed presence to an account.
     pub(crate) fn shares_presence_with(
         &mut self,
         transaction: &mut Transaction,
@@ -64,7 +64,7 @@ impl PubsubService<'_> {
             && !sees()
     }
 
-    /// It does so no more.
+    /// Forgets a device's directed presence to an account.
     pub(crate) fn forget_directed_presence(&mut self, transaction: &mut Transaction, account: &BareJid, device: &Jid) {
         let Some(known) = self.pubsub.directed_presence.get_mut(account) else {
             return;
@@ -82,14 +82,14 @@ impl PubsubService<'_> {
         }
     }
 
-    /// An account is removed.
+    /// Forgets all directed presence to a removed account.
     pub(crate) fn forget_directed_presences(&mut self, transaction: &mut Transaction, account: &BareJid) {
         for device in self.pubsub.directed_presence.remove(account).into_iter().flatten() {
             transaction.delete(self.directed_presence_key(account, device.as_str()));
         }
     }
 
-    /// A device is notified for that reason, and there is no such device.
+    /// Reports to the node's shard that a device with directed presence no longer exists.
     pub(super) fn directed_presence_is_gone(
         &mut self,
         transaction: &mut Transaction,
@@ -113,7 +113,7 @@ impl PubsubService<'_> {
         shard_key(Table::PubsubDirectedPresence, self.engine.id().0, &rest)
     }
 
-    /// A term begins.
+    /// Reads the rows at the start of a term.
     pub(super) fn load_directed_presence(&mut self, io: &Io<'_>) {
         let prefix = shard_key(Table::PubsubDirectedPresence, self.engine.id().0, &[]);
         let rows = io.rows.scan(&prefix, &prefix, ROWS_MAX).unwrap_or_else(|error| {

@@ -1,4 +1,4 @@
-//! Pubsub nodes evaluate, and what they cause is carried out.
+//! Evaluation of requests and durable effects by pubsub nodes, and the handling of the effects that nodes cause.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl PubsubService<'_> {
     pub(crate) fn service_forwarded(&mut self, receipt: Receipt, mut forward: Forward, io: &mut Io<'_>) {
         let from = forward.stanza.from.as_ref().map(Jid::to_bare);
         let reply = match self.asked(&mut forward) {
-            // Nodes still take it for who had its address before.
+            // Nodes would still take the sender for the removed account that had its address.
             Ok(_) if from.is_some_and(|from| self.engine.is_departing(from.as_str())) => {
                 forward.stanza.error(&StanzaError::recipient_unavailable())
             }
@@ -41,13 +41,13 @@ impl PubsubService<'_> {
             Ok(Asked::Service(content)) => Some(forward.stanza.result(content.as_ref())),
             Err(error) => self.engine.refused(&forward.stanza, &error, io),
         };
-        // What is told of may be in a batch of any node.
+        // The reply may depend on an uncommitted batch of any node.
         let mut transaction = Transaction::of_shard();
         transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
         self.engine.finish(transaction, io);
     }
 
-    /// What is asked of all nodes of a service: the part of this shard; of an account's, all of it.
+    /// Starts the scan for a request to all nodes: this shard's part of a service, or all nodes of an account.
     fn list_nodes(&mut self, receipt: Receipt, request: Forward, question: Question, io: &mut Io<'_>) {
         let Some((origin, service)) = addresses(&request.stanza) else {
             return;
@@ -57,7 +57,7 @@ impl PubsubService<'_> {
         self.engine.scan(receipt, request, Box::new(listing), io);
     }
 
-    /// All rows have been looked at: the reply.
+    /// The reply after the scan has read all rows.
     pub(crate) fn nodes_listed(&self, listing: Listing, request: &Stanza, io: &Io<'_>) -> Option<Stanza> {
         let (_, service) = addresses(request)?;
         let (question, part) = listing.answer();
@@ -68,11 +68,11 @@ impl PubsubService<'_> {
         merging.add(part);
         let list = merging.answer();
         if self.engine.is_stranger(request, io) && names_no_node(&list) {
-            // One in which there is nothing says that there is an account.
+            // An empty list would reveal that the account exists.
             return self.engine.refused(request, &StanzaError::service_unavailable(), io);
         }
         let list = match question {
-            // A page goes on after a node: resources have no place in it.
+            // A page continues after a node id, so resources cannot be paged.
             Question::Nodes(Types::All, None) if !self.engine.is_stranger(request, io) => {
                 list.with_children(self.available_resources(&service))
             }
@@ -81,7 +81,7 @@ impl PubsubService<'_> {
         Some(request.result(Some(&list)))
     }
 
-    /// The order of a node's items is known: the request is evaluated again.
+    /// Evaluates a request again, now that the order of the node's items is known.
     pub(crate) fn order_read(&mut self, receipt: Receipt, request: Forward, ordering: ItemOrder, io: &mut Io<'_>) {
         let known = Known {
             order: Some(ordering.reading.order()),
@@ -92,8 +92,8 @@ impl PubsubService<'_> {
 
     /// XEP-0030 §4.1, example 15: the available resources of an account, as items of it.
     fn available_resources(&self, account: &BareJid) -> impl Iterator<Item = Element> {
-        let places = self.engine.sessions().of_account(account.as_str()).iter();
-        let sessions = places.filter_map(|place| self.engine.session(*place));
+        let indexes = self.engine.sessions().of_account(account.as_str()).iter();
+        let sessions = indexes.filter_map(|index| self.engine.session(*index));
         let available = sessions.filter(|session| session.priority.is_some());
         available.map(|session| Element::new("item", disco::NS_ITEMS).with_attr("jid", session.full.as_str()))
     }
@@ -183,7 +183,7 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Has a node evaluate something as part of a turn: what it writes and causes is added.
+    /// Runs an evaluation at a node, and adds its writes and effects to the transaction.
     pub(crate) fn at_node(
         &mut self,
         transaction: &mut Transaction,
@@ -237,7 +237,7 @@ impl PubsubService<'_> {
     fn carry_out_for_node(&mut self, transaction: &mut Transaction, effect: NodeEffect, io: &mut Io<'_>) {
         match effect {
             NodeEffect::Send(message) => self.engine.durably(transaction, Arc::new(message), io),
-            // Older programs do not know it.
+            // Older versions do not know this effect.
             NodeEffect::Durable(_, PubsubEffect::Grant { .. }) if self.engine.feature_level() < crate::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
             NodeEffect::Notify(mut notify, shards) => {
@@ -266,7 +266,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// One row holds the message of a notification for all outboxes; says under which stamp.
+    /// Writes the message of a notification to one row for all outboxes, and returns its stamp.
     pub(super) fn put_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
         let stamp = self.engine.stamp(io).0;
         let row = Write::Put(event_key(self.engine.id(), stamp), notify.stanza.encode());
@@ -274,7 +274,7 @@ impl PubsubService<'_> {
         stamp
     }
 
-    /// Has another shard, or this one, do its part.
+    /// Enqueues a durable effect for a shard, which may be this one.
     pub(super) fn enqueue_pubsub_effect(
         &mut self,
         transaction: &mut Transaction,
@@ -286,7 +286,7 @@ impl PubsubService<'_> {
         self.engine.enqueue_effect(transaction, shard, effect, io);
     }
 
-    /// The effect that a row of an outbox holds, or names.
+    /// The effect that an outbox row holds or refers to.
     pub(crate) fn pubsub_effect_in_row(&self, row: &Value, io: &Io<'_>) -> Option<Durable> {
         if let Some(effect) = Durable::mqtt_in(row) {
             return self.with_publication(effect, io);
@@ -300,7 +300,7 @@ impl PubsubService<'_> {
         Some(Durable::Pubsub(Arc::new(effect)))
     }
 
-    /// A durable effect of pubsub, as part of the turn that notes it.
+    /// Carries out a durable effect of pubsub in the transaction that notes it.
     pub(crate) fn pubsub_arrives(
         &mut self,
         transaction: &mut Transaction,
@@ -322,8 +322,8 @@ impl PubsubService<'_> {
                 row,
             } => {
                 if !row.options.unwrap_or_default().digest {
-                    let follower = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
-                    self.end_digest(&follower, io);
+                    let subscriber = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
+                    self.end_digest(&subscriber, io);
                 }
                 self.put_subscriber(transaction, address, *incarnation, jid, subid, row);
             }
@@ -333,8 +333,8 @@ impl PubsubService<'_> {
                 jid,
                 subid,
             } => {
-                let follower = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
-                self.forget_digest(transaction, &follower, io);
+                let subscriber = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
+                self.forget_digest(transaction, &subscriber, io);
                 self.delete_subscriber(transaction, address, *incarnation, jid, subid);
             }
             PubsubEffect::Grant {
@@ -351,34 +351,34 @@ impl PubsubService<'_> {
                 roster_relation,
             } => {
                 let origin = Jid::from(contact);
-                let heard = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
+                let outcome = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
                     evaluation.relation_changed(*incarnation, contact, roster_relation)?;
                     Ok(None)
                 });
-                if let Err(refusal) = heard {
+                if let Err(refusal) = outcome {
                     tracing::error!(?refusal, "a pubsub node cannot take what a roster says");
                 }
             }
             PubsubEffect::Attached { address, attached } => {
                 let origin = Jid::from(&address.service);
-                let heard = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
+                let outcome = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
                     evaluation.take_attached(attached)?;
                     Ok(None)
                 });
-                if let Err(refusal) = heard {
+                if let Err(refusal) = outcome {
                     tracing::error!(?refusal, "a pubsub node cannot take what is attached");
                 }
             }
             PubsubEffect::Rooted { address, incarnation } => {
                 self.set_rooted(transaction, &address.service, *incarnation);
             }
-            PubsubEffect::CollectionNotice(kin) => {
-                let origin = Jid::from(&kin.address.service);
-                let heard = self.at_node(transaction, &kin.address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.take_collection_notice(kin)?;
+            PubsubEffect::CollectionNotice(notice) => {
+                let origin = Jid::from(&notice.address.service);
+                let outcome = self.at_node(transaction, &notice.address, &origin, &HashMap::new(), io, |evaluation| {
+                    evaluation.take_collection_notice(notice)?;
                     Ok(None)
                 });
-                if let Err(refusal) = heard {
+                if let Err(refusal) = outcome {
                     tracing::error!(?refusal, "a pubsub node cannot take what a relative tells it");
                 }
             }
@@ -392,11 +392,11 @@ impl PubsubService<'_> {
                 subid,
                 finding,
             } => {
-                let heard = self.at_node(transaction, address, jid, &HashMap::new(), io, |evaluation| {
+                let outcome = self.at_node(transaction, address, jid, &HashMap::new(), io, |evaluation| {
                     evaluation.hear(*incarnation, jid, subid, *finding)?;
                     Ok(None)
                 });
-                if let Err(refusal) = heard {
+                if let Err(refusal) = outcome {
                     tracing::error!(?refusal, "a pubsub node cannot take what is reported to it");
                 }
             }
@@ -404,7 +404,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// Whether a list of nodes, or of what somebody is to them, is empty.
+/// Whether a list of nodes, affiliations or subscriptions is empty.
 fn names_no_node(list: &Element) -> bool {
     let entries = list
         .children()
@@ -412,12 +412,12 @@ fn names_no_node(list: &Element) -> bool {
     entries.filter_map(|entry| entry.attr("node")).next().is_none()
 }
 
-/// Who says something to which service.
+/// The sender of a stanza and the service that it is for.
 fn addresses(stanza: &Stanza) -> Option<(Jid, BareJid)> {
     Some((stanza.from.clone()?, stanza.to.as_ref()?.to_bare()))
 }
 
-/// What a node makes of a stanza.
+/// Evaluates a stanza at a node.
 pub(super) fn evaluate(
     evaluation: &mut Evaluation<'_>,
     stanza: &Stanza,

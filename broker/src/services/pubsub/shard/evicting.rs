@@ -1,5 +1,5 @@
-//! Evicting: a node is to keep fewer items than it has. Those that are too many are removed a slice at a time, and the answer waits for the last: from
-//! then on nobody gets them.
+//! Eviction of the surplus items of a node whose limit has been lowered. They are removed a slice at a time. The answer
+//! waits for the last slice, so no evicted item can be retrieved after it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,13 +38,14 @@ impl Evicting {
 }
 
 impl PubsubService<'_> {
-    /// A turn leaves a node with too many items. It is not noted as carried out: who leads next goes on when it is asked again.
+    /// Finishes a transaction that leaves a node with too many items. The request is not noted as executed, so the next
+    /// leader continues when it is repeated.
     pub(super) fn begin_evicting(&mut self, mut transaction: Transaction, evicting: Box<Evicting>, io: &mut Io<'_>) {
         transaction.effects.push(PubsubTask::Evict(evicting).into());
         self.engine.finish(transaction, io);
     }
 
-    /// The last slice is committed: removes the next one.
+    /// Removes the next slice, after the previous one has been committed.
     pub(crate) fn evict_slice(&mut self, evicting: Box<Evicting>, io: &mut Io<'_>) {
         let address = &evicting.address;
         let mut transaction = Transaction::of_node(address);

@@ -1,7 +1,8 @@
-//! A page of followers is notified: one message for each edge, with the notification once and all who get it there.
+//! Fan-out to a page of subscribers: one message for each edge, with the notification once and a list of its recipients
+//! there.
 //!
-//! Whoever can take it at once is in that message. Everybody else gets it as any message: it waits in rows, is stored, or is reported to
-//! its node.
+//! That message has the sessions that can take the notification at once. For other subscribers it is treated as any
+//! message: it waits in rows, is stored, or is reported to its node.
 
 use std::sync::Arc;
 
@@ -25,20 +26,21 @@ use heronry_xmpp::xml::{CLIENT, Element};
 /// The namespace of XEP-0131.
 const NS_SHIM: &str = "http://jabber.org/protocol/shim";
 
-/// A notification for some of those who get it.
+/// A notification for one page of its recipients.
 pub(super) struct Page<'a> {
     notify: &'a Notify,
     stamp: u64,
     serial: Option<Serial>,
-    /// Whoever has had one of these is not given this one any more: [`Shard::perhaps_delivered_after`].
+    /// The stamps from `PubsubService::perhaps_delivered_after`. A session that has had one of them does not get this
+    /// notification.
     later: Vec<u64>,
-    /// Who gets it at once, by edge: numbered, and not sent yet.
+    /// The immediate recipients, by edge: numbered, and not sent yet.
     recipients: Vec<(EdgeId, Vec<Recipient>)>,
     /// Foreign subscribers that get it as it is.
     foreign: Vec<Jid>,
-    /// What waits for digests.
+    /// The writes to digests.
     digests: Transaction,
-    /// The notification with a text for people, once somebody has wanted that; `None` inside: there is none.
+    /// The notification with a human-readable body, built on first use; `Some(None)` if it has no such form.
     with_body: Option<Option<Stanza>>,
 }
 
@@ -56,10 +58,10 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// The notification as it is for these subscriptions of one address, if that is not as for everybody.
+    /// The notification for these subscriptions of one address, if it differs from the shared one.
     fn own(&mut self, wanting: &[&Subscriber], several: bool) -> Option<Stanza> {
         let stanza = &self.notify.stanza;
-        let with_body = if wanting.iter().any(|follower| follower.options().include_body) {
+        let with_body = if wanting.iter().any(|subscriber| subscriber.options().include_body) {
             self.with_body.get_or_insert_with(|| digests::with_body(stanza)).clone()
         } else {
             None
@@ -70,7 +72,8 @@ impl<'a> Page<'a> {
         with_body
     }
 
-    /// The stamp of what goes to that address. A session may be notified as its account and as itself: those are two messages.
+    /// The stamp of the message to that address. A session may be notified at its bare and at its full JID: those are
+    /// two messages.
     fn stamp_for(&self, jid: &Jid) -> u64 {
         if jid.is_bare() { self.stamp } else { self.stamp + 1 }
     }
@@ -84,7 +87,7 @@ impl<'a> Page<'a> {
 }
 
 impl PubsubService<'_> {
-    /// Notifies a page of followers. Returns where the next page begins, if there may be one.
+    /// Notifies a page of subscribers. Returns where the next page begins, if there may be one.
     pub(super) fn notify_subscribers(
         &mut self,
         notify: &Notify,
@@ -94,16 +97,16 @@ impl PubsubService<'_> {
     ) -> Option<Key> {
         let full = rows.len() == self.engine.config().limits.pubsub.follower_rows;
         let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation).len();
-        let mut followers = Subscriber::read_all(rows, prefix);
-        let next = if full { leave_for_next(&mut followers) } else { None };
-        self.notify_these(notify, stamp, &followers, io);
+        let mut subscribers = Subscriber::read_all(rows, prefix);
+        let next = if full { leave_for_next(&mut subscribers) } else { None };
+        self.notify_these(notify, stamp, &subscribers, io);
         next
     }
 
-    /// Notifies followers; those of one address follow each other.
-    pub(super) fn notify_these(&mut self, notify: &Notify, stamp: u64, followers: &[Subscriber], io: &mut Io<'_>) {
+    /// Notifies subscribers. The subscriptions of one address must be adjacent.
+    pub(super) fn notify_these(&mut self, notify: &Notify, stamp: u64, subscribers: &[Subscriber], io: &mut Io<'_>) {
         let mut page = Page::new(notify, stamp, self.perhaps_delivered_after(notify, stamp));
-        for subscriptions in followers.chunk_by(|one, other| one.jid == other.jid) {
+        for subscriptions in subscribers.chunk_by(|one, other| one.jid == other.jid) {
             if !notify.silent {
                 self.notify_subscriber(&mut page, subscriptions, io);
             }
@@ -115,11 +118,11 @@ impl PubsubService<'_> {
         }
         if notify.ends {
             let mut transaction = Transaction::of_shard();
-            for follower in followers {
-                let (jid, subid) = (&follower.jid, &follower.subid);
-                if follower.options().digest {
-                    self.end_digest(&follower.key, io);
-                    self.forget_digest(&mut transaction, &follower.key, io);
+            for subscriber in subscribers {
+                let (jid, subid) = (&subscriber.jid, &subscriber.subid);
+                if subscriber.options().digest {
+                    self.end_digest(&subscriber.key, io);
+                    self.forget_digest(&mut transaction, &subscriber.key, io);
                 }
                 self.delete_subscriber(&mut transaction, &notify.address, notify.incarnation, jid, subid);
             }
@@ -129,46 +132,47 @@ impl PubsubService<'_> {
 
     /// Gives a notification to one subscriber, once for all its subscriptions that want it (XEP-0060 §6.1.6).
     fn notify_subscriber(&mut self, page: &mut Page<'_>, subscriptions: &[Subscriber], io: &mut Io<'_>) {
-        let Some(jid) = subscriptions.first().map(|follower| &follower.jid) else {
+        let Some(jid) = subscriptions.first().map(|subscriber| &subscriber.jid) else {
             return;
         };
-        // Whoever has to be there gets it where it is; whoever has not gets it as any message.
+        // A subscription that depends on presence is notified at its matching sessions; any other is routed as a
+        // message.
         let notify = page.notify;
         let (mut wanting, mut digesting) = (Vec::new(), Vec::new());
-        let mut places = Vec::new();
+        let mut indexes = Vec::new();
         let mut anyway = false;
-        // Its presence is not known here: its own server decides who is there.
+        // The presence of a foreign subscriber is not known here: its own server chooses the resources.
         let is_foreign = self.engine.config().is_foreign(jid);
-        for follower in subscriptions {
-            let options = follower.options();
+        for subscriber in subscriptions {
+            let options = subscriber.options();
             if notify.ends {
                 anyway = true;
-            } else if follower.row.since >= notify.number || !options.wants(&notify.way) {
+            } else if subscriber.row.since >= notify.number || !options.wants(&notify.way) {
                 continue;
             } else if options.digest {
-                digesting.push(follower);
+                digesting.push(subscriber);
                 continue;
             } else if !is_foreign && (notify.only_available || options.asks_for_presence()) {
                 let shown = self.shown_as(jid, &options);
                 if shown.is_empty() {
                     continue;
                 }
-                places.extend(shown);
+                indexes.extend(shown);
             } else {
                 anyway = true;
             }
-            wanting.push(follower);
+            wanting.push(subscriber);
         }
         if (wanting.is_empty() && digesting.is_empty()) || self.is_notified_elsewhere(notify, jid, io) {
             return;
         }
-        // Whoever is told now is not told again in a digest.
+        // A subscriber that is notified now does not get the notification again in a digest.
         let waits = digesting.first().copied().filter(|_| wanting.is_empty());
         wanting.extend(digesting);
         let mut own = page.own(&wanting, subscriptions.len() > 1);
-        if let Some(follower) = waits {
+        if let Some(subscriber) = waits {
             let stanza = own.as_ref().unwrap_or(&notify.stanza);
-            return self.add_to_digest(&mut page.digests, notify, page.stamp, follower, stanza, io);
+            return self.add_to_digest(&mut page.digests, notify, page.stamp, subscriber, stanza, io);
         }
         let mut transaction = Transaction::of(&jid.to_bare());
         if notify.ends {
@@ -186,17 +190,17 @@ impl PubsubService<'_> {
         } else if anyway {
             self.bring(&mut transaction, page, jid, own.as_ref(), io);
         } else {
-            places.sort_unstable();
-            places.dedup();
-            for place in places {
-                self.notify_session(&mut transaction, page, place, jid, own.as_ref(), io);
+            indexes.sort_unstable();
+            indexes.dedup();
+            for index in indexes {
+                self.notify_session(&mut transaction, page, index, jid, own.as_ref(), io);
             }
         }
         self.finish_within(page, transaction, io);
     }
 
-    /// Ends the turn of one who is notified. What leaves with it comes after what the page has for others: a session hears of its
-    /// deliveries in order.
+    /// Finishes the transaction for one recipient. If it has effects, the page is sent first, so that a session gets
+    /// its deliveries in order.
     pub(super) fn finish_within(&mut self, page: &mut Page<'_>, transaction: Transaction, io: &mut Io<'_>) {
         if !transaction.effects.is_empty() {
             self.send_page(page);
@@ -206,8 +210,8 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Sends what has been numbered: one message to each edge, behind whatever was numbered before and is about to leave. An edge that hears of a
-    /// later delivery takes the earlier ones for repeats.
+    /// Sends the numbered deliveries: one message to each edge, after those that were numbered earlier and are about to
+    /// leave. An edge that has received a later delivery takes earlier ones for repeats.
     pub(super) fn send_page(&mut self, page: &mut Page<'_>) {
         for (to, recipients) in page.recipients.drain(..) {
             let message = ToEdge::Fanout(Box::new(Fanout {
@@ -220,19 +224,19 @@ impl PubsubService<'_> {
         }
     }
 
-    /// The available resources of a subscriber that show what a subscription wants.
+    /// The available resources of a subscriber whose `<show/>` matches the subscription's options.
     pub(super) fn shown_as(&self, jid: &Jid, options: &Options) -> Vec<SessionIndex> {
-        let wanted = |place: &SessionIndex| {
+        let wanted = |index: &SessionIndex| {
             let presence = self
                 .engine
-                .session(*place)
+                .session(*index)
                 .and_then(|session| session.presence.as_ref());
             presence.is_some_and(|presence| options.takes(show_of(presence).as_deref()))
         };
         self.engine.shown_to(jid).into_iter().filter(wanted).collect()
     }
 
-    /// RFC 6121 §8.5 for a notification: to whoever takes it, stored, dropped, or reported to its node.
+    /// RFC 6121 §8.5 for a notification: it is delivered, stored, dropped, or reported to its node.
     fn bring(
         &mut self,
         transaction: &mut Transaction,
@@ -250,9 +254,9 @@ impl PubsubService<'_> {
             return self.undeliverable(transaction, jid, stanza, io);
         }
         match self.engine.dispose(kind, jid, &account, io) {
-            Disposition::Deliver(places) => {
-                for place in places {
-                    self.notify_session(transaction, page, place, jid, own, io);
+            Disposition::Deliver(indexes) => {
+                for index in indexes {
+                    self.notify_session(transaction, page, index, jid, own, io);
                 }
             }
             Disposition::Store if is_storable(stanza) => {
@@ -270,19 +274,19 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Gives a session a notification: `own` when it is no other's, too.
+    /// Gives a session a notification; `own` is its form for this subscriber, if that differs from the shared one.
     pub(super) fn notify_session(
         &mut self,
         transaction: &mut Transaction,
         page: &mut Page<'_>,
-        place: SessionIndex,
+        index: SessionIndex,
         jid: &Jid,
         own: Option<&Stanza>,
         io: &mut Io<'_>,
     ) {
         let origin = Origin::of_shared(page.stamp, page.serial, !jid.is_bare());
-        let replay = self.replay_to(transaction, place, page.notify, origin, &page.later, io);
-        if replay == Replay::Skip || own.is_none() && self.shares(page, place, jid) {
+        let replay = self.replay_to(transaction, index, page.notify, origin, &page.later, io);
+        if replay == Replay::Skip || own.is_none() && self.shares(page, index, jid) {
             return;
         }
         let stanza = Arc::new(own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone()));
@@ -290,17 +294,17 @@ impl PubsubService<'_> {
             let at = Timestamp(page.stamp_for(jid));
             return self
                 .engine
-                .wait_in_row(transaction, place, &Item { origin, at, stanza }, None, io);
+                .wait_in_row(transaction, index, &Item { origin, at, stanza }, None, io);
         }
-        self.enqueue_notification(transaction, place, page.notify, origin, stanza, io);
+        self.enqueue_notification(transaction, index, page.notify, origin, stanza, io);
     }
 
-    /// Has a session share in the page's message to its edge, if it can.
-    fn shares(&mut self, page: &mut Page<'_>, place: SessionIndex, jid: &Jid) -> bool {
-        let Some(to) = self.engine.can_share(place, jid) else {
+    /// Adds a session to the page's message to its edge, and returns whether that was possible.
+    fn shares(&mut self, page: &mut Page<'_>, index: SessionIndex, jid: &Jid) -> bool {
+        let Some(to) = self.engine.can_share(index, jid) else {
             return false;
         };
-        let Some(session) = self.engine.session_mut(place) else {
+        let Some(session) = self.engine.session_mut(index) else {
             return false;
         };
         let seq = session
@@ -311,7 +315,7 @@ impl PubsubService<'_> {
         true
     }
 
-    /// §12.4: the node hears that there is nobody.
+    /// §12.4: reports an undeliverable notification to its node.
     pub(super) fn undeliverable(&mut self, transaction: &mut Transaction, jid: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
         let service = stanza.from.as_ref().map(Jid::to_bare);
         let node = stanza.id.as_deref().and_then(node_of_notification);
@@ -322,20 +326,20 @@ impl PubsubService<'_> {
     }
 }
 
-/// A full page ends with the last address that is wholly on it: the subscriptions of one address are notified together. Returns where the
-/// next page begins.
-fn leave_for_next(followers: &mut Vec<Subscriber>) -> Option<Key> {
-    let last = followers.last()?;
-    let whole = followers.iter().take_while(|follower| follower.jid != last.jid).count();
+/// A full page ends with the last address that is wholly on it: the subscriptions of one address are notified together.
+/// Returns where the next page begins.
+fn leave_for_next(subscribers: &mut Vec<Subscriber>) -> Option<Key> {
+    let last = subscribers.last()?;
+    let whole = subscribers.iter().take_while(|subscriber| subscriber.jid != last.jid).count();
     if whole == 0 {
         return Some([&last.key[..], &[0]].concat().into());
     }
-    let next = followers.get(whole).map(|first| first.key.clone());
-    followers.truncate(whole);
+    let next = subscribers.get(whole).map(|first| first.key.clone());
+    subscribers.truncate(whole);
     next
 }
 
-/// A subscription of somebody in this shard.
+/// A subscription of an address in this shard.
 pub(super) struct Subscriber {
     pub(super) key: Key,
     pub(super) jid: Jid,
@@ -344,7 +348,7 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
-    /// The followers of a node, whose rows begin with so many bytes.
+    /// Decodes the subscribers of a node from rows whose key prefix has `prefix` bytes.
     pub(super) fn read_all(rows: Vec<(Key, Value)>, prefix: usize) -> Vec<Self> {
         rows.into_iter().filter_map(|row| Self::read(row, prefix)).collect()
     }
@@ -360,12 +364,12 @@ impl Subscriber {
     }
 }
 
-/// XEP-0060 §7.1.2.4: for which subscriptions it is.
+/// XEP-0060 §7.1.2.4: the headers with the SubIDs that a notification is for.
 fn headers(wanting: &[&Subscriber]) -> Element {
-    let header = |follower: &&Subscriber| {
+    let header = |subscriber: &&Subscriber| {
         Element::new("header", NS_SHIM)
             .with_attr("name", "SubID")
-            .with_text(follower.subid.clone())
+            .with_text(subscriber.subid.clone())
     };
     Element::new("headers", NS_SHIM).with_children(wanting.iter().map(header))
 }

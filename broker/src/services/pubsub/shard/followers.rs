@@ -1,4 +1,4 @@
-//! Subscribers of a shard: whom of this shard to notify of which nodes, and what their presence has to do with it.
+//! Subscribers of a shard: the rows of their subscriptions, and the effects of their presence.
 
 use prost::Message;
 
@@ -11,14 +11,14 @@ use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// Subscriptions of one account that its presence matters for, and that are looked at when it changes.
+/// Presence-dependent subscriptions of one account that are examined when its presence changes.
 const FOLLOWED_MAX: usize = 1024;
 
-/// Subscriptions of one address to one node that are looked at.
+/// Subscriptions of one address to one node that are examined.
 const SUBSCRIPTIONS_MAX: usize = 8;
 
 impl PubsubService<'_> {
-    /// Notifies a subscription from now on.
+    /// Writes the rows by which a subscription is notified.
     pub(super) fn put_subscriber(
         &self,
         transaction: &mut Transaction,
@@ -37,7 +37,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Notifies it no more.
+    /// Deletes the rows of a subscription.
     pub(super) fn delete_subscriber(
         &self,
         transaction: &mut Transaction,
@@ -50,20 +50,20 @@ impl PubsubService<'_> {
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
-    /// Whether a subscriber of a collection has a notification already, being subscribed to a node that it has passed on its way.
+    /// Whether a subscriber of a collection has the notification already, from a node earlier on its path.
     pub(super) fn is_notified_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
-        notify.way.told.iter().any(|told| {
-            let address = NodeAddress::new(notify.address.service.clone(), told.node.node.clone());
-            let key = subscriber_key(self.engine.id(), &address, told.node.incarnation, jid, "");
+        notify.way.told.iter().any(|notified| {
+            let address = NodeAddress::new(notify.address.service.clone(), notified.node.node.clone());
+            let key = subscriber_key(self.engine.id(), &address, notified.node.incarnation, jid, "");
             let rows = self.engine.rows(io).scan(&key, &key, SUBSCRIPTIONS_MAX);
             let way = Way {
-                depth: told.depth,
+                depth: notified.depth,
                 of_nodes: notify.way.of_nodes,
                 told: Vec::new(),
             };
             let has_it = |(_, row): (Key, heronry_rows::Value)| {
                 let row = SubscriberRow::decode(row).ok();
-                let was_there = |row: &SubscriberRow| told.number == 0 || row.since < told.number;
+                let was_there = |row: &SubscriberRow| notified.number == 0 || row.since < notified.number;
                 row.filter(was_there)
                     .is_some_and(|row| row.options.unwrap_or_default().wants(&way))
             };
@@ -86,7 +86,7 @@ impl PubsubService<'_> {
         parts.concat().into()
     }
 
-    /// The subscriptions of an account that its presence matters for.
+    /// The presence-dependent subscriptions of an account.
     fn followed(&self, account: &BareJid, io: &Io<'_>) -> Vec<(NodeAddress, u64, Jid, String, SubscriberRow)> {
         let prefix = self.followed_prefix(account.as_str());
         let rows = self.engine.rows(io).scan(&prefix, &prefix, FOLLOWED_MAX);
@@ -102,22 +102,22 @@ impl PubsubService<'_> {
         rows.into_iter().filter_map(read).collect()
     }
 
-    /// A resource has become available: nodes that send it their last item hear of it (XEP-0060 §12.2).
-    pub(crate) fn subscriber_available(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(full) = self.engine.session(place).map(|session| session.full.clone()) else {
+    /// Reports a newly available resource to the nodes that send it their last item (XEP-0060 §12.2).
+    pub(crate) fn subscriber_available(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(full) = self.engine.session(index).map(|session| session.full.clone()) else {
             return;
         };
         let resource = Jid::from(&full);
-        let presence = self.engine.session(place).and_then(|session| session.presence.clone());
+        let presence = self.engine.session(index).and_then(|session| session.presence.clone());
         let since = presence.and_then(|presence| away_since(&presence, io.now));
         let available = Finding::Available {
             since: since.map_or(0, |since| since.0),
         };
-        let mut told: Vec<NodeAddress> = Vec::new();
+        let mut reported: Vec<NodeAddress> = Vec::new();
         for (address, incarnation, jid, _, row) in self.followed(&full.bare(), io) {
             let is_its = jid.is_bare() || jid == resource;
-            if row.last_on_presence && is_its && !told.contains(&address) {
-                told.push(address.clone());
+            if row.last_on_presence && is_its && !reported.contains(&address) {
+                reported.push(address.clone());
                 self.report(transaction, address, incarnation, resource.clone(), "", available, io);
             }
         }
@@ -139,7 +139,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Lets a node know of its subscriber.
+    /// Reports a finding about a subscriber to its node.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(super) fn report(
         &mut self,
@@ -163,7 +163,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// Reads how rows about a follower name it: the node, its incarnation, the subscribed address and the SubID.
+/// Parses the name of a subscription in a key: the node, its incarnation, the subscribed address and the SubID.
 pub(super) fn split_followed_key(name: &[u8]) -> Option<(NodeAddress, u64, Jid, String)> {
     let zero = name.iter().position(|byte| *byte == 0)?;
     let address = NodeAddress::of_entity(std::str::from_utf8(name.get(..zero)?).ok()?)?;

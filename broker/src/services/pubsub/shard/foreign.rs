@@ -1,4 +1,4 @@
-//! Foreign senders at a pubsub service: their presence, and their responses to what the service has asked them.
+//! Foreign senders at a pubsub service: their presence, and their responses to the service's requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Such a response has come as a durable effect.
+    /// Takes a response to a request of the service, which has arrived as a durable effect.
     pub(crate) fn awaited_response_arrives(
         &mut self,
         transaction: &mut Transaction,

@@ -11,7 +11,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 /// The kind of these gatherings.
 pub(super) const KIND: &str = "pubsub";
 
-/// How far a request to all nodes is.
+/// The progress of a request to all nodes.
 #[derive(Debug)]
 pub(crate) enum Answers {
     /// Shards are asked.
@@ -68,7 +68,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// The requests for what the merged answer still lacks.
+    /// The requests for the entries that the merged answer still lacks.
     fn missing(
         &self,
         request: &Forward,

@@ -1,8 +1,8 @@
-//! Roster grants: who is subscribed to a node because an owner's roster lets it in, is subscribed as long as it does
+//! Roster grants: a subscription that an owner's roster has allowed lasts only as long as the roster allows it
 //! (XEP-0163 §7.1).
 //!
-//! The owner's account keeps a row for each contact and node. One whose subscription has ended otherwise stays until the roster changes: then the
-//! node has nothing to end.
+//! The owner's account keeps a row for each contact and node. The row of a subscription that has ended otherwise stays
+//! until the roster changes; the node then finds nothing to end.
 
 use std::collections::HashMap;
 
@@ -19,11 +19,12 @@ use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 
-/// Nodes that hear of one change, at most. Whoever subscribes to more of one owner's nodes goes on with those.
+/// The most nodes that are sent one change. A contact's subscriptions to further nodes of one owner continue.
 const NODES: usize = 4096;
 
 impl PubsubService<'_> {
-    /// An account of this shard has let somebody in at a node. Part of the turn that notes it.
+    /// Records that the roster of an account in this shard has admitted a contact to a node, in the transaction that
+    /// notes the effect.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(super) fn put_grant(
         &mut self,
@@ -32,14 +33,14 @@ impl PubsubService<'_> {
         incarnation: u64,
         owner: &BareJid,
         contact: &BareJid,
-        said: &RosterRelation,
+        granted_by: &RosterRelation,
         io: &mut Io<'_>,
     ) {
         let rest = [address.entity().as_bytes(), &[0], &incarnation.to_be_bytes()].concat();
         let key = [&grants_prefix(owner, contact)[..], &rest].concat();
         let roster_relation = self.relation_in_rows(owner, contact, io);
-        if roster_relation != *said {
-            // It has changed since.
+        if roster_relation != *granted_by {
+            // The relation has changed since the node queried it.
             self.send_relation_to_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
         }
         if roster_relation.subscribed {
@@ -47,7 +48,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// The roster of an account says something else about a contact.
+    /// Sends a contact's changed relation in an account's roster to the nodes that depend on it.
     pub(crate) fn send_relation(
         &mut self,
         transaction: &mut Transaction,
@@ -61,7 +62,8 @@ impl PubsubService<'_> {
                 .engine
                 .shards_that_queried(account, contact, self.has_nodes(account, io), io)
             {
-                // There is no such node: but its shard has nobody else to let in when it has done this.
+                // No node has this id. Once the shard has done this effect, it has no admission by the old relation
+                // under way.
                 let address = NodeAddress::new(account.clone(), NodeId::nobodys());
                 self.send_relation_to_shard(shard, transaction, address, 0, contact, roster_relation, io);
             }
@@ -76,7 +78,7 @@ impl PubsubService<'_> {
         self.apply_relation_to_own_nodes(transaction, account, contact, roster_relation, io);
     }
 
-    /// Whether the roster takes from somebody what pubsub nodes may have let him in for.
+    /// Whether a roster change takes from a contact a relation by which pubsub nodes may have admitted it.
     pub(crate) fn takes_from_nodes(&self, account: &BareJid, consequences: &[Consequence], io: &Io<'_>) -> bool {
         consequences.iter().any(|consequence| match consequence {
             Consequence::RelationChanged(contact, roster_relation)
@@ -94,8 +96,8 @@ impl PubsubService<'_> {
         })
     }
 
-    /// A contact is in another group of the account's roster: it may gain access to nodes of the account, and is brought their last items
-    /// (XEP-0060 §12.2, 6). The turn's own writes are not in the rows yet.
+    /// Sends a contact in new roster groups the last items of the account's nodes to which it gains access (XEP-0060
+    /// §12.2, 6). The transaction's own writes are not in the rows yet.
     fn apply_relation_to_own_nodes(
         &mut self,
         transaction: &mut Transaction,
@@ -118,11 +120,11 @@ impl PubsubService<'_> {
         for node in rows.iter().filter_map(|(key, _)| node(key)) {
             let address = NodeAddress::new(account.clone(), node);
             let origin = Jid::from(account);
-            let told = self.at_node(transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
+            let outcome = self.at_node(transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
                 evaluation.take_groups(contact, &before, roster_relation)?;
                 Ok(None)
             });
-            if let Err(refusal) = told {
+            if let Err(refusal) = outcome {
                 tracing::error!(?refusal, "a pubsub node cannot take what a roster says");
             }
         }
@@ -142,7 +144,7 @@ impl PubsubService<'_> {
         )
     }
 
-    /// An account is removed: whom it has let in nobody lets in any more.
+    /// Revokes all grants of a removed account.
     pub(crate) fn revoke_grants(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
         let prefix = account_key(Table::PubsubGrant, account.as_str(), &[]);
         self.send_relation_to_grants(transaction, &prefix, account, &RosterRelation::default(), io);
@@ -204,7 +206,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// What the keys of nodes begin with where an account has let in a contact.
+/// The key prefix of an account's grants to a contact.
 fn grants_prefix(account: &BareJid, contact: &BareJid) -> Key {
     account_key(
         Table::PubsubGrant,

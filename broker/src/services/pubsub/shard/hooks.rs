@@ -1,4 +1,4 @@
-//! What accounts and their sessions ask of pubsub nodes.
+//! Hooks through which accounts and their sessions call pubsub nodes.
 
 use crate::engine::account::avatar::Image;
 use crate::engine::hooks::{Nodes, Notified};

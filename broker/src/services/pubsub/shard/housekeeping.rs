@@ -1,4 +1,4 @@
-//! Housekeeping. What time does to pubsub nodes: things end, and what is left of nodes is removed, in slices.
+//! Housekeeping of pubsub nodes: deadlines are met, and the leftovers of nodes are removed in slices.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,20 +18,20 @@ use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::Jid;
 
-/// Deadlines looked at in one tick.
+/// Deadlines that are handled in one tick.
 const DEADLINES: usize = 64;
 
-/// Slices of what is left of nodes that are removed in one tick.
+/// Slices of leftovers that are removed in one tick.
 const SLICES: usize = 4;
 
 /// Messages that are removed in one tick when no outbox refers to them any more.
 const EVENTS: usize = 1024;
 
 impl PubsubService<'_> {
-    /// Time has passed.
+    /// Does the periodic work of pubsub.
     pub(crate) fn tick_pubsub(&mut self, io: &mut Io<'_>) {
         if self.engine.is_restoring() {
-            // Half of what a node has would be taken for all of it.
+            // The partly restored rows of a node would be taken for all of them.
             return;
         }
         self.pubsub.slowest.forget(io.elapsed);
@@ -83,7 +83,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Does a slice of what remains to be done about a node.
+    /// Does one slice of the remaining work in a leftover row.
     pub(super) fn remove_slice(&mut self, key: &Key, mut leftover: LeftoverRow, io: &mut Io<'_>) {
         let Some(address) = NodeAddress::of_entity(&leftover.entity) else {
             return;
@@ -135,7 +135,7 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// A collection is gone: its child hears that it is in it no more (XEP-0248 §8.2).
+    /// Sends a child the notice that its deleted collection no longer contains it (XEP-0248 §8.2).
     fn disown_child(
         &mut self,
         transaction: &mut Transaction,
@@ -151,7 +151,7 @@ impl PubsubService<'_> {
         };
         let address = NodeAddress::new(collection.service.clone(), child);
         let shard = self.engine.config().map.shard_of(address.slot());
-        let kin = CollectionNotice {
+        let notice = CollectionNotice {
             address,
             incarnation: row.incarnation,
             from: Source {
@@ -160,7 +160,7 @@ impl PubsubService<'_> {
             },
             news: News::Disowned,
         };
-        self.enqueue_pubsub_effect(transaction, shard, PubsubEffect::CollectionNotice(kin), io);
+        self.enqueue_pubsub_effect(transaction, shard, PubsubEffect::CollectionNotice(notice), io);
     }
 
     /// Removes messages that no outbox refers to any more.
@@ -176,7 +176,7 @@ impl PubsubService<'_> {
         if events.is_empty() {
             return;
         }
-        // References grow in each outbox, so the first one in each says which messages are still needed.
+        // Stamps grow within each outbox, so its first reference is the oldest message that it still needs.
         let Some(pages) = self.engine.outbox_pages(io) else {
             return;
         };
@@ -198,7 +198,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// Whose affiliation or subscription a row is.
+/// The entity in the key of an affiliation or subscription row.
 fn entity_of(key: &Key, prefix: usize) -> Option<heronry_xmpp::jid::BareJid> {
     let rest = key.get(prefix..)?;
     let table = key.get(2).copied()?;

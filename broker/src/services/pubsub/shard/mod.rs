@@ -1,12 +1,15 @@
-//! Pubsub in a shard: requests on their way to nodes, nodes that evaluate, subscribers that are notified
+//! Pubsub in a shard: routing of requests, evaluation by nodes, and notification of subscribers
 //! (`docs/decisions/0011-publish-subscribe.md`).
 //!
-//! [`asked`] finds whom a stanza for a service is for; [`evaluating`] has nodes evaluate and carries out what they cause;
-//! [`gathering`] asks all shards, which look at their nodes in [slices](crate::engine::scans); [`evicting`] removes what a node has no room for any more, [`relations`] asks rosters, [`grants`] tells when they change; [`notifying`] notifies this shard's
-//! subscribers, [`fanout`] a page of them, [`digests`] gathers what they want together, [`followers`] knows them; [`contacts`] notifies those who are interested in nodes of accounts,
-//! [`blocked`] are not;
-//! [`directed_presence`] are devices that are because they show themselves;
-//! [`housekeeping`] is what time does, [`departing`] what becomes of accounts that are gone, [`closing`] keeps from nodes who is not let in any more.
+//! - Requests: [`asked`] finds the destination of a stanza; [`evaluating`] runs evaluations and handles their effects;
+//!   [`gathering`] asks all shards, which read their nodes in [slices](crate::engine::scans); [`evicting`] removes
+//!   surplus items.
+//! - Access: [`relations`] queries rosters; [`grants`] reports their changes; [`closing`] applies a stricter access
+//!   model; [`blocked`] applies blocklists.
+//! - Notifications: [`notifying`] notifies this shard's subscribers, and [`fanout`] one page of them; [`followers`]
+//!   keeps their rows; [`digests`] combines notifications; [`contacts`] and [`directed_presence`] have the recipients
+//!   of accounts' nodes that need no subscription.
+//! - Cleanup: [`housekeeping`] does periodic work; [`departing`] forgets removed accounts.
 
 mod asked;
 mod at_once;
@@ -60,7 +63,7 @@ pub(crate) use restoring::node_of_leftover;
 pub(crate) use service::{PubsubService, PubsubTask};
 pub use slow::SlowSubscriber;
 
-/// What pubsub has under way in a shard. All of it is said again to whoever leads next.
+/// The in-memory state of pubsub in a shard. The next leader rebuilds it from rows and repeated requests.
 #[derive(Debug, Default)]
 pub(crate) struct Pubsub {
     /// Routes and rights of the nodes that are MQTT topics.
@@ -73,13 +76,13 @@ pub(crate) struct Pubsub {
     /// For how long the oldest notification had waited at the last tick.
     pub(crate) behind: Duration,
     slowest: Slowest,
-    /// Searches that wait for partners, by the id of what those are asked. They count as gatherings.
+    /// Searches that wait for partners, by the id of the request to the partners. They count as gatherings.
     partner_searches: BTreeMap<String, partner_search::PartnerSearch>,
-    /// Requests that wait for what an account thinks of who asks, by the number of the question.
+    /// Requests that wait for the reply to a relation query, by the number of the query.
     parked: HashMap<u64, Parked>,
-    /// Services with somebody who is subscribed to their root collection, and which root that is.
+    /// Services whose root collection has a subscriber, with the root's incarnation.
     rooted: BTreeMap<BareJid, u64>,
-    /// Devices that show themselves to accounts here without having a subscription, by account; none without any.
+    /// Devices without a subscription that have sent directed presence to accounts here, by account. No set is empty.
     directed_presence: BTreeMap<BareJid, BTreeSet<Jid>>,
     /// Nodes that are being closed.
     closing: BTreeMap<NodeAddress, Closing>,
@@ -96,13 +99,13 @@ impl PubsubService<'_> {
     /// A device has sent something to a pubsub service.
     pub(super) fn service_sent(
         &mut self,
-        place: SessionIndex,
+        sender: SessionIndex,
         frame: u64,
         repeat: bool,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(session) = self.engine.session(place) else {
+        let Some(session) = self.engine.session(sender) else {
             return;
         };
         let domain = session.is_domain().then(|| session.full.bare());
@@ -119,14 +122,14 @@ impl PubsubService<'_> {
             query: None,
         };
         match self.destination_of(&mut forward) {
-            Err(error) => self.engine.bounce(place, frame, &stanza, error, io),
-            Ok(Asked::Nothing) => self.engine.settle(place, frame, None, io),
+            Err(error) => self.engine.bounce(sender, frame, &stanza, error, io),
+            Ok(Asked::Nothing) => self.engine.settle(sender, frame, None, io),
             Ok(Asked::Service(content)) => self
                 .engine
-                .settle(place, frame, Some(stanza.result(content.as_ref())), io),
+                .settle(sender, frame, Some(stanza.result(content.as_ref())), io),
             Ok(Asked::Node(address)) => {
                 let shard = self.engine.config().map.shard_of(address.slot());
-                if self.has_room_for(place, &forward, std::slice::from_ref(&shard), io) {
+                if self.has_room_for(sender, &forward, std::slice::from_ref(&shard), io) {
                     self.send_to_nodes(forward, &[shard], io);
                 }
             }
@@ -135,10 +138,10 @@ impl PubsubService<'_> {
                     io.count_refusal(RefusalReason::GatheringsFull);
                     return self
                         .engine
-                        .bounce(place, frame, &stanza, StanzaError::resource_constraint(), io);
+                        .bounce(sender, frame, &stanza, StanzaError::resource_constraint(), io);
                 }
                 let shards: Vec<ShardId> = (0..self.engine.config().map.shards()).map(ShardId).collect();
-                if !self.has_room_for(place, &forward, &shards, io) {
+                if !self.has_room_for(sender, &forward, &shards, io) {
                     return;
                 }
                 forward.query = None;
@@ -167,20 +170,20 @@ impl PubsubService<'_> {
                             io,
                         );
                     }
-                    Err(error) => self.engine.bounce(place, frame, &stanza, error, io),
+                    Err(error) => self.engine.bounce(sender, frame, &stanza, error, io),
                 }
             }
         }
     }
 
-    /// Whether so many requests may wait for other shards; otherwise the device is told that they may not.
-    fn has_room_for(&mut self, place: SessionIndex, forward: &Forward, shards: &[ShardId], io: &mut Io<'_>) -> bool {
+    /// Whether there is room for forwards to these shards; otherwise the stanza is bounced.
+    fn has_room_for(&mut self, sender: SessionIndex, forward: &Forward, shards: &[ShardId], io: &mut Io<'_>) -> bool {
         let others = shards.iter().filter(|shard| **shard != self.engine.id()).count();
         let room = others == 0 || self.engine.peers().forwards() + others <= self.engine.config().limits.forwards_max;
         if !room {
             io.count_refusal(RefusalReason::ForwardsFull);
             let error = StanzaError::resource_constraint();
-            self.engine.bounce(place, forward.frame, &forward.stanza, error, io);
+            self.engine.bounce(sender, forward.frame, &forward.stanza, error, io);
         }
         room
     }

@@ -1,7 +1,7 @@
 //! Multicast of notifications: a foreign domain that offers XEP-0033 gets a notification once, with its recipients.
 //!
-//! A domain is asked when it has several subscribers of one node. The answer is a row, so the next leader replays a notification in the form
-//! that it had, and its repeat is recognized.
+//! A domain is asked when it has several subscribers of one node. The answer is a row, so the next leader replays a
+//! notification in the form that it had, and its repeat is recognized.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +97,8 @@ impl PubsubService<'_> {
         row.since.is_some_and(|since| since < stamp)
     }
 
-    /// A foreign domain itself sends a pubsub service a stanza: perhaps its features, or the refusal of a multicast.
+    /// Notes whether a foreign domain offers multicast, if its stanza is a disco#info response or the refusal of a
+    /// multicast.
     pub(super) fn note_multicast_support(&mut self, domain: &BareJid, stanza: &Stanza, io: &mut Io<'_>) {
         let is_answer = stanza.kind.is_iq() && stanza.id.as_deref() == Some(QUESTION);
         if !(is_answer || stanza.kind.is_message() && stanza.kind.is_error())

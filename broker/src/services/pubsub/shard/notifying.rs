@@ -1,8 +1,8 @@
-//! Subscribers in this shard are notified, a page of them at a time.
+//! Notification of the subscribers in this shard, a page at a time.
 //!
-//! A notification is a row from the batch that notes it until a while after its last page; whoever leads next delivers it again. Its
-//! stamp is the key of what is stored. Edges drop what comes twice by that stamp, or by its serial if it has one.
-//! [`super::turns`] says whose turn it is.
+//! A notification is a row from the batch that notes it until a while after its last page; the next leader delivers it
+//! again. Its stamp is the key of stored messages. Edges drop repeats by that stamp, or by the serial if it has one.
+//! [`super::turns`] schedules the nodes.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,34 +15,34 @@ use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::{NodeAddress, Pubsub, PubsubService, notifying_key, notifyings_prefix, subscribers_prefix};
 use heronry_rows::{Key, Rows as _, Value, Write};
 
-/// How long a notification is kept after its last page. A link that loses a delivery is known to have done so by then, and that
-/// begins another round of the term.
+/// How long a notification is kept after its last page. A link that loses a delivery is known to have done so by then,
+/// and that begins another round of the term.
 const KEEP: Duration = Duration::from_secs(10);
 
 /// Rows that are read at once.
 const ROWS: usize = 256;
 
-/// Notifications whose few followers are read on the shard's own thread, before others have their turn there.
+/// Notifications whose few subscribers are read on the shard's own thread, before it yields to other work.
 const AT_ONCE_MAX: usize = 64;
 
 /// Rows that are removed in one tick.
 const REMOVED: usize = 1024;
 
-/// How many later notifications of its node are looked for among what a session has had, before it gets one that a former leader may have
-/// delivered.
+/// How many later notifications of the same node are looked for in a session's past deliveries, before it gets one that
+/// a former leader may have delivered.
 const LATER_MAX: usize = 256;
 
 /// The notifications of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Notifying {
     pub(super) turns: Turns,
-    /// Nodes with a notification that has a row and no turn yet, and the stamp of the newest.
+    /// Nodes with a notification that is logged and not scheduled yet, and the stamp of the newest.
     pub(super) committing: HashMap<NodeAddress, u64>,
-    /// Those up to this stamp were there when the term began: a former leader may have delivered them.
+    /// Notifications up to this stamp existed when the term began: a former leader may have delivered them.
     inherited: u64,
-    /// The one whose followers are being read, and the ticket of that.
+    /// The ticket of the pending read of subscribers, and its slice.
     reading: Option<(u64, Slice)>,
-    /// The one that was read last, by its stamp: the others are rows only.
+    /// The notification that was read last, with its stamp. The others are rows only.
     current: Option<(u64, Arc<PubsubEffect>)>,
     /// Notifications that are delivered, oldest first.
     done: VecDeque<Delivered>,
@@ -50,7 +50,7 @@ pub(super) struct Notifying {
     by_series: BTreeSet<(u64, u64)>,
     /// How many pages have been asked for.
     tickets: u64,
-    /// Bytes of notifications to few followers that have left since an edge last said that it had taken something.
+    /// Bytes of notifications to few subscribers that have left since an edge last reported progress.
     pub(super) burst: usize,
 }
 
@@ -78,14 +78,14 @@ impl Notifying {
 }
 
 impl PubsubService<'_> {
-    /// A stamp for a notification. The one after it is its own, too.
+    /// Takes a stamp for a notification, and reserves the next one for it too.
     pub(super) fn stamp_of_notification(&mut self, io: &Io<'_>) -> u64 {
         let stamp = self.engine.stamp(io).0;
         self.engine.advance_clock(stamp + 1);
         stamp
     }
 
-    /// Keeps a notification until it is delivered; says under which stamp.
+    /// Logs a notification until it is delivered, and returns its stamp.
     pub(super) fn log_notification(
         &mut self,
         transaction: &mut Transaction,
@@ -117,8 +117,8 @@ impl PubsubService<'_> {
             .note_delivered(stamp, notification.serial(), io.elapsed);
     }
 
-    /// Every subscriber has a notification that has no row, and so the earlier ones of its node. Their rows go: replayed without it, they
-    /// would show a newer session a gap in the node's sequence.
+    /// Deletes the rows of a node's earlier notifications once every subscriber has a later one that has no row.
+    /// Replayed without it, they would show a newer session a gap in the node's sequence.
     pub(crate) fn forget_earlier(&mut self, notification: &PubsubEffect, io: &mut Io<'_>) {
         let Some(Serial { series, .. }) = notification.serial() else {
             return;
@@ -136,7 +136,7 @@ impl PubsubService<'_> {
         }
     }
 
-    /// A notification is committed: it is delivered when its turn has come.
+    /// Schedules a committed notification for delivery.
     pub(crate) fn begin_notifying(&mut self, stamp: u64, notification: Arc<PubsubEffect>, io: &mut Io<'_>) {
         let notifying = &mut self.pubsub.notifying;
         let (address, deadline) = (notification.address().clone(), notification.terms().deadline());
@@ -150,7 +150,8 @@ impl PubsubService<'_> {
         self.continue_notifying(io);
     }
 
-    /// A term begins: what a former leader was delivering is delivered again.
+    /// Loads pubsub's state at the start of a term, and delivers again the notifications that a former leader has
+    /// logged.
     pub(crate) fn resume_notifying(&mut self, io: &mut Io<'_>) {
         self.load_closing(io);
         self.load_rooted(io);
@@ -184,14 +185,14 @@ impl PubsubService<'_> {
         self.continue_notifying(io);
     }
 
-    /// Later notifications of the same node that a former leader may have delivered. Whoever has had one of them and not this one was not
-    /// there for it, and does not get it now: what a node says has one order.
+    /// Later notifications of the same node that a former leader may have delivered. A session that has had one of them
+    /// and not this one was absent for it, and does not get it now: a node's notifications have one order.
     pub(super) fn perhaps_delivered_after(&self, notify: &Notify, stamp: u64) -> Vec<u64> {
         let Notifying { turns, inherited, .. } = &self.pubsub.notifying;
         turns.later(&notify.address, stamp, *inherited, LATER_MAX)
     }
 
-    /// Asks for the next page of followers, of the node whose turn it is.
+    /// Requests the next page of subscribers, of the node that is scheduled next.
     fn continue_notifying(&mut self, io: &mut Io<'_>) {
         let mut at_once = 0;
         while self.pubsub.notifying.reading.is_none()
@@ -206,7 +207,7 @@ impl PubsubService<'_> {
                     contacts,
                     has_followers,
                 }) => {
-                    // They are in the row: no followers are read.
+                    // The contacts are in the row, so no subscribers are read.
                     self.notify_contacts(notify, contacts, *has_followers, stamp, io);
                     self.delivered(notify, stamp, io);
                     self.end_slice(slice, None, io);
@@ -244,12 +245,12 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Whether another notification may leave for few followers before an edge has been heard of.
+    /// Whether another notification may leave for few subscribers before an edge reports progress.
     pub(super) fn may_burst(&self) -> bool {
         self.pubsub.notifying.burst < self.engine.config().limits.session_credit_bytes / 2
     }
 
-    /// The followers of a node, if they are so few that to read them here costs less than to have them read.
+    /// The subscribers of a node, if they are so few that reading them here costs less than requesting a page.
     pub(super) fn few_subscribers(&mut self, prefix: &Key, io: &Io<'_>) -> Option<Vec<(Key, Value)>> {
         let limits = &self.engine.config().limits.pubsub;
         let max = limits.followers_at_once.min(limits.follower_rows.saturating_sub(1));
@@ -259,7 +260,7 @@ impl PubsubService<'_> {
         self.engine.few_rows(prefix, max, io)
     }
 
-    /// The notification of that stamp. Of all that wait one is in memory.
+    /// The notification with that stamp. Only one of the waiting notifications is in memory.
     fn notification(&mut self, stamp: u64, io: &Io<'_>) -> Option<Arc<PubsubEffect>> {
         if let Some((current, notification)) = &self.pubsub.notifying.current
             && *current == stamp
@@ -273,7 +274,7 @@ impl PubsubService<'_> {
         Some(notification)
     }
 
-    /// A page of followers has been read.
+    /// Notifies a page of subscribers that has been read.
     pub(crate) fn subscribers_read(&mut self, ticket: u64, rows: Vec<(Key, Value)>, io: &mut Io<'_>) {
         let reading = self.pubsub.notifying.reading.take_if(|(awaited, _)| *awaited == ticket);
         let Some((_, slice)) = reading else { return };
@@ -289,13 +290,13 @@ impl PubsubService<'_> {
         self.continue_notifying(io);
     }
 
-    /// Everybody in this shard has it.
+    /// Notes that all subscribers in this shard have the notification.
     fn delivered(&mut self, notify: &Notify, stamp: u64, io: &mut Io<'_>) {
         count_notified(notify, stamp, io);
         self.pubsub.notifying.note_delivered(stamp, notify.serial(), io.elapsed);
     }
 
-    /// The notification goes on with these followers when its turn comes again, or is over.
+    /// Ends a slice. The notification continues at `next` when it is scheduled again, or is done.
     fn end_slice(&mut self, slice: Slice, next: Option<Key>, io: &mut Io<'_>) {
         let was_replaying = self.is_replaying();
         self.pubsub.notifying.turns.over(slice, next, io.now.0);
@@ -310,7 +311,7 @@ impl PubsubService<'_> {
         turns.oldest().is_some_and(|oldest| oldest <= *inherited)
     }
 
-    /// Removes the rows of notifications that nobody can have missed any more.
+    /// Removes the rows of notifications that can no longer have been lost.
     pub(super) fn forget_delivered(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
         let alone = self.engine.is_alone();
         let over = |delivered: &mut Delivered| alone || io.elapsed.saturating_sub(delivered.since) > KEEP;
@@ -323,7 +324,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// Counts how long it has taken until all had a notification.
+/// Records the time from the publish until all subscribers had the notification.
 pub(super) fn count_notified(notify: &Notify, stamp: u64, io: &mut Io<'_>) {
     let published = if notify.terms.at > 0 { notify.terms.at } else { stamp };
     let lag = Duration::from_micros(io.now.0.saturating_sub(published));

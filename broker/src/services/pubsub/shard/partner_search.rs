@@ -1,6 +1,8 @@
-//! Search at partners: a search for nodes (XEP-0055) goes on to the configured services of other domains, and their results are added.
+//! Search at partners: a search for nodes (XEP-0055) goes on to the configured services of other domains, and their
+//! results are added.
 //!
-//! It waits in the shard of the account that searches. Its frame is not accepted meanwhile, so the next leader searches again.
+//! It waits in the shard of the account that searches. Its frame is not accepted meanwhile, so the next leader searches
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,10 +24,10 @@ use heronry_xmpp::xml::Element;
 /// The namespace of `<incomplete/>`, which names a partner whose nodes are not all in a result.
 const NS: &str = "urn:heronry:search:0";
 
-/// What the id of a request to a partner begins with. The number of the shard that waits follows.
+/// The prefix of the id of a request to a partner. The number of the waiting shard follows.
 const PREFIX: &str = "search-";
 
-/// Bytes of a request that partners are asked. Beyond: it is answered without them.
+/// Bytes of a request that is passed on to partners. Beyond: it is answered without them.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 /// A search that waits for partners.
@@ -49,7 +51,8 @@ pub(super) fn waiting_shard(config: &Config, response: &Stanza) -> Option<ShardI
         .then_some(ShardId(shard))
 }
 
-/// What partners are asked, if an account asks for them on a first page. It lacks that wish, so it goes no further.
+/// The query for partners, if an account asks for them on a first page. It lacks the partners field, so it goes no
+/// further.
 fn query_for_partners(config: &Config, request: &Stanza) -> Option<Element> {
     let from = request.from.as_ref().filter(|_| request.size() <= REQUEST_BYTES_MAX)?;
     if !request.is_payload("query", node_search::NS) || config.is_remote(from) || is_anonymous(&from.to_bare()) {
@@ -130,7 +133,8 @@ impl PubsubService<'_> {
 }
 
 impl PartnerSearch {
-    /// All results, each with the address of its service. The partners share what the service's own leave of `bytes_max`.
+    /// All results, each with the address of its service. The partners share the part of `bytes_max` that the service's
+    /// own results leave.
     fn reply(self, bytes_max: usize) -> Stanza {
         let incomplete = |partner: &Jid, reason: &str| {
             Element::new("incomplete", NS)
@@ -164,7 +168,7 @@ impl PartnerSearch {
     }
 }
 
-/// The nodes in a service's result, each with that service as its `jid` whatever it says itself.
+/// The nodes in a service's result, each with that service as its `jid`, which replaces any `jid` in the result.
 fn found_at(service: &str, result: Element) -> impl Iterator<Item = Element> {
     let jid = Element::new("field", data_forms::NS)
         .with_attr("var", "jid")

@@ -1,4 +1,5 @@
-//! A pubsub service of this cluster as the push service of an account (XEP-0357 §3): its app server is a subscriber of the node.
+//! A pubsub service of this cluster as the push service of an account (XEP-0357 §3): its app server is a subscriber of
+//! the node.
 
 use std::collections::HashMap;
 
@@ -8,7 +9,8 @@ use crate::pubsub::{PubsubService, Refusal, payload};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl PubsubService<'_> {
-    /// Evaluates what [`Self::push_to_node`] has sent, and returns the answer; `None` when it is for no node of this cluster.
+    /// Evaluates a publish that the engine's `push_to_node` has sent, and returns the answer; `None` when it is for no
+    /// node of this cluster.
     pub(crate) fn pushed_to_node(
         &mut self,
         transaction: &mut Transaction,

@@ -1,5 +1,6 @@
-//! Relation queries. What a pubsub node must hear from elsewhere before it can answer: what an account's roster says
-//! about somebody (XEP-0060 §4.5), and whether another node wants to be its child or its collection (XEP-0248).
+//! Relation queries: facts that a pubsub node needs from another entity before it can answer. These are the requester's
+//! relation in an account's roster (XEP-0060 §4.5), and another node's consent to be its child or its collection
+//! (XEP-0248).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,17 +19,17 @@ use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
-/// A request that waits until an account has said what it thinks of who asks.
+/// A request that waits for the reply to a relation query.
 #[derive(Debug)]
 pub(super) struct Parked {
     receipt: Receipt,
     forward: Forward,
     address: NodeAddress,
     known: Known,
-    asked: Whom,
+    target: Whom,
 }
 
-/// What is known of a request to a node: what has been answered already.
+/// The replies that a request to a node has collected so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
     pub(super) relations: HashMap<BareJid, RosterRelation>,
@@ -37,24 +38,24 @@ pub(super) struct Known {
     pub(super) order: Option<Arc<[InOrder]>>,
 }
 
-/// Who is asked.
+/// The target of a query.
 #[derive(Clone, Debug)]
 pub(super) enum Whom {
-    /// An account, about who asks the node.
+    /// An account, which is queried about the requester.
     Account(BareJid),
-    /// A node of the same service, and as what.
+    /// A node of the same service, and the role in which it is queried.
     Node(NodeId, Role),
 }
 
 impl PubsubService<'_> {
-    /// Asks somebody, and has the request evaluated again when it has answered.
+    /// Sends a relation query, and parks the request to be evaluated again with the reply.
     pub(super) fn query_relation(
         &mut self,
         receipt: Receipt,
         forward: Forward,
         address: NodeAddress,
         known: Known,
-        asked: Whom,
+        target: Whom,
         io: &mut Io<'_>,
     ) {
         let mut transaction = Transaction::of_node(&address);
@@ -67,7 +68,7 @@ impl PubsubService<'_> {
             return self.engine.finish(transaction, io);
         };
         let number = self.engine.stamp(io).0;
-        let (shard, account, relation) = match &asked {
+        let (shard, account, relation) = match &target {
             Whom::Account(account) => (
                 self.engine.config().shard_of(account.as_str()),
                 account.clone(),
@@ -83,39 +84,39 @@ impl PubsubService<'_> {
                 )
             }
         };
-        let ask = RelationQuery {
+        let query = RelationQuery {
             number,
             account,
             about,
             relation,
         };
-        transaction.effects.push(Effect::RelationQuery(shard, ask));
+        transaction.effects.push(Effect::RelationQuery(shard, query));
         let parked = Parked {
             receipt,
             forward,
             address,
             known,
-            asked,
+            target,
         };
         self.pubsub.parked.insert(number, parked);
         self.engine.finish(transaction, io);
     }
 
-    /// An account or a node of this shard is asked.
-    pub(crate) fn answer_relation_query(&mut self, from: ShardId, ask: &RelationQuery, io: &mut Io<'_>) {
+    /// Answers a relation query to an account or a node of this shard.
+    pub(crate) fn answer_relation_query(&mut self, from: ShardId, query: &RelationQuery, io: &mut Io<'_>) {
         let reply = |roster_relation, relative: Vec<u8>| {
             Effect::Peer(
                 from,
                 ToPeer::RelationReply {
-                    number: ask.number,
+                    number: query.number,
                     roster_relation,
                     relative: relative.into(),
                 },
             )
         };
-        if let Some((address, role)) = Question::read(ask.relation.clone()).filter(|_| !ask.relation.is_empty()) {
+        if let Some((address, role)) = Question::read(query.relation.clone()).filter(|_| !query.relation.is_empty()) {
             let mut transaction = Transaction::of_node(&address);
-            let origin = Jid::from(&ask.about);
+            let origin = Jid::from(&query.about);
             let mut relative = Relative::default();
             let answered = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
                 relative = evaluation.answer_relative(role)?;
@@ -128,7 +129,7 @@ impl PubsubService<'_> {
             transaction.effects.push(effect);
             return self.engine.finish(transaction, io);
         }
-        let row = self.engine.rows(io).row(&contact_key(&ask.account, ask.about.as_str()));
+        let row = self.engine.rows(io).row(&contact_key(&query.account, query.about.as_str()));
         let row = row.unwrap_or_else(|error| {
             tracing::error!(%error, "a roster cannot be read");
             None
@@ -136,14 +137,14 @@ impl PubsubService<'_> {
         let contact = row.and_then(|row| ContactRow::decode(row).ok());
         let roster_relation = contact.map_or_else(RosterRelation::default, RosterRelation::of);
         if roster_relation.subscribed {
-            self.engine.note_query(&ask.account, &ask.about, from, io);
+            self.engine.note_query(&query.account, &query.about, from, io);
         }
-        let mut transaction = Transaction::of(&ask.account);
+        let mut transaction = Transaction::of(&query.account);
         transaction.effects.push(reply(roster_relation, Vec::new()));
         self.engine.finish(transaction, io);
     }
 
-    /// Somebody has answered.
+    /// Evaluates a parked request again with the reply to its query.
     pub(crate) fn relation_answered(
         &mut self,
         number: u64,
@@ -160,9 +161,9 @@ impl PubsubService<'_> {
             forward,
             address,
             mut known,
-            asked,
+            target,
         } = parked;
-        match asked {
+        match target {
             Whom::Account(account) => {
                 known.relations.insert(account, roster_relation);
             }

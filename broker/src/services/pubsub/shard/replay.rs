@@ -1,7 +1,8 @@
-//! Replay: where a notification goes that a former leader may have delivered.
+//! Replay of notifications that a former leader may have delivered.
 //!
-//! That leader may have sent it to an edge that never got it, and then, when the session's credit was used up, committed later ones to the
-//! session's queue. So queues are not read until the replay is committed, and what was lost goes before them.
+//! That leader may have sent one to an edge that never got it, and then, when the session's credit was used up,
+//! committed later ones to the session's queue. So queues are not read until the replay is committed, and the lost
+//! notifications go before them.
 
 use crate::engine::session::{WAITING, queue_key};
 use crate::engine::{Io, SessionIndex, Transaction};
@@ -9,12 +10,12 @@ use crate::link::Origin;
 use crate::pubsub::PubsubService;
 use crate::pubsub::effect::{Notify, SlowSubscribers};
 
-/// What becomes of a notification for one session.
+/// The treatment of a notification for one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Replay {
     /// It comes after all that the session has. Its edge drops a repeat.
     Append,
-    /// Later ones of its node wait in the queue. It gets its place there by its own stamp.
+    /// Later ones of its node wait in the queue. Its own stamp gives it its position there.
     BeforeQueue,
     /// The session has it, or is past it.
     Skip,
@@ -25,13 +26,13 @@ impl PubsubService<'_> {
     pub(super) fn replay_to(
         &self,
         transaction: &Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         notify: &Notify,
         origin: Origin,
         later: &[u64],
         io: &Io<'_>,
     ) -> Replay {
-        let Some(session) = self.engine.session(place).filter(|_| !later.is_empty()) else {
+        let Some(session) = self.engine.session(index).filter(|_| !later.is_empty()) else {
             return Replay::Append;
         };
         let by_stamp = || {

@@ -1,4 +1,5 @@
-//! Rows of pubsub nodes come from a backup: what finds nodes and notifies subscribers is made anew from them.
+//! Restoring of pubsub nodes from a backup. The indexes of nodes and the subscriber rows are rebuilt from the nodes'
+//! rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::tables::Table;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 use heronry_xmpp::jid::BareJid;
 
-/// What the rows of one step change besides themselves.
+/// The derived changes of the rows that one step restores.
 #[derive(Debug, Default)]
 pub(crate) struct RestoredNodes {
     nodes: BTreeMap<NodeAddress, NodeRow>,
@@ -26,7 +27,7 @@ pub(crate) struct RestoredNodes {
 }
 
 impl RestoredNodes {
-    /// Adds it to the turn.
+    /// Adds the changes to the transaction.
     pub(crate) fn keep(self, transaction: &mut Transaction) {
         for (address, state) in self.states {
             transaction.put(state_key(&address), &state);
@@ -55,13 +56,13 @@ pub(crate) fn is_pubsub(key: &Key) -> bool {
     Table::of_key(key).is_some_and(|table| tables.contains(&table))
 }
 
-/// About which node something remains to be done.
+/// The node that a leftover row is about.
 pub(crate) fn node_of_leftover(value: &Value) -> Option<NodeAddress> {
     NodeAddress::of_entity(&LeftoverRow::decode(value.clone()).ok()?.entity)
 }
 
 impl PubsubService<'_> {
-    /// `None`: it is not a row of ours. Nodes come before what is theirs.
+    /// Restores one row; `None` if it is not a valid pubsub row. A node's own row must come before its other rows.
     pub(crate) fn restore_pubsub(
         &mut self,
         transaction: &mut Transaction,
@@ -78,7 +79,7 @@ impl PubsubService<'_> {
             return self.restore_node(transaction, restored, &address, value, io);
         }
         let Some(node) = self.restored_node(restored, &address, io)? else {
-            // What a deleted node has left.
+            // The row is a leftover of a deleted node.
             return Ok(Some(()));
         };
         if is(Table::PubsubState) {
@@ -88,7 +89,7 @@ impl PubsubService<'_> {
             let known = self.restored_state(restored, &address, io)?;
             self.engine.advance_clock(node.incarnation);
             let now = self.engine.stamp(io).0;
-            // It is looked at soon, and then when something of it ends.
+            // The node is checked soon, and then at its next real deadline.
             self.pubsub.deadlines.note(now);
             transaction
                 .writes
@@ -148,7 +149,7 @@ impl PubsubService<'_> {
         Ok(Some(()))
     }
 
-    /// An effect of the backup's shards on each other that was not done, and is not only about who is told something.
+    /// Restores an effect between the backup's shards that was not done and is [lasting](PubsubEffect::is_lasting).
     pub(crate) fn restore_pubsub_effect(
         &mut self,
         transaction: &mut Transaction,
@@ -165,7 +166,7 @@ impl PubsubService<'_> {
         self.enqueue_pubsub_effect(transaction, shard, PubsubEffect::clone(effect), io);
     }
 
-    /// Something remains to be done about a node of this shard.
+    /// Restores a leftover row of a node in this shard.
     pub(crate) fn restore_leftover(&mut self, transaction: &mut Transaction, value: &Value, io: &Io<'_>) {
         let key = leftover_key(self.engine.id(), self.engine.stamp(io).0);
         transaction.writes.push(Write::Put(key, value.clone()));
@@ -184,7 +185,7 @@ impl PubsubService<'_> {
         };
         let known = self.engine.rows(io).row(&node_key(address))?.is_some();
         transaction.writes.push(Write::Put(node_key(address), value.clone()));
-        // Nobody lists the root.
+        // The root is never listed.
         if row.moved.is_none() && !address.node.is_root() {
             let config = row.config.clone().unwrap_or_default();
             let listed = NodeOfShardRow::of(&row, &config);
@@ -246,7 +247,7 @@ impl PubsubService<'_> {
     }
 }
 
-/// Which node's row it is, and what follows that in its key.
+/// The node that a row belongs to, and the rest of its key.
 fn address_of(key: &Key) -> Option<(NodeAddress, &[u8])> {
     let rest = key.get(3..)?;
     let end = rest.iter().position(|byte| *byte == 0)?;

@@ -1,4 +1,5 @@
-//! Of which services somebody is subscribed to the root collection (XEP-0248 §8.1): their nodes in this shard tell it what they tell.
+//! Services whose root collection has a subscriber (XEP-0248 §8.1). Their nodes in this shard send their notifications
+//! to the root too.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +9,11 @@ use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Value, Write};
 use heronry_xmpp::jid::BareJid;
 
-/// Services that there are, at most.
+/// The most services that a new leader reads.
 const SERVICES_MAX: usize = 4096;
 
 impl PubsubService<'_> {
-    /// Somebody is subscribed to a service's root; `incarnation` 0: nobody is any more.
+    /// Records that a service's root has a subscriber or, with `incarnation` 0, that it has none.
     pub(super) fn set_rooted(&mut self, transaction: &mut Transaction, service: &BareJid, incarnation: u64) {
         let key = shard_key(Table::PubsubRooted, self.engine.id().0, service.as_str().as_bytes());
         if incarnation == 0 {
@@ -25,14 +26,14 @@ impl PubsubService<'_> {
         }
     }
 
-    /// A backup says that somebody was subscribed to a service's root. `None`: it does not say of which.
+    /// Restores the row of a service whose root had a subscriber; `None` if the row is damaged.
     pub(crate) fn restore_rooted(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
         let service = BareJid::parse(std::str::from_utf8(key.get(3..)?).ok()?).ok()?;
         self.set_rooted(transaction, &service, u64::from_be_bytes(*value.first_chunk()?));
         Some(())
     }
 
-    /// A term begins.
+    /// Reads the rows at the start of a term.
     pub(super) fn load_rooted(&mut self, io: &Io<'_>) {
         let prefix = shard_key(Table::PubsubRooted, self.engine.id().0, &[]);
         let rows = io.rows.scan(&prefix, &prefix, SERVICES_MAX).unwrap_or_else(|error| {

@@ -1,4 +1,4 @@
-//! Pubsub nodes in the life of a shard.
+//! The pubsub service: its tasks and its life cycle in a shard.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
-/// What pubsub does later.
+/// Work that pubsub defers.
 #[derive(Debug)]
 pub(crate) enum PubsubTask {
     /// Subscribers are notified: the row with this stamp is committed.

@@ -1,4 +1,5 @@
-//! Subscribers that do not take their notifications as fast as they come: what becomes of those, and who they are.
+//! Slow subscribers: the policies for notifications that a session cannot take in time, and a list of the slowest
+//! devices.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +11,11 @@ use crate::pubsub::{Pubsub, PubsubService};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::stanza::Stanza;
 
-/// How many devices are known as the slowest. Full: a new one takes the place of the least slow, and its count, which is then too high
-/// rather than too low.
+/// How many devices are known as the slowest. Full: a new one takes the place of the least slow, and its count, which
+/// is then too high rather than too low.
 const SLOWEST_MAX: usize = 8;
 
-/// After so long without another notification that had to wait a device is not slow any more.
+/// A device is forgotten after this time without another notification that had to wait.
 const FORGET: Duration = Duration::from_secs(60);
 
 /// The slowest devices of a shard.
@@ -26,7 +27,7 @@ pub(super) struct Slowest(Vec<(SlowSubscriber, Duration)>);
 pub struct SlowSubscriber {
     /// Its address.
     pub device: FullJid,
-    /// How many notifications, about.
+    /// The approximate number of such notifications.
     pub notifications: u64,
 }
 
@@ -43,33 +44,34 @@ impl Slowest {
                 .iter()
                 .enumerate()
                 .min_by_key(|(_, (slow, _))| slow.notifications);
-            if let Some(place) = least.map(|(place, _)| place) {
-                notifications += self.0.swap_remove(place).0.notifications;
+            if let Some(position) = least.map(|(position, _)| position) {
+                notifications += self.0.swap_remove(position).0.notifications;
             }
         }
         let device = device.clone();
         self.0.push((SlowSubscriber { device, notifications }, elapsed));
     }
 
-    /// Those that are slow no more are forgotten.
+    /// Forgets the devices that are no longer slow.
     pub(super) fn forget(&mut self, elapsed: Duration) {
         self.0.retain(|(_, last)| elapsed.saturating_sub(*last) <= FORGET);
     }
 }
 
 impl PubsubService<'_> {
-    /// Gives a session a notification that it may not be able to take now: then the node's configuration says what becomes of it.
+    /// Gives a session a notification. If the session cannot take it now, the node's policy for slow subscribers
+    /// applies.
     pub(super) fn enqueue_notification(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         notify: &Notify,
         origin: Origin,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
         let credit = self.engine.config().limits.session_credit_bytes;
-        let Some(session) = self.engine.session(place) else {
+        let Some(session) = self.engine.session(index) else {
             return;
         };
         let is_slow = session.is_attached() && session.outbound.bytes() >= credit;
@@ -79,13 +81,13 @@ impl PubsubService<'_> {
             io.out.push(Output::Count(Event::SlowSubscriber(name(policy))));
         }
         match policy {
-            SlowSubscribers::Disconnect if is_slow => self.engine.overwhelmed(transaction, place, &stanza, None, io),
+            SlowSubscribers::Disconnect if is_slow => self.engine.overwhelmed(transaction, index, &stanza, None, io),
             SlowSubscribers::Newest => {
                 self.engine
-                    .enqueue_newest(transaction, place, &notify.address, origin, stanza, io)
+                    .enqueue_newest(transaction, index, &notify.address, origin, stanza, io)
             }
             SlowSubscribers::Keep | SlowSubscribers::Disconnect => {
-                self.engine.enqueue(transaction, place, origin, stanza, None, io);
+                self.engine.enqueue(transaction, index, origin, stanza, None, io);
             }
         }
     }

@@ -1,42 +1,43 @@
-//! Notification scheduling. Whose notification is delivered next: that of the node whose turn is due first. A page at a
-//! time, so that a large audience holds up nobody.
+//! Notification scheduling: the node that is due first delivers next. It delivers one page at a time, so that a large
+//! audience does not hold up other nodes.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use crate::pubsub::NodeAddress;
 use heronry_rows::Key;
 
-/// When the next page of a notification is due that has no deadline, in microseconds: whatever is more urgent comes first, for so long at
-/// most.
+/// The delay after which the next page of a notification without a deadline is due, in microseconds. More urgent ones
+/// come first for at most this long.
 const UNHURRIED: u64 = 5_000_000;
 
-/// The notifications of a shard that are not delivered. Those of one node follow each other; those of different nodes take turns.
+/// The notifications of a shard that are not delivered. Those of one node follow each other; those of different nodes
+/// take turns.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// When each node is due that has any, but for the one whose turn it is.
+    /// The due time of each node with notifications, except for the node that is delivering.
     due: BTreeSet<(u64, NodeAddress)>,
     by_node: HashMap<NodeAddress, VecDeque<Waiting>>,
     /// The stamps of all notifications: the first is the oldest.
     stamps: BTreeSet<u64>,
-    /// The last time that was given to a turn: no two share one.
+    /// The last time at which a node was scheduled: no two share one.
     clock: u64,
 }
 
 #[derive(Debug)]
 struct Waiting {
     stamp: u64,
-    /// When all shall have it, in microseconds.
+    /// The time by which all subscribers shall have it, in microseconds.
     deadline: Option<u64>,
-    /// The followers it goes on with.
+    /// The key of the subscriber at which it continues.
     from: Option<Key>,
 }
 
-/// A page of a notification is to be delivered.
+/// One page of a notification that is to be delivered.
 #[derive(Debug)]
 pub(super) struct Slice {
     pub(super) address: NodeAddress,
     pub(super) stamp: u64,
-    /// The followers it goes on with, unless it begins.
+    /// The key of the subscriber at which it continues; `None` for the first page.
     pub(super) from: Option<Key>,
 }
 
@@ -63,7 +64,7 @@ impl Turns {
         later.take_while(|later| *later <= last).take(max).collect()
     }
 
-    /// A notification of a node waits for its turn.
+    /// Schedules a notification of a node.
     pub(super) fn add(&mut self, address: NodeAddress, stamp: u64, deadline: Option<u64>, now: u64) {
         self.stamps.insert(stamp);
         let waiting = self.by_node.entry(address.clone()).or_default();
@@ -72,13 +73,13 @@ impl Turns {
             deadline,
             from: None,
         });
-        // With one before it, its node waits already, or it is its turn.
+        // A node with an earlier notification is already scheduled, or is delivering.
         if waiting.len() == 1 {
             self.wait(address, deadline, now);
         }
     }
 
-    /// Whose turn it is. The node has no other before [`Self::over`].
+    /// The next slice. Its node gets no other before [`Self::over`].
     pub(super) fn next(&mut self) -> Option<Slice> {
         let (_, address) = self.due.pop_first()?;
         let first = self.by_node.get(&address)?.front()?;
@@ -89,7 +90,7 @@ impl Turns {
         })
     }
 
-    /// The turn is over: the notification goes on with these followers, or everybody has it.
+    /// Ends a slice. The notification continues at `from`, or is done if that is `None`.
     pub(super) fn over(&mut self, slice: Slice, from: Option<Key>, now: u64) {
         let Some(waiting) = self.by_node.get_mut(&slice.address) else {
             return;
@@ -123,7 +124,7 @@ mod tests {
         NodeAddress::of_entity(&format!("pubsub.example.org/{id}")).expect("an address")
     }
 
-    /// Delivers everything, three pages each; says in which order.
+    /// Delivers all notifications, three pages each, and returns the order of the pages.
     fn order(mut turns: Turns, now: u64) -> Vec<u64> {
         let mut order = Vec::new();
         while let Some(slice) = turns.next() {
