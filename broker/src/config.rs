@@ -1,4 +1,4 @@
-//! Shard configuration. What a shard must be told: domains, the table of shards, limits.
+//! Shard configuration: domains, the table of shards, limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,13 +70,14 @@ pub struct Config {
     pub muc: muc::Settings,
     /// The pubsub services: domains, prepared, that are none of `domains`.
     pub pubsub_services: Vec<Box<str>>,
-    /// Who may make pubsub nodes.
+    /// The accounts that may create pubsub nodes.
     pub pubsub_creators: Creators,
-    /// Whether a new topic is open to the accounts of its domain, or only to whoever created it.
+    /// Whether a new topic is open to the accounts of its domain, or only to its creator.
     pub topics_are_open: bool,
-    /// How long the will of an MQTT client waits for its return when the broker has ended its connection. Rounded up to seconds.
+    /// How long the will of an MQTT client waits for its return when the broker has ended its connection. Rounded up to
+    /// seconds.
     pub will_grace: Duration,
-    /// Pubsub services of other domains that a search reaches on to.
+    /// Pubsub services of other domains to which a search is forwarded.
     pub pubsub_partners: Vec<jid::Jid>,
     /// Whether owners may chain their nodes (XEP-0253), or only administrators.
     pub owners_chain: bool,
@@ -88,25 +89,26 @@ pub struct Config {
     pub map: ShardMap,
     /// The cluster node the shard is evaluated on.
     pub node: NodeId,
-    /// Whether this is the only cluster node as the shard starts: then a stanza in its recipient's queue is as safe as it can be.
+    /// Whether this is the only cluster node as the shard starts: then a stanza in its recipient's queue is as safe as
+    /// it can be.
     pub alone: bool,
     /// The cluster's feature level as the shard starts.
     pub feature_level: u32,
     /// Bounds.
     pub limits: Limits,
-    /// What is done about two clients that want one resource.
+    /// The policy for two clients that bind the same resource.
     pub conflict: Conflict,
-    /// What becomes of requests to devices from strangers.
+    /// The policy for requests to devices from strangers.
     pub iq_from_strangers: IqFromStrangers,
     /// Accounts that get the presence of all accounts.
     pub presence_observers: Vec<jid::BareJid>,
-    /// What is archived, and for how long.
+    /// The messages that are archived, and for how long.
     pub archive: archive::Policies,
     /// Push notifications (XEP-0357).
     pub push: push::Settings,
-    /// What is stated about users' data (XEP-0504).
+    /// The published policy on users' data (XEP-0504).
     pub data_policy: Option<DataPolicy>,
-    /// How long a token is good that a client logs in with (XEP-0484). Zero: none is made or taken.
+    /// The lifetime of a login token (XEP-0484). Zero: tokens are neither issued nor accepted.
     pub token_lifetime: Duration,
     /// Whether accounts are made, changed and removed by XEP-0077.
     pub registration: bool,
@@ -118,7 +120,7 @@ pub struct Config {
     pub external_services: external_services::Settings,
     /// The lists that administrators edit (XEP-0133). Empty at the start: each shard fills its own copy from its rows.
     pub access_lists: AccessLists,
-    /// Whom to turn to (XEP-0157).
+    /// The contact addresses of the service (XEP-0157).
     pub contact_addresses: ContactAddresses,
     /// The things service.
     pub things: crate::things::Settings,
@@ -128,7 +130,7 @@ pub struct Config {
     pub started: Timestamp,
     /// The software's version (XEP-0092).
     pub version: &'static str,
-    /// What answers requests, in order.
+    /// The features that answer requests, in order.
     pub features: &'static [&'static dyn Feature],
 }
 
@@ -182,7 +184,7 @@ impl Config {
         self.admins.iter().any(|admin| **admin == *jid.bare_str()) || self.access_lists.is_admin(jid)
     }
 
-    /// The domain served that a service's domain is within: the nearest one.
+    /// The nearest served domain of which a service's domain is a subdomain.
     pub fn domain_of(&self, service: &str) -> Option<&str> {
         let is_within = |domain: &&str| service.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
         let domains = self.domains.iter().map(|domain| &**domain).filter(is_within);

@@ -1,6 +1,7 @@
 //! Extensions: every document that the broker follows, in the order in which its features are asked.
 //!
-//! An extension has its elements in [`heronry_xmpp::xep`], its handler in the folder of the entity that answers, and its line here.
+//! An extension has its elements in [`heronry_xmpp::xep`], its handler in the folder of the entity that answers, and
+//! its line here.
 
 use crate::archive::{AccountArchive, preferences};
 pub(crate) use crate::engine::account::commands::{self, administration};
@@ -53,7 +54,7 @@ pub static FEATURES: &[&dyn Feature] = &[
     &GatewayInbox,
 ];
 
-/// What is done with messages, whoever asks for it: no requests.
+/// The documents on the handling of messages, which define no requests.
 pub(crate) static MESSAGES: &[&Spec] = &[&stored::SPEC, &delay::SPEC, &hints::SPEC, &stanza_ids::SPEC, &amp::SPEC];
 
 /// Spoken by the HTTP gateway, as a client of devices.
@@ -65,7 +66,8 @@ static HTTP_OVER_XMPP: Spec = Spec {
     account_features: &[],
 };
 
-/// What the broker speaks, for disco, docs/extensions.md and the DOAP file: stream-level extensions first, then [`FEATURES`].
+/// All documents that the broker follows, for disco, docs/extensions.md and the DOAP file: stream-level extensions
+/// first, [`FEATURES`] last.
 pub fn specs() -> impl Iterator<Item = &'static Spec> {
     let streams = [
         &sasl2::SPEC,
@@ -134,7 +136,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         .chain(FEATURES.iter().map(|feature| feature.spec()))
 }
 
-/// What the nodes of an account can do (XEP-0163 §6.1).
+/// The disco features of an account's nodes (XEP-0163 §6.1).
 pub(crate) fn node_features() -> impl Iterator<Item = &'static &'static str> {
     let features = [
         pubsub::features::OF_NODES,
@@ -147,7 +149,7 @@ pub(crate) fn node_features() -> impl Iterator<Item = &'static &'static str> {
     features.into_iter().flatten()
 }
 
-/// What the host answers to any sender. Its other requests are for its own accounts.
+/// The namespaces of requests that the host answers for any sender. Its other requests are for its own accounts.
 pub(crate) const PUBLIC_REQUESTS: [&str; 7] = [
     disco::NS_INFO,
     disco::NS_ITEMS,

@@ -1,22 +1,38 @@
-//! Decisions of the broker: everything that Heronry can decide without I/O.
+//! The broker's logic: everything that Heronry can decide without I/O.
 //!
-//! This crate never learns the time, a random number, a socket or a file except as an argument. A caller feeds it frames, messages and the time;
-//! it answers with writes to make durable and with messages to send. What XMPP itself is, for devices and servers alike, is in [`heronry_xmpp`].
+//! This crate gets the time, random numbers, rows and input only as arguments. A caller feeds it frames, messages and
+//! the time; it answers with writes to make durable and with messages to send. The protocols themselves, for devices
+//! and servers alike, are in [`heronry_xmpp`] and [`heronry_mqtt`].
 //!
-//! - [`edge`]: one connection of a device, from its first byte to its last;
-//! - [`shard`]: the engine: sessions, terms, transactions, and durable effects between shards;
-//! - [`account`]: what an account does: roster, presence, messages, and the extensions that it answers;
-//! - [`archive`]: the message archives of accounts and rooms;
-//! - [`pubsub`]: pubsub nodes, and who is notified of their items;
-//! - [`mqtt`]: sessions of MQTT clients, and pubsub nodes as their topics;
-//! - `foreign`: routing for addresses of other domains; [`component`]: those that components serve;
-//! - [`federation`]: streams with other servers, and the queues that wait for them;
+//! The state machines that a caller drives:
+//!
+//! - [`edge`]: one connection of a client, from its first byte to its last;
+//! - [`federation`]: streams with other servers;
+//! - [`shard`]: the accounts, sessions and services of a set of slots;
+//! - [`link`]: the messages between edges and shards.
+//!
+//! Inside a shard, the private module `engine` has sessions, terms, transactions and durable effects. Two parts of it
+//! are public:
+//!
+//! - [`account`]: roster, presence, messages, and the extensions that an account answers;
+//! - [`component`]: domains that external programs serve (XEP-0114).
+//!
+//! The services are the other entities of a shard. Each is a folder in `services/`, and the engine calls it through
+//! traits:
+//!
+//! - [`pubsub`]: pubsub nodes and their notifications;
+//! - [`mqtt`]: sessions of MQTT clients, whose topics are pubsub nodes;
+//! - [`muc`]: rooms;
 //! - [`things`]: registry, provisioning, and the bridge and twins of things;
-//! - `services`: which kind of entity answers for which address;
-//! - [`extensions`]: every document that is followed; [`tables`]: every kind of row, and what becomes of it;
-//! - [`levels`]: what each feature level of a cluster has added;
-//! - [`link`]: messages between edges and shards; [`feature`]: what an extension may see and cause;
-//! - `testkit` (a feature): a whole cluster in one thread under virtual time.
+//! - [`archive`]: the message archives of accounts and rooms;
+//! - [`upload`]: HTTP file upload (XEP-0363).
+//!
+//! Shared by all of them:
+//!
+//! - [`extensions`]: every document that the broker follows; [`feature`]: what an extension may see and cause;
+//! - [`tables`]: every kind of row and its life cycle; [`rows`]: applied rows with uncommitted writes over them;
+//! - [`levels`]: what each feature level of a cluster has added; [`sizes`]: the bounds that depend on it;
+//! - `testkit` (a Cargo feature): a whole cluster in one thread under virtual time.
 
 mod config;
 pub mod edge;
@@ -38,7 +54,7 @@ pub mod testkit;
 pub use engine::component;
 pub use services::*;
 
-/// What an account does: roster, presence, messages, and the extensions that it answers.
+/// Accounts: roster, presence, messages, and the extensions that an account answers.
 pub mod account {
     pub use crate::engine::account::*;
     pub use crate::pubsub::pep::{avatars, vcard_temp, vcard4};

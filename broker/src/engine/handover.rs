@@ -1,8 +1,10 @@
-//! Handover of unconfirmed messages from one session of an account to another (`docs/decisions/0017-taking-a-sessions-place.md`).
+//! Handover of unconfirmed messages from one session of an account to another
+//! (`docs/decisions/0017-taking-a-sessions-place.md`).
 //!
-//! What is for the account itself goes to one of its sessions. When that becomes another one, because a device has come back without its former
-//! session, or because of priorities, the former one may hold messages that its device has not confirmed. Whoever takes its place gets them before
-//! anything later, from the account's store. The former session keeps them for its own device, should it resume, and leaves nothing of them when it ends.
+//! Stanzas for the bare JID go to one of the account's sessions. That session changes when a device reconnects without
+//! resuming, or when priorities change, and the former one may then hold messages that its device has not confirmed.
+//! The successor gets them from the account's store, before any later message. The former session keeps them in case
+//! its own device resumes, and does not store them again when it ends.
 
 use std::sync::Arc;
 
@@ -18,13 +20,13 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Engine {
-    /// The session that gets what is for the account itself (RFC 6121 §8.5.2.1.1).
+    /// The session that receives stanzas for the bare JID (RFC 6121 §8.5.2.1.1).
     pub(crate) fn most_available(&self, account: &BareJid) -> Option<SessionIndex> {
         delivery::most_available(&self.resources(account))
     }
 
-    /// What is for the account went to the session `before`. Where it goes to another one now that has a device, that one is brought first what the others
-    /// have not confirmed, as part of the turn. Says which one it is, if there was anything.
+    /// Hands the unconfirmed messages of the other sessions to the most available one, if that is attached and is not
+    /// the session `before`. Returns that session if any message was handed over.
     pub(crate) fn hand_over_unconfirmed(
         &mut self,
         transaction: &mut Transaction,
@@ -32,14 +34,14 @@ impl Engine {
         before: Option<SessionIndex>,
         io: &mut Io<'_>,
     ) -> Option<SessionIndex> {
-        let places = self.sessions.of_account(account.as_str()).to_vec();
-        if places.len() < 2 || !(self.alone || self.feature_level >= crate::levels::HANDOVER) {
+        let indexes = self.sessions.of_account(account.as_str()).to_vec();
+        if indexes.len() < 2 || !(self.alone || self.feature_level >= crate::levels::HANDOVER) {
             return None;
         }
         let to = self.most_available(account).filter(|to| Some(*to) != before)?;
         self.sessions.get(to).filter(|session| session.is_attached())?;
         let mut any = false;
-        for from in places.into_iter().filter(|from| *from != to) {
+        for from in indexes.into_iter().filter(|from| *from != to) {
             any |= self.hand_over_from(transaction, from, io);
         }
         if !any {
@@ -49,7 +51,8 @@ impl Engine {
         Some(to)
     }
 
-    /// Stores what a session's device has not confirmed and nobody else has been given. Says whether there was anything.
+    /// Stores the messages that a session's device has not confirmed and that were not handed over before. Returns
+    /// whether there were any.
     fn hand_over_from(&mut self, transaction: &mut Transaction, from: SessionIndex, io: &mut Io<'_>) -> bool {
         let Some(session) = self.sessions.get(from) else {
             return false;
@@ -59,7 +62,7 @@ impl Engine {
         let mut unconfirmed = self.unconfirmed(transaction, session, io);
         unconfirmed.retain(|(at, stanza)| at.0 > handed_over && is_handed_over(stanza));
         if let Some(drain) = self.sessions.get_mut(from).and_then(|session| session.drain.as_mut()) {
-            // Its rows need not be read again before there are others.
+            // The queue rows need not be read again until new ones are written.
             drain.last_row_at = 0;
         }
         if unconfirmed.is_empty() {
@@ -80,7 +83,8 @@ impl Engine {
         true
     }
 
-    /// What a session holds for its device, and when each was accepted. Without XEP-0198 nobody knows what a connected device has got.
+    /// The stanzas that a session holds for its device, each with the time of its acceptance. Stanzas in flight count
+    /// only under XEP-0198: without it, their arrival is unknown.
     fn unconfirmed(&self, transaction: &Transaction, session: &Session, io: &Io<'_>) -> Vec<(Timestamp, Arc<Stanza>)> {
         let mut unconfirmed = Vec::new();
         if session.managed.is_some() {
@@ -94,9 +98,9 @@ impl Engine {
         unconfirmed
     }
 
-    /// The session's device has resumed it, and is sent what it has not confirmed. Of that, nobody needs what is still in the store.
-    pub(super) fn take_back_stored(&mut self, transaction: &mut Transaction, place: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.sessions.get(place).filter(|session| session.handed_over > 0) else {
+    /// Removes a resumed session's handed-over messages from the store, because the session resends them to its device.
+    pub(super) fn take_back_stored(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+        let Some(session) = self.sessions.get(index).filter(|session| session.handed_over > 0) else {
             return;
         };
         let account = session.full.bare();
@@ -112,15 +116,15 @@ impl Engine {
         };
         let keys: Vec<Key> = stored.into_iter().map(|(_, key)| key).collect();
         self.remove_keys(transaction, &account, &keys, io);
-        if let Some(session) = self.sessions.get_mut(place) {
-            // The store is read in the order of acceptance: others have been given what was before.
+        if let Some(session) = self.sessions.get_mut(index) {
+            // The store is read in the order of acceptance, so earlier messages have gone to other sessions.
             session.handed_over = session.handed_over.min(first - 1);
             transaction.put(session_key(&account, session.id), &session.row());
         }
     }
 
-    /// What becomes of a stanza that the device of `session` has not confirmed, when the session is over; `is_succeeded`: another one had taken its
-    /// place. Says whether it was stored.
+    /// Disposes of an unconfirmed stanza of a session that has ended; `is_succeeded` means that a later session has
+    /// replaced it. Returns whether the stanza was stored.
     pub(super) fn left_over(
         &mut self,
         transaction: &mut Transaction,
@@ -142,7 +146,8 @@ impl Engine {
             .as_ref()
             .is_some_and(|to| to.as_str() == session.full.as_str());
         if is_succeeded && is_for_resource {
-            // It waited for this device alone. Another one may have had later messages of the same sender (RFC 6120 §10.1).
+            // The stanza waited for this device alone. Another device may already have later messages of the same
+            // sender (RFC 6120 §10.1).
             self.count_loss(Loss::SessionEnded, session.full.as_str(), 1, io);
             if let Some(error) = stanza.error(&StanzaError::service_unavailable()) {
                 self.durably(transaction, Arc::new(error), io);
@@ -152,18 +157,19 @@ impl Engine {
         self.undelivered(transaction, &account, stanza, at, io)
     }
 
-    /// Whether a session that was bound later than this one gets what is for the account.
-    pub(super) fn is_succeeded(&self, place: SessionIndex) -> bool {
-        let Some(session) = self.sessions.get(place) else {
+    /// Whether a session that was bound after this one receives the stanzas for the bare JID.
+    pub(super) fn is_succeeded(&self, index: SessionIndex) -> bool {
+        let Some(session) = self.sessions.get(index) else {
             return false;
         };
         let successor = self.most_available(&session.full.bare());
-        let successor = successor.and_then(|place| self.sessions.get(place));
+        let successor = successor.and_then(|index| self.sessions.get(index));
         successor.is_some_and(|successor| successor.id > session.id)
     }
 }
 
-/// Whether a stanza is worth as much to another device of the account. One with rules (XEP-0079) is for the one it has been given to.
+/// Whether a stanza may be handed to another device of the account. A stanza with rules (XEP-0079) stays with its
+/// session.
 fn is_handed_over(stanza: &Stanza) -> bool {
     is_storable(stanza) && Rules::of(stanza).is_none()
 }

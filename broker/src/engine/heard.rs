@@ -1,7 +1,8 @@
-//! Answers that wait until pubsub nodes have heard what they say is done.
+//! Held answers: the answer to a roster change waits until pubsub nodes have applied the change.
 //!
-//! Who is let in at a node by an owner's roster is so until the roster says something else, which the node hears by a durable effect. Its shard may be behind, and
-//! others may publish there as soon as somebody is told that a contact has lost its right. So nobody is told before.
+//! Access that a node grants by its owner's roster lasts until a durable effect revokes it. The node's shard may be
+//! behind, and a client may publish there as soon as it learns that a contact has lost access. So the answer is held
+//! until the node has the revocation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,30 +12,31 @@ use super::{Engine, Hooks, Io, RefusalReason, Router, Transaction};
 use crate::link::ShardId;
 use heronry_xmpp::jid::BareJid;
 
-/// Answers that wait.
+/// The held answers, and the recent relation queries.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     waiting: VecDeque<Waiting>,
-    asked: VecDeque<Asked>,
-    /// Until then any shard may have asked a former leader.
+    queries: VecDeque<Query>,
+    /// Until this time, any shard may have made a query that is not in `queries`, for example to a former leader.
     inherited_until: Duration,
 }
 
 #[derive(Debug)]
 struct Waiting {
-    /// Up to which number each shard has to have done what it is owed.
+    /// For each shard, the number of the last durable effect that it has to carry out.
     after: BTreeMap<ShardId, u64>,
-    /// They may say meanwhile that they have let in somebody upon what they were told before: what comes of that has to be done, too.
+    /// Shards to wait for a second time. They may meanwhile report access granted on an earlier reply, and the effects
+    /// of that report have to be done too.
     again: Option<Vec<ShardId>>,
     since: Duration,
     answer: Effect,
-    /// In its place when a shard does not hear of it in time.
+    /// Replaces `answer` when a shard does not confirm in time.
     late: Effect,
 }
 
-/// A shard has asked for what an account's roster says about somebody.
+/// A shard's query about a contact in an account's roster.
 #[derive(Debug)]
-struct Asked {
+struct Query {
     account: BareJid,
     about: BareJid,
     by: ShardId,
@@ -42,23 +44,24 @@ struct Asked {
 }
 
 impl Heard {
-    /// A term begins.
+    /// Begins a term: all shards count as having queried until `until`.
     pub(super) fn begin(&mut self, until: Duration) {
         self.inherited_until = until;
     }
 }
 
 impl Engine {
-    /// A pubsub node of that shard is told that a roster knows somebody, and may let it in.
+    /// Notes that a pubsub node of shard `by` has learned of a contact in the account's roster, and may grant it
+    /// access.
     pub(crate) fn note_query(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
         let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
-        while self.heard.asked.pop_front_if(|asked| asked.at < forgotten).is_some() {}
-        if self.heard.asked.len() >= self.config.limits.forwards_max {
-            // Whoever it was: everybody is told.
-            self.heard.asked.clear();
+        while self.heard.queries.pop_front_if(|query| query.at < forgotten).is_some() {}
+        if self.heard.queries.len() >= self.config.limits.forwards_max {
+            // Too many queries to remember: all shards count as having queried.
+            self.heard.queries.clear();
             self.heard.inherited_until = io.elapsed + self.config.limits.forward_timeout;
         }
-        self.heard.asked.push_back(Asked {
+        self.heard.queries.push_back(Query {
             account: account.clone(),
             about: about.clone(),
             by,
@@ -66,7 +69,7 @@ impl Engine {
         });
     }
 
-    /// The shards whose nodes may just be letting in somebody upon what the account's roster said before.
+    /// The shards whose nodes may be granting access to a contact on the former state of the account's roster.
     pub(crate) fn shards_that_queried(
         &self,
         account: &BareJid,
@@ -77,28 +80,28 @@ impl Engine {
         if io.elapsed < self.heard.inherited_until {
             return (0..self.config.map.shards()).map(ShardId).collect();
         }
-        let is_it = |asked: &&Asked| asked.account == *account && asked.about == *about;
-        let mut shards: Vec<ShardId> = self.heard.asked.iter().filter(is_it).map(|asked| asked.by).collect();
-        // The account's own nodes need not ask.
+        let is_match = |query: &&Query| query.account == *account && query.about == *about;
+        let mut shards: Vec<ShardId> = self.heard.queries.iter().filter(is_match).map(|query| query.by).collect();
+        // The account's own nodes read the roster without a query.
         shards.extend(has_nodes.then_some(self.id));
         shards.sort_unstable();
         shards.dedup();
         shards
     }
 
-    /// Answers when all nodes that this turn tells of a roster have heard of it.
+    /// Holds an answer until the transaction's durable effects about rosters are done.
     pub(crate) fn answer_after_revocation(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
-        let told = transaction.effects.iter().filter_map(|effect| match effect {
+        let revocations = transaction.effects.iter().filter_map(|effect| match effect {
             Effect::Durable { to, number, effect } if effect.is_about_roster() => Some((*to, *number)),
             _ => None,
         });
-        let after: BTreeMap<ShardId, u64> = told.collect();
+        let after: BTreeMap<ShardId, u64> = revocations.collect();
         transaction
             .effects
             .push(Effect::WhenHeard(after, Box::new((answer, late))));
     }
 
-    /// Answers when everything that is owed to any shard now is done.
+    /// Holds an answer until all durable effects so far, for any shard, are done.
     pub(crate) fn answer_after_all_effects(
         &self,
         transaction: &mut Transaction,
@@ -115,7 +118,7 @@ impl Engine {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// That is committed.
+    /// Holds an answer whose transaction is committed.
     pub(super) fn hold_answer(
         &mut self,
         after: BTreeMap<ShardId, u64>,
@@ -132,7 +135,7 @@ impl<H: Hooks> Router<'_, H> {
         self.release_answers(io);
     }
 
-    /// Some shard has done something.
+    /// Releases the answers whose durable effects are done.
     pub(super) fn release_answers(&mut self, io: &mut Io<'_>) {
         if self.engine.heard.waiting.is_empty() {
             return;
@@ -144,10 +147,10 @@ impl<H: Hooks> Router<'_, H> {
             if waiting.after.is_empty()
                 && let Some(shards) = waiting.again.take()
             {
-                let owed = shards
+                let latest = shards
                     .into_iter()
                     .map(|shard| (shard, self.engine.last_durable(shard, io)));
-                waiting.after = owed
+                waiting.after = latest
                     .filter(|(shard, number)| !self.engine.has_done(*shard, *number))
                     .collect();
             }
@@ -160,7 +163,7 @@ impl<H: Hooks> Router<'_, H> {
         self.perform_ready(io);
     }
 
-    /// A shard may have no leader for long.
+    /// Replaces answers that have waited for `forward_timeout`: a shard may be without a leader for long.
     pub(super) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
         while let Some(waiting) = self.engine.heard.waiting.pop_front_if(|waiting| waiting.since < oldest) {

@@ -1,7 +1,7 @@
 //! The interface through which the engine calls services.
 //!
-//! [`Service`] is for what concerns all of them. Three services are also a part of every account: it has an archive
-//! ([`Archives`]), pubsub nodes ([`Nodes`]) and MQTT clients ([`Clients`]).
+//! [`Service`] has the calls that concern all services. Three services are also a part of every account: it has an
+//! archive ([`Archives`]), pubsub nodes ([`Nodes`]) and MQTT clients ([`Clients`]).
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(crate) trait Hooks: Default {
     /// The MQTT clients.
     fn clients<'a>(&'a mut self, engine: &'a mut Engine) -> impl Clients;
 
-    /// The MQTT clients, to look at.
+    /// A read-only view of the MQTT clients.
     fn client_index(&self) -> &impl ClientIndex;
 }
 
@@ -155,7 +155,7 @@ pub(crate) trait Clients {
     /// Takes a [`ToPeer::Mqtt`] from a shard, which may be this one.
     fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>);
 
-    /// Another shard leads a new term, and has forgotten what it was asked.
+    /// Another shard leads a new term, and has forgotten this shard's requests.
     fn peer_leads(&mut self, peer: ShardId);
 
     /// A shard has carried out durable effects of this one.
@@ -189,7 +189,7 @@ pub(crate) trait Clients {
     fn inspect(&self, question: &Inspect, io: &Io<'_>) -> Findings;
 }
 
-/// What can be seen of the MQTT clients without reading a row.
+/// A view of the MQTT clients that reads no row.
 pub(crate) trait ClientIndex {
     /// The edges that hold connections.
     fn edges(&self) -> impl Iterator<Item = EdgeId>;

@@ -1,4 +1,4 @@
-//! The recipient's side of a stanza: RFC 6121 §8.5 in the account it is for.
+//! Inbound stanzas: the rules of RFC 6121 §8.5, applied in the recipient's account.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{Condition, IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 impl<H: Hooks> Router<'_, H> {
-    /// A stanza for one of our accounts, from a session of `from`.
+    /// Evaluates a stanza for an entity of this shard, sent by a session of shard `from`.
     pub(super) fn forwarded(&mut self, from: ShardId, forward: Forward, io: &mut Io<'_>) {
         let receipt = Engine::receipt(from, &forward);
         if self.shed(receipt, &forward, io) {
@@ -111,13 +111,14 @@ impl<H: Hooks> Router<'_, H> {
         let forward = archived.as_ref().unwrap_or(forward);
         let stanza = &forward.stanza;
         match disposition {
-            Disposition::Deliver(places) => {
+            Disposition::Deliver(indexes) => {
                 self.engine
-                    .carbons_of_received(transaction, &account, &places, forward, io);
-                // Safe with one of them is safe (docs/design.md §4.2); the others get it as well as they can.
-                let mut owed = Some((receipt, forward.settled));
-                for place in places {
-                    self.give(transaction, place, forward, owed.take(), io);
+                    .carbons_of_received(transaction, &account, &indexes, forward, io);
+                // The message is safe once one session has it (docs/design.md §4.2); delivery to the others is best
+                // effort.
+                let mut pending_receipt = Some((receipt, forward.settled));
+                for index in indexes {
+                    self.give(transaction, index, forward, pending_receipt.take(), io);
                 }
             }
             Disposition::Store => {
@@ -140,8 +141,9 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// What somebody hears whom the account blocks: what he would hear if there were no such account, or, when he has a subscription, if
-    /// nobody were here. XEP-0191 §3.3 would have him hear nothing at all when he asks for presence, which nobody else does.
+    /// The replies to a sender that the account blocks: those of an unknown account or, if the sender has a
+    /// subscription, of an account without available resources. XEP-0191 §3.3 prescribes no reply to a probe, but only
+    /// a blocked sender would get none.
     fn answer_blocked(
         &mut self,
         transaction: &mut Transaction,
@@ -163,31 +165,31 @@ impl<H: Hooks> Router<'_, H> {
             }
             Kind::Iq(_) if stanza.kind.is_request() => error(stanza, &self.absence(to, stanza, io)),
             Kind::Message(_) => {
-                let nobody = Disposition::Bounce(StanzaError::service_unavailable());
-                let ruled = self.engine.ruled(transaction, to, stanza, &nobody, io);
+                let unavailable = Disposition::Bounce(StanzaError::service_unavailable());
+                let ruled = self.engine.ruled(transaction, to, stanza, &unavailable, io);
                 ruled.unwrap_or_else(|| blocking::answer(stanza))
             }
             _ => blocking::answer(stanza),
         }
     }
 
-    /// Gives a session what somebody sent, once. `owed` is who wants to hear that it is safe, and up to where that sender's frames are
-    /// settled.
+    /// Enqueues a stanza for a session, unless it is a repeat that the session has had. `pending_receipt` is answered
+    /// when the stanza is safe; its number is the last settled frame of the sender.
     fn give(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         forward: &Forward,
-        owed: Option<(Receipt, u64)>,
+        pending_receipt: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
         let origin = Origin::Frame {
             session: forward.session,
             frame: forward.frame,
         };
-        if !(forward.repeat && self.engine.absorb_repeat(transaction, place, origin, owed, io)) {
+        if !(forward.repeat && self.engine.absorb_repeat(transaction, index, origin, pending_receipt, io)) {
             self.engine
-                .enqueue(transaction, place, origin, Arc::clone(&forward.stanza), owed, io);
+                .enqueue(transaction, index, origin, Arc::clone(&forward.stanza), pending_receipt, io);
         }
     }
 
@@ -208,7 +210,7 @@ impl<H: Hooks> Router<'_, H> {
         if foreign.is_some() {
             self.engine.copy_contact_presence(&to.to_bare(), &forward.stanza, io);
         }
-        let places = match kind {
+        let indexes = match kind {
             PresenceType::Available | PresenceType::Unavailable => self.engine.shown_to(to),
             // RFC 6121 §3.1.2: another server returns a subscription request to the bare JID.
             PresenceType::Error if to.resource().is_some() || foreign.is_some() => self.engine.shown_to(to),
@@ -219,8 +221,8 @@ impl<H: Hooks> Router<'_, H> {
             // Subscriptions come as durable effects.
             _ => Vec::new(),
         };
-        for place in places {
-            self.give(transaction, place, forward, None, io);
+        for index in indexes {
+            self.give(transaction, index, forward, None, io);
         }
         if let Some(from) = &forward.stanza.from {
             self.nodes()
@@ -252,24 +254,24 @@ impl<H: Hooks> Router<'_, H> {
         };
         let addressed = self.engine.sessions.of_resource(account.as_str(), resource);
         let from = stanza.from.as_ref();
-        // RFC 6121 §8.5.3.1: who shows no presence to the sender answers as if it were not there.
-        let may_be_asked = |place: &SessionIndex| {
+        // RFC 6121 §8.5.3.1: a resource that shares no presence with the sender appears not to exist.
+        let may_be_asked = |index: &SessionIndex| {
             !request
-                || from.is_some_and(|from| self.engine.shares_presence(*place, from, io))
-                || self.takes_from_strangers(*place, stanza)
+                || from.is_some_and(|from| self.engine.shares_presence(*index, from, io))
+                || self.takes_from_strangers(*index, stanza)
         };
         match addressed.filter(may_be_asked) {
-            // Between devices its answer is its acknowledgement: given to the recipient's shard, it is accepted.
-            Some(place) => {
+            // The reply acknowledges an IQ between devices, so it is accepted once the recipient's shard has it.
+            Some(index) => {
                 if self
                     .engine
                     .sessions
-                    .get(place)
+                    .get(index)
                     .is_some_and(|session| session.drain.is_some())
                 {
-                    self.give(transaction, place, forward, Some((receipt, forward.settled)), io);
+                    self.give(transaction, index, forward, Some((receipt, forward.settled)), io);
                 } else {
-                    self.give(transaction, place, forward, None, io);
+                    self.give(transaction, index, forward, None, io);
                     transaction.answer(receipt, Vec::new());
                 }
             }
@@ -278,19 +280,20 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Whether a session gets a request whoever asks. Nobody is asked so how long it has been idle: that is presence (XEP-0012 §8).
-    fn takes_from_strangers(&self, place: SessionIndex, request: &Stanza) -> bool {
+    /// Whether a session receives this request from any sender. A query for idle time is excluded, because it reveals
+    /// presence (XEP-0012 §8).
+    fn takes_from_strangers(&self, index: SessionIndex, request: &Stanza) -> bool {
         self.engine.config.iq_from_strangers == IqFromStrangers::Deliver
             && !last_activity::is_asked(request)
             && self
                 .engine
                 .sessions
-                .get(place)
+                .get(index)
                 .is_some_and(|session| session.presence.is_some())
     }
 
-    /// What is said of a resource that is not there, or not for who asks it something (RFC 6121 §8.5.3). XEP-0012 §4 has an answer of its own
-    /// for who may not see it: he hears that whether there is such a resource or not.
+    /// The error for a request to a resource that does not exist or is hidden from the sender (RFC 6121 §8.5.3).
+    /// XEP-0012 §4 has its own error for a sender that may not see the presence, whether the resource exists or not.
     fn absence(&self, to: &Jid, request: &Stanza, io: &Io<'_>) -> StanzaError {
         let may_see = |from: &Jid| {
             let state = self.engine.state_between(&to.to_bare(), from, io);
@@ -320,7 +323,7 @@ impl<H: Hooks> Router<'_, H> {
             let refused = self.answer_for_unknown_account(&sender, account, &forward.stanza, io);
             return transaction.answer(receipt, vec![Arc::new(refused)]);
         }
-        // XEP-0356 §4.3, §6.3: a privileged component asks in the account's place.
+        // XEP-0356 §4.3, §6.3: a privileged component acts on behalf of the account.
         let is_privileged = sender.as_str() == account.as_str()
             || gateway_store::is_request(&self.engine.config, &forward.stanza)
             || (roster::is_request(&forward.stanza)
@@ -342,8 +345,8 @@ impl<H: Hooks> Router<'_, H> {
         transaction.answer(receipt, replies);
     }
 
-    /// What an account that is not there, or does not want to be, answers to a request (RFC 6121 §8.5.1): as one that has nothing for
-    /// strangers.
+    /// The reply of an account that does not exist or blocks the sender (RFC 6121 §8.5.1). It equals that of an account
+    /// that discloses nothing to strangers.
     fn answer_for_unknown_account(
         &mut self,
         sender: &Jid,
@@ -363,7 +366,7 @@ impl Engine {
         matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
     }
 
-    /// What becomes of a message: [`Self::dispose`], and whether it is worth storing.
+    /// The disposition of a message: that of [`Self::dispose`], corrected by whether the message is worth storing.
     pub(super) fn destination(
         &self,
         kind: MessageType,
@@ -380,7 +383,7 @@ impl Engine {
         };
         match lateness(stanza) {
             Lateness::Kept if to_store || self.account_exists(&account, io) => Disposition::Store,
-            // Who may not see whether anybody is here does not learn it from errors either.
+            // Errors must not reveal presence to a sender that may not see it.
             Lateness::Unwanted if to_store && self.is_seen_by(&account, stanza.from.as_ref(), io) => {
                 Disposition::Bounce(StanzaError::service_unavailable())
             }
@@ -388,7 +391,7 @@ impl Engine {
         }
     }
 
-    /// Whether somebody may know which resources of the account are available.
+    /// Whether `other` may know which resources of the account are available.
     pub(crate) fn is_seen_by(&self, account: &BareJid, other: Option<&Jid>, io: &Io<'_>) -> bool {
         other.is_some_and(|other| {
             let own = other.bare_str() == account.as_str();
@@ -397,7 +400,7 @@ impl Engine {
         })
     }
 
-    /// What RFC 6121 §8.5 says about a message, given who is here.
+    /// The disposition of a message under RFC 6121 §8.5, given the account's current sessions.
     pub(crate) fn dispose(
         &self,
         kind: MessageType,
@@ -418,14 +421,14 @@ impl Engine {
 
     /// The resources of an account, as the delivery rules see them.
     pub(crate) fn resources(&self, account: &BareJid) -> Vec<Resource<SessionIndex>> {
-        let places = self.sessions.of_account(account.as_str()).iter();
-        let resource = |place: &SessionIndex| {
-            self.sessions.get(*place).map(|session| Resource {
-                place: *place,
+        let indexes = self.sessions.of_account(account.as_str()).iter();
+        let resource = |index: &SessionIndex| {
+            self.sessions.get(*index).map(|session| Resource {
+                place: *index,
                 priority: session.priority,
             })
         };
-        places.filter_map(resource).collect()
+        indexes.filter_map(resource).collect()
     }
 
     pub(crate) fn account_exists(&self, account: &BareJid, io: &Io<'_>) -> bool {
@@ -439,7 +442,8 @@ impl Engine {
         }
     }
 
-    /// Stores a message for the account; `at` is when it was accepted, and its place among the others. Says whether there was room.
+    /// Stores a message for the account; `at` is the time of its acceptance, which orders the store. Returns whether
+    /// there was room.
     pub(crate) fn store(
         &mut self,
         transaction: &mut Transaction,
@@ -456,7 +460,7 @@ impl Engine {
         self.put_into_store(transaction, account, stanza, at, has_room, io)
     }
 
-    /// Stores a message that has had a place in a session's queue, which is bounded, whether there is room or not.
+    /// Stores a message from a session's queue regardless of the store's limits; the queue is bounded itself.
     pub(crate) fn store_again(
         &mut self,
         transaction: &mut Transaction,
@@ -480,9 +484,9 @@ impl Engine {
         if is_anonymous(account) {
             return false;
         }
-        let place = stored_key(account, at);
-        if self.row_after(transaction, &place, io).is_some() {
-            // Its session lost it twice, to two failures: it is one message.
+        let message_key = stored_key(account, at);
+        if self.row_after(transaction, &message_key, io).is_some() {
+            // Two failures have made its session store the same message twice.
             return true;
         }
         let key = stored_count_key(account);
@@ -499,12 +503,12 @@ impl Engine {
             return false;
         }
         transaction.replace(key, &count);
-        transaction.put(place, &row);
+        transaction.put(message_key, &row);
         io.out.push(Output::Count(Event::Stored));
         true
     }
 
-    /// A row as the turn's own writes leave it.
+    /// A row, with the transaction's own writes applied.
     pub(crate) fn row_after(&self, transaction: &mut Transaction, key: &Key, io: &Io<'_>) -> Option<Value> {
         match transaction.written(key) {
             Some(Write::Put(_, row)) => Some(row.clone()),
@@ -513,7 +517,7 @@ impl Engine {
         }
     }
 
-    /// How many messages are stored, the turn's own included.
+    /// The count of stored messages, including those that the transaction stores.
     pub(super) fn stored_count(&self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) -> StoredCountRow {
         let key = stored_count_key(account);
         let row = self.row_after(transaction, &key, io);
@@ -521,8 +525,8 @@ impl Engine {
     }
 }
 
-/// What strangers are told in place of any error, and of what they shall not know: `service-unavailable`, and `forbidden` for what is
-/// forbidden to all of them, whoever is asked (RFC 6121 §2.3.3, XEP-0012 §3).
+/// The error that strangers get in place of any other error or of a private reply: `service-unavailable`, or
+/// `forbidden` for a request that every account forbids to strangers (RFC 6121 §2.3.3, XEP-0012 §3).
 fn refusal(request: &Stanza, reply: Stanza) -> Stanza {
     let is_forbidden = |error: StanzaError| error.condition == Condition::Forbidden;
     let error = match reply.stanza_error().is_some_and(is_forbidden) {

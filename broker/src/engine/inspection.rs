@@ -1,7 +1,6 @@
-//! Inspections: what operators ask of a shard about one session, account or topic, and what a backup asks before it
-//! reads.
+//! Inspections: queries of operators about one session, account or topic, and the queries of a backup before it reads.
 //!
-//! These types are their own form on links between nodes. Not below feature level 10.
+//! These types are also the wire format between nodes. They need feature level 10.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ pub enum Inspect {
     /// A page of the MQTT subscriptions in this shard that match a topic.
     #[prost(message, tag = "4")]
     Subscribers(SubscribersOf),
-    /// What the shard has yet to pass on.
+    /// The shard's backlog.
     #[prost(message, tag = "5")]
     Backlog(()),
     /// Commits the messages that connected devices have not confirmed, for a page of sessions from this number on.
@@ -35,7 +34,7 @@ pub enum Inspect {
 /// An [`Inspect`] as a message of its own.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Inspection {
-    /// `None` if it is of a newer program.
+    /// `None` if the query is of a newer version.
     #[prost(oneof = "Inspect", tags = "1, 2, 3, 4, 5, 6")]
     pub what: Option<Inspect>,
 }
@@ -51,7 +50,7 @@ pub struct SubscribersOf {
     pub from: u32,
 }
 
-/// The answer to an [`Inspect`]. What was not asked for is empty.
+/// The answer to an [`Inspect`]. Fields that the query does not concern are empty.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Findings {
     /// The number of the session's connection at its edge, while it has one.
@@ -60,10 +59,10 @@ pub struct Findings {
     /// Messages that the session has lost, by [`Loss::name`](super::Loss::name).
     #[prost(btree_map = "string, uint64", tag = "2")]
     pub lost: BTreeMap<String, u64>,
-    /// Those of its account: stored messages, and those of sessions that are over.
+    /// The losses of its account: stored messages, and those of ended sessions.
     #[prost(btree_map = "string, uint64", tag = "3")]
     pub lost_by_account: BTreeMap<String, u64>,
-    /// Of the session, or to the topic.
+    /// The subscriptions of the session, or to the topic.
     #[prost(message, repeated, tag = "4")]
     pub subscriptions: Vec<Subscription>,
     /// The session's will.
@@ -121,14 +120,14 @@ pub struct Will {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Answers when everything that the answer tells of is committed.
+    /// Answers an inspection, once the state that it reports is committed.
     pub(crate) fn inspect(&mut self, ticket: u64, question: Inspect, io: &mut Io<'_>) {
         let mut findings = Findings::default();
         match question {
             Inspect::Session(full) => {
                 if let Ok(full) = FullJid::parse(&full) {
-                    let place = self.engine.sessions.of_resource(full.bare_str(), full.resource());
-                    let session = place.and_then(|place| self.engine.sessions.get(place));
+                    let index = self.engine.sessions.of_resource(full.bare_str(), full.resource());
+                    let session = index.and_then(|index| self.engine.sessions.get(index));
                     findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
                     findings.lost_by_account = self.engine.losses_of(full.bare_str(), io);
                 }

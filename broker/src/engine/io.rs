@@ -1,4 +1,4 @@
-//! Shard inputs and outputs: what a shard is given, and what it wants done.
+//! Inputs and outputs of a shard: what the caller provides for a step, and what it performs afterwards.
 
 use std::time::Duration;
 
@@ -8,25 +8,26 @@ use crate::link::{EdgeId, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica};
 use heronry_rows::{Batch, Key, Rows, Timestamp};
 use heronry_xmpp::random::Random;
 
-/// What a step of a shard may use, and where its outputs go.
+/// The inputs of one step of a shard, and the buffer for its outputs.
 pub struct Io<'a> {
     /// The shard's applied rows, as of now.
     pub rows: &'a dyn Rows,
     /// The wall clock.
     pub now: Timestamp,
-    /// A clock that never jumps, since whenever: for time-outs.
+    /// A monotonic clock with any origin, for timeouts.
     pub elapsed: Duration,
-    /// For resources and SM-IDs.
+    /// Randomness, for example for resources and SM-IDs.
     pub random: &'a mut dyn Random,
-    /// What is to be performed, in order.
+    /// The outputs, to be performed in order.
     pub out: &'a mut Vec<Output>,
 }
 
-/// What a shard wants done. Everything but [`Self::Propose`] and [`Self::Read`] carries the shard's term.
+/// An action for the caller to perform. Messages to edges, shards and replicas carry a term.
 #[derive(Debug)]
 pub enum Output {
-    /// Make this batch durable, after all before it, if the shard is still in this term; then call [`Shard::committed`](super::Shard::committed).
-    /// If it cannot be, call [`Shard::failed`](super::Shard::failed).
+    /// Make this batch durable, after all before it, if the shard is still in this term; then call
+    /// [`Shard::committed`](crate::shard::Shard::committed). If that fails, call
+    /// [`Shard::failed`](crate::shard::Shard::failed).
     Propose {
         /// Its number.
         no: BatchNo,
@@ -35,11 +36,11 @@ pub enum Output {
     },
     /// Send this to an edge.
     Edge {
-        /// Which edge.
+        /// The recipient.
         to: EdgeId,
         /// The shard's term.
         term: Term,
-        /// What.
+        /// The message.
         message: ToEdge,
     },
     /// Send this to every edge there is, and to each that comes later as its first message from this shard.
@@ -56,80 +57,83 @@ pub enum Output {
         /// The pair that needs a stream.
         pair: Box<Pair>,
     },
-    /// These edges are waited for: call [`Shard::edge_died`](super::Shard::edge_died) for those that no longer live.
+    /// The shard waits for these edges: call [`Shard::edge_died`](crate::shard::Shard::edge_died) for those that are
+    /// dead.
     Await(Vec<EdgeId>),
-    /// Send this to whoever leads that shard.
+    /// Send this to the leader of another shard.
     Peer {
-        /// Which shard.
+        /// The recipient.
         to: ShardId,
         /// This shard's term.
         term: Term,
-        /// The term in which this shard knows the other: in any other it is not to be heard.
+        /// The recipient's term as this shard knows it. In any other term the recipient drops the message.
         known: Term,
-        /// What.
+        /// The message.
         message: ToPeer,
     },
-    /// Send this to the shard's other replicas: to the one on that node, or to all, and then also to each that comes later.
+    /// Send this to the shard's other replicas: to the one on that node, or to all, and then also to each that comes
+    /// later.
     Replica {
-        /// To which; `None`: to all.
+        /// The replica's node; `None` for all replicas.
         to: Option<EdgeId>,
         /// The term it is about.
         term: Term,
-        /// What.
+        /// The message.
         message: ToReplica,
     },
-    /// Tell all other shards, and each that comes later, that this one leads.
+    /// Announce to all other shards, and to each that comes later, that this one leads.
     AllPeers {
         /// This shard's term.
         term: Term,
     },
-    /// Read these rows as they are applied now, and call [`Shard::page`](super::Shard::page). Work that may take a while: not on the shard's thread.
+    /// Read these rows as they are applied now, and call [`Shard::page`](crate::shard::Shard::page). The read may be
+    /// slow, so it belongs off the shard's thread.
     Read(Read),
-    /// Call [`Scan::read`] with the rows that are applied now, which may take a while: not on the shard's thread; then [`Shard::scanned`](super::Shard::scanned). There is
-    /// no other before that.
+    /// Call [`Scan::read`] with the rows that are applied now, off the shard's thread because it may be slow; then call
+    /// [`Shard::scanned`](crate::shard::Shard::scanned). No other scan is put out before that.
     Scan(Box<Scan>),
     /// An [`Administer`](super::Administer) request has been carried out.
     Administered {
         /// The caller's number for it.
         ticket: u64,
-        /// What came of it.
+        /// The result.
         result: Administered,
     },
-    /// Something an operator counts.
+    /// Count an event in the metrics.
     Count(Event),
     /// End the process after this delay (XEP-0133 §4.30, §4.31).
     Stop(super::Stop, Duration),
-    /// Something for the audit log.
+    /// Write an entry to the audit log.
     Audit(Box<Audit>),
 }
 
-/// Who wants a page of rows.
+/// The reader of a page of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reader {
     /// A session that is drained.
     Session(SessionId),
     /// Dispatches of rooms that wait for delivery.
     Rooms,
-    /// A notification, for its followers.
+    /// A notification that reads its subscribers.
     Notifying,
 }
 
-/// A page of rows somebody wants.
+/// A request for a page of rows.
 #[derive(Clone, Debug)]
 pub struct Read {
-    /// Who.
+    /// The reader.
     pub reader: Reader,
-    /// Which of its reads: the answer carries it.
+    /// The reader's number for this read; the answer carries it.
     pub ticket: u64,
-    /// What their keys begin with.
+    /// The prefix of the keys.
     pub prefix: Key,
     /// The first key.
     pub from: Key,
-    /// How many at most.
+    /// The most rows to return.
     pub limit: usize,
 }
 
-/// What an operator counts: refusals and ends, each with its reason.
+/// An event for metrics, mostly with a label for its reason or kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A stanza was refused, for one of [`RefusalReason::NAMES`](super::RefusalReason::NAMES).
@@ -154,9 +158,9 @@ pub enum Event {
     Push(&'static str),
     /// The shard started over after a failed commit, or after messages may have been lost.
     StartedOver,
-    /// The things service has done this.
+    /// An activity of the things service.
     Things(Activity),
-    /// A message was of a former term.
+    /// A message of another term was dropped.
     Fenced,
     /// A notification has been given to all of its subscribers in this shard, so long after it was published.
     Notified(Duration),
@@ -168,7 +172,7 @@ pub enum Event {
     SlowSubscriber(&'static str),
 }
 
-/// What is going on, for `heronry status` and metrics.
+/// A shard's current state, for `heronry status` and metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Sessions with a socket.
@@ -181,17 +185,17 @@ pub struct Stats {
     pub components_disconnected: usize,
     /// Stanzas waiting for other shards.
     pub forwards: usize,
-    /// A backup is being restored: nobody logs in.
+    /// A backup is being restored, so logins are refused.
     pub restoring: bool,
     /// Load is being shed: some stanzas are refused with `resource-constraint`.
     pub shedding: bool,
-    /// Notifications that not all their subscribers in this shard have been given.
+    /// Notifications that have not reached all their subscribers in this shard.
     pub notifications: usize,
     /// For how long the oldest of them had waited at the last tick.
     pub behind: Duration,
 }
 
-/// What an operator counts.
+/// An activity of the things service, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
     /// `registered`, `claimed`, `disowned` or `unregistered`.

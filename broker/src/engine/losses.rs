@@ -1,6 +1,6 @@
 //! Losses: acknowledged messages that do not reach a recipient (`docs/promises/acknowledged.md`).
 //!
-//! Every loss goes through [`Shard::count_loss`], which counts it in a metric and for its session, and logs the first
+//! Every loss goes through [`Engine::count_loss`], which counts it in a metric and for its session, and logs the first
 //! of a series.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,12 +66,12 @@ pub enum Loss {
     ItemsEvicted,
 }
 
-/// What a leader keeps in memory about losses.
+/// The leader's in-memory state of losses.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     /// By the address of a session or an account.
     unwritten: BTreeMap<(Box<str>, Loss), u64>,
-    /// What has been logged since `logged_since`.
+    /// The addresses and causes logged since `logged_since`.
     logged: BTreeSet<(Box<str>, Loss)>,
     logged_since: Duration,
 }
@@ -158,7 +158,7 @@ impl Loss {
 }
 
 impl Engine {
-    /// So many acknowledged messages for or from this address are lost.
+    /// Counts the loss of acknowledged messages for or from this address.
     pub(crate) fn count_loss(&mut self, loss: Loss, address: &str, messages: u64, io: &mut Io<'_>) {
         if messages == 0 {
             return;
@@ -185,7 +185,7 @@ impl Engine {
         }
     }
 
-    /// An accepted stanza has found neither a session nor a place in its account's store.
+    /// Counts an accepted stanza that has found neither a session nor room in its account's store.
     pub(crate) fn count_lost_stanza(&mut self, account: &BareJid, stanza: &Stanza, io: &mut Io<'_>) {
         if !stanza.kind.is_message() || stanza.kind.is_error() || is_result(stanza) || chat_state::is_all(stanza) {
             return;
@@ -197,7 +197,7 @@ impl Engine {
         self.count_loss(loss, account.as_str(), 1, io);
     }
 
-    /// A durable effect brings this stanza. It is a loss if it returns a message that waited for another domain.
+    /// Counts a stanza of a durable effect as a loss if it returns a message that waited for another domain.
     pub(super) fn count_returned(&mut self, stanza: &Stanza, io: &mut Io<'_>) {
         if let (Some(from), Some(to)) = (&stanza.from, &stanza.to)
             && stanza.kind.is_message()
@@ -223,7 +223,7 @@ impl Engine {
         messages
     }
 
-    /// An MQTT session is over, and its counts with it.
+    /// Removes the counts of an MQTT session that has ended.
     pub(crate) fn forget_losses(&mut self, transaction: &mut Transaction, client: &str, io: &Io<'_>) {
         for loss in Loss::ALL.into_iter().filter(|loss| loss.is_of_session()) {
             self.losses.unwritten.remove(&(client.into(), loss));

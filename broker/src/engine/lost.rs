@@ -1,8 +1,9 @@
-//! Lost sessions: an edge has died, or is not heard of, and nobody can say how far their devices had come.
+//! Lost sessions: their edge has died or is unreachable, so their stream management counters are unknown.
 //!
-//! Their rows say that they exist. XEP-0198 §5 wants to know how many stanzas had been handled, so they cannot be resumed. On a lone node, where that is the rule after a
-//! crash, such a session waits for its device all the same: what comes for it is kept, those who see it hear nothing, and when the device binds another session
-//! that gets the messages it missed. In a cluster [`former_leader`](super::former_leader) knows most of them.
+//! The session rows still exist, but the sessions cannot be resumed: XEP-0198 §5 needs the count of handled stanzas. On
+//! a lone node every crash has this result, and a lost session waits for its device all the same: stanzas for it are
+//! kept, its contacts get no unavailable presence, and the device's next session gets the missed messages. In a cluster
+//! [`former_leader`](super::former_leader) knows the counters of most sessions.
 
 use super::{Hooks, Io, Router, SessionIndex, Transaction};
 use crate::engine::account::stored::stored_key;
@@ -24,31 +25,31 @@ pub(super) struct Resumption {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Nobody knows how far a session had come that could be resumed.
-    pub(super) fn lose(&mut self, place: SessionIndex, io: &mut Io<'_>) {
-        self.restore_carried_over(place);
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+    /// Marks a resumable session as lost, and detaches it.
+    pub(super) fn lose(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        self.restore_carried_over(index);
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         if let Some(managed) = &mut session.managed {
             (managed.resumable, managed.lost) = (false, true);
         }
         let mut transaction = Transaction::of(&session.full.bare());
-        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
-        self.engine.detach(&mut transaction, place, io);
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
+        self.engine.detach(&mut transaction, index, io);
         self.finish(transaction, io);
     }
 
     /// The lost session that was at that connection of that edge.
     pub(super) fn lost_at(&self, session: SessionId, edge: EdgeId, conn: Conn) -> Option<SessionIndex> {
-        let place = self.engine.sessions.find(session)?;
-        let session = self.engine.sessions.get(place)?;
-        (session.is_lost() && (session.edge, session.conn) == (edge, conn)).then_some(place)
+        let index = self.engine.sessions.find(session)?;
+        let session = self.engine.sessions.get(index)?;
+        (session.is_lost() && (session.edge, session.conn) == (edge, conn)).then_some(index)
     }
 
-    /// It is known how far a session had come: from now on it is one that has lost its socket.
-    pub(super) fn recover(&mut self, place: SessionIndex, attachment: Attachment, io: &mut Io<'_>) {
-        let Some(lost) = self.engine.sessions.remove(place) else {
+    /// Turns a lost session into an ordinary detached one, with the counters of `attachment`.
+    pub(super) fn recover(&mut self, index: SessionIndex, attachment: Attachment, io: &mut Io<'_>) {
+        let Some(lost) = self.engine.sessions.remove(index) else {
             return;
         };
         let managed = lost.managed.map(|managed| Box::new(managed.known_again()));
@@ -68,13 +69,13 @@ impl<H: Hooks> Router<'_, H> {
         session
             .outbound
             .find_rows(|delivery| self.row_under_way(&mut transaction, &full, id, delivery, io));
-        let place = self.engine.sessions.insert(session, io.elapsed);
-        self.engine.pushes().wake_for_unconfirmed(&mut transaction, place, io);
-        self.engine.detach(&mut transaction, place, io);
+        let index = self.engine.sessions.insert(session, io.elapsed);
+        self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
+        self.engine.detach(&mut transaction, index, io);
         self.finish(transaction, io);
     }
 
-    /// The row of what is under way to a session, if it is in one.
+    /// The key of the row that holds a delivery in flight, if there is one.
     fn row_under_way(
         &self,
         transaction: &mut Transaction,
@@ -89,9 +90,9 @@ impl<H: Hooks> Router<'_, H> {
         rows.find(|row| self.engine.row_after(transaction, row, io).is_some())
     }
 
-    /// What a former leader had under way to a lost session is before all that has come for it since.
-    pub(super) fn add_under_way(&mut self, place: SessionIndex, deliveries: &[Delivery], io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get(place) else {
+    /// Queues a former leader's deliveries in flight for a lost session, ahead of all stanzas that have arrived since.
+    pub(super) fn add_under_way(&mut self, index: SessionIndex, deliveries: &[Delivery], io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
         let (id, full) = (session.id, session.full.clone());
@@ -106,10 +107,10 @@ impl<H: Hooks> Router<'_, H> {
         self.finish(transaction, io);
     }
 
-    /// The device of a lost session wants to go on with it.
-    pub(super) fn resume_lost(&mut self, place: SessionIndex, resumption: &Resumption, io: &mut Io<'_>) {
+    /// Refuses to resume a lost session, and ends it.
+    pub(super) fn resume_lost(&mut self, index: SessionIndex, resumption: &Resumption, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&resumption.account);
-        self.engine.end(&mut transaction, place, "edge-lost", io);
+        self.engine.end(&mut transaction, index, "edge-lost", io);
         let refused = ResumeRefused {
             error: StanzaError::item_not_found(),
             h: None,

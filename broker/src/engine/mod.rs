@@ -1,22 +1,34 @@
-//! A shard: the accounts and sessions of a set of slots, evaluated in one place and one order.
+//! The engine of a shard: sessions, accounts, terms, transactions, and the messages between shards.
 //!
-//! Sans-io. The caller feeds it what edges ([`Shard::from_edge`]), other shards ([`Shard::from_peer`]), the store
-//! ([`Shard::committed`], [`Shard::page`]) and the clock ([`Shard::tick`]) say, and performs the [`Output`]s. A stanza goes:
+//! [`Shard`](crate::shard::Shard) is the public front. Behind it, [`Engine`] has the state and the methods that
+//! services may call. [`Router`] is the engine together with the services: it takes the shard's inputs, calls services
+//! through [`Service`] and [`hooks`], and alone performs effects.
+//!
+//! Each evaluation is a [`Transaction`]. [`Engine::finish`] proposes its writes as one batch and queues its effects,
+//! which wait in the [`pipeline`] until the entity's last batch is committed. The router then performs them
+//! ([`performing`]). A stanza takes this path:
 //!
 //! ```text
 //! frames   Submit ► the sender's account: own request, or Forward to the recipient's shard
-//! inbox    Forward ► the recipient's account: RFC 6121 §8.5
+//! inbox    Forward ► the recipient's account (RFC 6121 §8.5), or a service
 //! deliver  ► Session: queue, credit, rows when there is no socket ► Deliver to the edge
 //! frames   Answer ► the frame is done ► Accepted
 //! ```
 //!
-//! Each evaluation is a [`Transaction`]: its writes become one batch, its effects wait for that batch, or for the
-//! entity's last one, to be committed ([`pipeline`]). [`attach`] is how a new term begins, [`negotiation`] is bind, resume
-//! and enable, [`detach`] how sessions lose their socket and end, [`endings`] when,
-//! [`displacement`] which of them make room for others, [`handover`] who gets what their devices
-//! have not confirmed, [`peers`] what is owed to and by other shards, [`scans`] what takes many rows,
-//! [`presence`](crate::engine::account::presence) who sees whom, `capabilities` who wants to be notified of what, `subscription` how they come to, [`consequences`] what a feature may cause,
-//! [`heard`] which answers wait for other shards.
+//! - Terms: [`attach`] begins one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
+//!   a failover; [`executed`] recognizes repeated frames.
+//! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
+//!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
+//!   [`handover`] passes unconfirmed messages on.
+//! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
+//!   effects; [`departing`] makes services forget a removed account.
+//! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
+//!   the answers of several shards, and [`heard`] holds answers until a roster change is applied.
+//! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
+//! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread, and
+//!   [`overload`] sheds load.
+//! - Operations: [`operator`], [`inspection`], [`trace`], [`audit`], [`losses`], [`refusals`], [`backlog`] and
+//!   [`restore`].
 
 pub(crate) mod account;
 mod attach;
@@ -127,7 +139,7 @@ enum Role {
     Leading,
 }
 
-/// The state of a shard without that of its services, and everything that a service may ask of it.
+/// The state of a shard without that of its services, and all methods that a service may call.
 #[derive(Debug)]
 pub(crate) struct Engine {
     id: ShardId,
@@ -136,13 +148,13 @@ pub(crate) struct Engine {
     role: Role,
     /// The last time that was given to a batch or a row.
     clock: u64,
-    /// What is in flight and what is remembered, over the applied rows that each step is given.
+    /// Uncommitted writes and cached rows, over the applied rows that each step is given.
     overlay: WorkingRows,
     pipeline: Pipeline<Effect>,
     overload: Overload,
-    /// Effects that may leave.
+    /// Effects that wait for no commit and may be performed.
     ready: VecDeque<Effect>,
-    /// Whether they are leaving right now.
+    /// Whether the router is performing `ready`, which it must not re-enter.
     performing: bool,
     /// Operators' live traces.
     traces: Vec<trace::Trace>,
@@ -150,31 +162,31 @@ pub(crate) struct Engine {
     sessions: Sessions,
     sessions_bound: u32,
     peers: Peers,
-    /// What waits until presence has been told.
+    /// The number of unacknowledged presence broadcasts for each frame or ended session that waits for them.
     pending_broadcasts: HashMap<PendingBroadcast, usize>,
-    /// Farewells that some shard had no leader for.
+    /// Ended sessions whose unavailable presence missed a shard that had no leader.
     late_unavailable: BTreeSet<(BareJid, SessionId)>,
     /// Stanzas for other servers.
     federation: Queues,
-    /// Connections and sessions that wait for their turn to end.
+    /// Connections and sessions that are queued to end.
     endings: Endings,
-    /// How far sessions had come that are over.
+    /// The counters of ended sessions.
     gone: Gone,
-    /// Answers that wait until pubsub nodes have heard of a roster.
+    /// Answers that wait until pubsub nodes have applied a roster change.
     heard: Heard,
     /// When push notifications are repeated or given up.
     push_deadlines: Deadlines,
     /// Whether this is the only cluster node.
     alone: bool,
-    /// A backup is being restored: nobody logs in.
+    /// A backup is being restored, so logins are refused.
     restoring: bool,
-    /// Sessions whose accepted prefix grew since the last [`Shard::flush`].
+    /// Sessions whose accepted prefix grew since the last [`Router::flush`].
     accepted: Vec<SessionIndex>,
-    /// What devices are interested in.
+    /// The notification interests of devices (XEP-0115).
     capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
     components: Components,
-    /// What administrators have under way.
+    /// Administrators' commands in progress.
     commands: Commands,
     /// Frames that wait for the answers of several shards.
     gatherings: Gatherings,
@@ -185,9 +197,10 @@ pub(crate) struct Engine {
     /// Requests that look at many rows.
     scans: Scans,
     notices: Notices,
-    /// What was under way when the last round ended.
+    /// Deliveries that were in flight when the last round ended.
     carried_over: CarriedOver,
-    /// The cluster's feature level: what is written and said that older programs do not know.
+    /// The cluster's feature level, which decides whether rows and messages that older versions do not know may be
+    /// used.
     feature_level: u32,
 }
 
@@ -280,7 +293,7 @@ impl Engine {
         }
     }
 
-    /// The shard's time: never back, never the same twice (docs/design.md §4.8).
+    /// The next timestamp of the shard. Stamps strictly increase (docs/design.md §4.8).
     pub(crate) fn stamp(&mut self, io: &Io<'_>) -> Timestamp {
         self.clock = io.now.0.max(self.clock + 1);
         Timestamp(self.clock)

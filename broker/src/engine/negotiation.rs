@@ -1,7 +1,6 @@
-//! Session negotiation. What a connection asks of its account before and beside stanzas: credentials, bind, resume,
-//! stream management.
+//! Session negotiation: a connection's requests for credentials, resource binding, stream management and resumption.
 //!
-//! Each request may come again after a failover, from the same connection; the session row says whether it was carried out.
+//! The same connection may repeat each request after a failover; the session row shows whether it was carried out.
 
 use std::sync::Arc;
 
@@ -27,26 +26,27 @@ use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::stream::StreamError;
 use heronry_xmpp::xep::sm::Enable;
 
-/// Rows of what was under way that are looked at when a session is resumed; the credit keeps them far fewer.
+/// The most rows of deliveries in flight that a resumption reads; the credit keeps them far fewer.
 const UNDER_WAY_ROWS: usize = 4096;
 
 /// Random bytes in an SM-ID (XEP-0198 §5): it is a bearer secret.
 const SECRET_BYTES: usize = 16;
 
-/// What somebody who binds a resource wants.
+/// The options of a bind request.
 pub(super) struct Wanted<'a> {
     /// The resource; the account chooses when absent.
     pub(super) resource: Option<&'a str>,
-    /// Nobody but this client has had it.
+    /// The resource is the client's own (XEP-0386 §3.2.1), so a session that holds it is a former one of the same
+    /// client.
     pub(super) own: bool,
-    /// Stream management from the beginning.
+    /// Enables stream management with the bind.
     pub(super) enable: Option<Enable>,
-    /// Carbons from the beginning.
+    /// Enables carbons with the bind.
     pub(super) carbons: bool,
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Says what is needed to verify a password.
+    /// Sends the edge the credentials that verify the account's password.
     pub(super) fn credentials(
         &mut self,
         edge: EdgeId,
@@ -70,8 +70,8 @@ impl<H: Hooks> Router<'_, H> {
         self.finish(transaction, io);
     }
 
-    /// XEP-0480: the account's owner has logged in, and these are keys of the same password. Nobody waits for that: whoever logs in
-    /// next, and finds that they are missing, brings them again.
+    /// XEP-0480: adds further keys of the same password after a login. There is no reply: if the keys are lost, the
+    /// next login brings them again.
     pub(super) fn add_keys(&mut self, account: &BareJid, version: u64, keys: &[ScramKeys], io: &mut Io<'_>) {
         let Ok(Some(row)) = self.engine.account(account, io) else {
             return;
@@ -97,17 +97,17 @@ impl<H: Hooks> Router<'_, H> {
     ) {
         let mut transaction = Transaction::of(account);
         let bound = match self.bound_already(edge, conn, account) {
-            Some(place) => {
-                self.attach_again(place);
+            Some(index) => {
+                self.attach_again(index);
                 let managed = wanted
                     .enable
-                    .and_then(|enable| self.manage_again(&mut transaction, place, enable, io));
-                Ok((place, managed))
+                    .and_then(|enable| self.manage_again(&mut transaction, index, enable, io));
+                Ok((index, managed))
             }
             None => self.bind_new(&mut transaction, edge, conn, account, version, wanted, io),
         };
-        let session = bound.and_then(|(place, managed)| {
-            let session = self.engine.sessions.get(place);
+        let session = bound.and_then(|(index, managed)| {
+            let session = self.engine.sessions.get(index);
             Ok((session.ok_or_else(StanzaError::internal_server_error)?, managed))
         });
         let id = session.as_ref().ok().map(|(session, _)| session.id);
@@ -120,39 +120,39 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// A session that was bound for this connection in a former term; the connection hears of it only now.
-    fn attach_again(&mut self, place: SessionIndex) {
+    /// Attaches a session that was bound for this connection in a former term, whose reply never arrived.
+    fn attach_again(&mut self, index: SessionIndex) {
         let drain = self
             .engine
             .sessions
-            .get_mut(place)
+            .get_mut(index)
             .and_then(|session| session.drain.as_mut());
         if let Some(until) = drain.and_then(|drain| drain.detached_until.take()) {
-            self.engine.sessions.goes_on(place, until);
+            self.engine.sessions.goes_on(index, until);
         }
     }
 
-    /// Its SM-ID went to nobody and is not on file: it gets another one.
+    /// Issues a new SM-ID: the first never reached the client, and only its hash is stored.
     fn manage_again(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         enable: Enable,
         io: &mut Io<'_>,
     ) -> Option<Managed> {
         let longest = self.engine.config.limits.resume_timeout_max;
-        let session = self.engine.sessions.get_mut(place)?;
+        let session = self.engine.sessions.get_mut(index)?;
         let managed = manage(session, session.inbound.accepted(), enable, longest, io.random);
         transaction.put(session_key(&session.full.bare(), session.id), &session.row());
         Some(managed)
     }
 
     fn bound_already(&self, edge: EdgeId, conn: Conn, account: &BareJid) -> Option<SessionIndex> {
-        let mut places = self.engine.sessions.of_account(account.as_str()).iter().copied();
-        places.find(|place| {
+        let mut indexes = self.engine.sessions.of_account(account.as_str()).iter().copied();
+        indexes.find(|index| {
             self.engine
                 .sessions
-                .get(*place)
+                .get(*index)
                 .is_some_and(|session| session.edge == edge && session.conn == conn)
         })
     }
@@ -184,11 +184,11 @@ impl<H: Hooks> Router<'_, H> {
             None => self.generated(account, io)?,
         };
         if let Some(former) = self.engine.sessions.of_resource(account.as_str(), full.resource()) {
-            // Nobody is at the other end of one that waits to be resumed.
-            let is_there = self.engine.sessions.get(former).is_some_and(Session::is_attached);
+            // A session that waits to be resumed has no client to conflict with.
+            let is_attached = self.engine.sessions.get(former).is_some_and(Session::is_attached);
             match self.engine.config.conflict {
-                Conflict::Refuse if is_there && !wanted.own => return Err(StanzaError::conflict()),
-                Conflict::Rename if is_there && !wanted.own => full = self.generated(account, io)?,
+                Conflict::Refuse if is_attached && !wanted.own => return Err(StanzaError::conflict()),
+                Conflict::Rename if is_attached && !wanted.own => full = self.generated(account, io)?,
                 _ => self.replace(transaction, former, io),
             }
         }
@@ -234,9 +234,9 @@ impl<H: Hooks> Router<'_, H> {
             let at = self.engine.stamp(io).0;
             transaction.put(last_login::key(account), &LastLoginRow { at });
         }
-        let place = self.engine.sessions.insert(session, io.elapsed);
-        self.engine.pushes().note_awake(transaction, place, io);
-        Ok((place, managed))
+        let index = self.engine.sessions.insert(session, io.elapsed);
+        self.engine.pushes().note_awake(transaction, index, io);
+        Ok((index, managed))
     }
 
     fn generated(&self, account: &BareJid, io: &mut Io<'_>) -> Result<FullJid, StanzaError> {
@@ -258,9 +258,9 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// XEP-0198 §3.
-    pub(super) fn enable(&mut self, place: SessionIndex, base: u64, enable: Enable, io: &mut Io<'_>) {
+    pub(super) fn enable(&mut self, index: SessionIndex, base: u64, enable: Enable, io: &mut Io<'_>) {
         let longest = self.engine.config.limits.resume_timeout_max;
-        let Some(session) = self.engine.sessions.get_mut(place) else {
+        let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
         let managed = manage(session, base, enable, longest, io.random);
@@ -280,10 +280,10 @@ impl<H: Hooks> Router<'_, H> {
     /// XEP-0198 §5.
     pub(super) fn resume(&mut self, resumption: Resumption, io: &mut Io<'_>) {
         let refused = match self.resumable(&resumption, io) {
-            Ok(place) if self.engine.sessions.get(place).is_some_and(Session::is_lost) => {
-                return self.resume_lost(place, &resumption, io);
+            Ok(index) if self.engine.sessions.get(index).is_some_and(Session::is_lost) => {
+                return self.resume_lost(index, &resumption, io);
             }
-            Ok(place) => self.resume_session(place, &resumption, io).err(),
+            Ok(index) => self.resume_session(index, &resumption, io).err(),
             Err(refused) => Some(refused),
         };
         if let Some(refused) = refused {
@@ -307,10 +307,10 @@ impl<H: Hooks> Router<'_, H> {
         let Resumption { account, previd, .. } = resumption;
         self.check_version(account, resumption.version, io)
             .map_err(|error| ResumeRefused { error, h: None })?;
-        let place = session_of(previd)
+        let index = session_of(previd)
             .and_then(|id| self.engine.sessions.find(id))
-            .filter(|place| {
-                self.engine.sessions.get(*place).is_some_and(|session| {
+            .filter(|index| {
+                self.engine.sessions.get(*index).is_some_and(|session| {
                     let hash = Sha256::digest(previd.as_bytes());
                     session.full.bare_str() == account.as_str()
                         && session.managed.as_ref().is_some_and(|managed| {
@@ -319,7 +319,7 @@ impl<H: Hooks> Router<'_, H> {
                         })
                 })
             });
-        place.ok_or_else(|| ResumeRefused {
+        index.ok_or_else(|| ResumeRefused {
             error: StanzaError::item_not_found(),
             h: self.engine.gone.handled(account, previd),
         })
@@ -327,7 +327,7 @@ impl<H: Hooks> Router<'_, H> {
 
     fn resume_session(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         resumption: &Resumption,
         io: &mut Io<'_>,
     ) -> Result<(), ResumeRefused> {
@@ -343,10 +343,11 @@ impl<H: Hooks> Router<'_, H> {
             error: StanzaError::item_not_found(),
             h: None,
         };
-        let former = self.engine.sessions.get(place).ok_or_else(gone)?;
+        let former = self.engine.sessions.get(index).ok_or_else(gone)?;
         let held_elsewhere = former.is_attached() && (former.edge, former.conn) != (edge, conn);
         if held_elsewhere {
-            // XEP-0198 §5: the former stream is closed; what it was doing is committed before another goes on with it.
+            // XEP-0198 §5: the former stream is closed; its state is committed before the new stream continues the
+            // session.
             let mut transaction = Transaction::of(account);
             transaction.to_edge(
                 former.edge,
@@ -355,13 +356,13 @@ impl<H: Hooks> Router<'_, H> {
                     error: StreamError::conflict(),
                 },
             );
-            self.engine.detach(&mut transaction, place, io);
+            self.engine.detach(&mut transaction, index, io);
             self.finish(transaction, io);
         }
         let under_way = self
-            .under_way(place, io)
+            .under_way(index, io)
             .map_err(|error| ResumeRefused { error, h: None })?;
-        let session = self.engine.sessions.get_mut(place).ok_or_else(gone)?;
+        let session = self.engine.sessions.get_mut(index).ok_or_else(gone)?;
         // A former leader gave these to the device and had no time to remove their rows.
         let released = session.outbound.released();
         let (done, under_way): (Vec<_>, Vec<_>) = under_way.into_iter().partition(|(order, _)| *order <= released);
@@ -376,8 +377,8 @@ impl<H: Hooks> Router<'_, H> {
         let base = session.managed.as_ref().map_or(0, |managed| managed.delivery_base);
         let has_had = under_way.iter().filter(|(_, row)| row.counted).take(handled as usize);
         let has_had: Vec<_> = has_had.map(|(_, row)| row.origin()).collect();
-        self.engine.sessions.note_given(place, has_had, io.elapsed);
-        let session = self.engine.sessions.get_mut(place).ok_or_else(gone)?;
+        self.engine.sessions.note_given(index, has_had, io.elapsed);
+        let session = self.engine.sessions.get_mut(index).ok_or_else(gone)?;
         (session.edge, session.conn) = (edge, conn);
         session.outbound = Outbound::after(last, base, h);
         session.inbound = session.inbound.again();
@@ -386,7 +387,7 @@ impl<H: Hooks> Router<'_, H> {
             drain.reading = None;
             drain.read = None;
             drain.stage = if drain.stored { Stage::Stored } else { Stage::Waiting };
-            // Rows may have come while it was away.
+            // Rows may have been queued while the session was detached.
             drain.written = true;
         }
         let (id, full) = (session.id, session.full.clone());
@@ -407,27 +408,27 @@ impl<H: Hooks> Router<'_, H> {
             },
         );
         if let Some(until) = until {
-            self.engine.sessions.goes_on(place, until);
+            self.engine.sessions.goes_on(index, until);
         }
         for (order, _) in done {
             transaction.delete(queue_key(&full, id, order));
         }
-        self.resend(&mut transaction, place, under_way, handled);
-        self.engine.take_back_stored(&mut transaction, place, io);
-        self.engine.pushes().note_awake(&mut transaction, place, io);
+        self.resend(&mut transaction, index, under_way, handled);
+        self.engine.take_back_stored(&mut transaction, index, io);
+        self.engine.pushes().note_awake(&mut transaction, index, io);
         let takes =
-            self.engine.sessions.get(place).is_some_and(Session::takes_bare) && !self.engine.retrieves_stored(place);
+            self.engine.sessions.get(index).is_some_and(Session::takes_bare) && !self.engine.retrieves_stored(index);
         if takes && self.engine.stored_count(&mut transaction, account, io).messages > 0 {
-            // A former leader may have been bringing them. They were there before what has come for the session since.
+            // A former leader may have been delivering the stored messages. They precede the stanzas queued since.
             if let Some(drain) = self
                 .engine
                 .sessions
-                .get_mut(place)
+                .get_mut(index)
                 .and_then(|session| session.drain.as_mut())
             {
                 drain.stage = Stage::Stored;
             }
-            self.engine.expect_stored(&mut transaction, place);
+            self.engine.expect_stored(&mut transaction, index);
         }
         transaction.effects.push(super::Effect::Read(id));
         self.finish(transaction, io);
@@ -435,12 +436,13 @@ impl<H: Hooks> Router<'_, H> {
         Ok(())
     }
 
-    /// What was under way when the session lost its socket, oldest first, with its place in the queue.
-    fn under_way(&self, place: SessionIndex, io: &Io<'_>) -> Result<Vec<(u64, QueueRow)>, StanzaError> {
+    /// The deliveries that were in flight when the session lost its socket, oldest first, each with its number in the
+    /// queue.
+    fn under_way(&self, index: SessionIndex, io: &Io<'_>) -> Result<Vec<(u64, QueueRow)>, StanzaError> {
         let session = self
             .engine
             .sessions
-            .get(place)
+            .get(index)
             .ok_or_else(StanzaError::item_not_found)?;
         let prefix = queue_prefix(&session.full, session.id);
         let rows = self.engine.overlay.over(io.rows).scan(&prefix, &prefix, UNDER_WAY_ROWS);
@@ -459,17 +461,17 @@ impl<H: Hooks> Router<'_, H> {
             .collect())
     }
 
-    /// Forgets the first `handled` of what counts, and sends the rest again.
+    /// Drops the first `handled` of the counted deliveries, and sends the rest again.
     fn resend(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         under_way: Vec<(u64, QueueRow)>,
         handled: u32,
     ) {
         let mut handled = handled;
         for (order, row) in under_way {
-            let Some(session) = self.engine.sessions.get_mut(place) else {
+            let Some(session) = self.engine.sessions.get_mut(index) else {
                 return;
             };
             transaction.delete(queue_key(&session.full, session.id, order));
@@ -483,7 +485,7 @@ impl<H: Hooks> Router<'_, H> {
                 at: Timestamp(row.at),
                 stanza: stanza.into(),
             };
-            // The row of what is under way has its delivery's number.
+            // The row of a delivery in flight is keyed by the delivery's number.
             let key = queue_key(&session.full, session.id, session.outbound.last() + 1);
             transaction.put(key.clone(), &row);
             let delivery = session.outbound.push(item, Some(key), None);
@@ -498,12 +500,12 @@ impl<H: Hooks> Router<'_, H> {
     }
 }
 
-/// Begins XEP-0198 on a session: the device's frames count after `base`, and what it is sent from here on. `longest` bounds how long the
-/// session outlives its socket, in seconds.
+/// Enables XEP-0198 on a session: the device's frames count after `base`, and deliveries count from now on. `longest`
+/// bounds how long the session outlives its socket, in seconds.
 fn manage(session: &mut Session, base: u64, enable: Enable, longest: u32, random: &mut dyn Random) -> Managed {
     let mut secret = [0; SECRET_BYTES];
     random.fill(&mut secret);
-    // A temporary account goes with its socket.
+    // An anonymous account ends with its socket.
     let resumable = enable.resume && !is_anonymous(&session.full.bare());
     let max = enable.max_seconds.map_or(longest, |max| max.min(longest));
     let id = sm_id(session.id, &secret);
@@ -524,7 +526,7 @@ fn manage(session: &mut Session, base: u64, enable: Enable, longest: u32, random
     }
 }
 
-/// What the edge starts with.
+/// The session's state with which the edge starts.
 fn binding(session: &Session, managed: Option<Managed>) -> Binding {
     Binding {
         session: session.id,

@@ -1,7 +1,7 @@
 //! Operators' stanzas (`heronry send`, `publish`, `pubsub`): they come over the admin port, not from a session.
 //!
-//! A request to a pubsub service is evaluated as a device's is. Its receipt names [`SESSION`] and has the operator's ticket for a frame, so
-//! that the answer becomes an [`Output::Administered`](super::Output::Administered).
+//! A request to a pubsub service is evaluated as a device's is. Its receipt names [`SESSION`] and has the operator's
+//! ticket for a frame, so that the answer becomes an [`Output::Administered`](super::Output::Administered).
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ impl Config {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Evaluates a request to a pubsub service. Of a request to all its nodes, the answer is this shard's part.
+    /// Evaluates a request to a pubsub service. If the request concerns all nodes, the answer covers those of this
+    /// shard.
     pub(crate) fn operator_asks_pubsub(&mut self, ticket: u64, stanza: Arc<Stanza>, io: &mut Io<'_>) {
         let receipt = Receipt {
             shard: self.engine.id,
@@ -50,7 +51,8 @@ impl<H: Hooks> Router<'_, H> {
         self.nodes().forwarded(receipt, forward, io);
     }
 
-    /// Commits a message for an account of this shard: to its sessions' queues, or to its offline storage (RFC 6121 §8.5).
+    /// Commits a message for an account of this shard: to its sessions' queues, or to its offline storage (RFC 6121
+    /// §8.5).
     pub(crate) fn operator_sends(&mut self, ticket: u64, message: &Arc<Stanza>, io: &mut Io<'_>) {
         let Some(to) = &message.to else { return };
         let account = to.to_bare();
@@ -59,10 +61,10 @@ impl<H: Hooks> Router<'_, H> {
         let is_taken = self.clients().take_message(&mut transaction, message, io);
         let result = match disposition {
             _ if is_taken && !self.engine.is_also_for_sessions(to, &disposition) => Administered::Done,
-            Disposition::Deliver(sessions) => {
-                for session in sessions {
+            Disposition::Deliver(indexes) => {
+                for index in indexes {
                     self.engine
-                        .enqueue_durably(&mut transaction, session, Arc::clone(message), io);
+                        .enqueue_durably(&mut transaction, index, Arc::clone(message), io);
                 }
                 Administered::Done
             }

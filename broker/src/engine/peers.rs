@@ -1,5 +1,6 @@
-//! Other shards, and what waits for their answers: a stanza for another shard's account is kept until that shard answers; when it gets a new
-//! leader, everything unanswered is sent again, in order. What must be done exactly once is in [outboxes](super::durable).
+//! Peers: the other shards, and the messages that wait for their answers. A stanza for another shard's account is kept
+//! until that shard answers; when it gets a new leader, all unanswered messages are sent again, in order. Effects that
+//! must happen exactly once are in [outboxes](super::durable).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
@@ -16,7 +17,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     pub(super) known: HashMap<ShardId, Peer, BuildHasherDefault<ShardHasher>>,
-    /// Whose effects are done up to which number, and have not been told.
+    /// For each shard, the number up to which its durable effects are done here, if that is not reported yet.
     pub(super) unsaid: BTreeMap<ShardId, u64>,
 }
 
@@ -38,32 +39,32 @@ impl Hasher for ShardHasher {
 
 #[derive(Debug, Default)]
 pub(super) struct Peer {
-    /// The highest term heard of. Kept when this shard starts over.
+    /// The highest term seen. Kept when this shard starts over.
     term: Term,
-    /// Whether that term has said that it leads.
+    /// Whether the peer has announced that it leads that term.
     pub(super) leads: bool,
-    /// Unanswered, in order.
-    forwards: VecDeque<Pending>,
-    /// What this shard owes it.
+    /// Unanswered messages, in order.
+    forwards: VecDeque<Unanswered>,
+    /// This shard's durable effects for the peer.
     pub(super) outbox: Outbox,
-    /// What it has had done here.
+    /// The peer's durable effects for this shard.
     pub(super) inbox: Inbox,
 }
 
 #[derive(Debug)]
-struct Pending {
-    what: Ephemeral,
+struct Unanswered {
+    message: Ephemeral,
     since: Duration,
 }
 
-impl Pending {
+impl Unanswered {
     /// Whether it is the stanza in that frame.
     fn is_of(&self, session: SessionId, frame: u64) -> bool {
-        matches!(&self.what, Ephemeral::Forward(forward) if forward.session == session && forward.frame == frame)
+        matches!(&self.message, Ephemeral::Forward(forward) if forward.session == session && forward.frame == frame)
     }
 }
 
-/// What is kept until the other shard has answered.
+/// A message that is kept in memory until the other shard has answered.
 #[derive(Clone, Debug)]
 enum Ephemeral {
     Forward(Forward),
@@ -73,22 +74,22 @@ enum Ephemeral {
 }
 
 impl Ephemeral {
-    /// As it is sent again to a new leader.
+    /// The message as it is sent again to a new leader.
     fn again(&self) -> ToPeer {
         match self {
             Self::Forward(forward) => ToPeer::Forward(Forward {
                 repeat: true,
                 ..forward.clone()
             }),
-            Self::PresenceBroadcast(tell, _) => ToPeer::PresenceBroadcast(tell.clone()),
-            Self::RelationQuery(ask) => ToPeer::RelationQuery(Box::new(ask.clone())),
-            Self::LastItemsRequest(want) => ToPeer::LastItemsRequest(Box::new(want.clone())),
+            Self::PresenceBroadcast(broadcast, _) => ToPeer::PresenceBroadcast(broadcast.clone()),
+            Self::RelationQuery(query) => ToPeer::RelationQuery(Box::new(query.clone())),
+            Self::LastItemsRequest(request) => ToPeer::LastItemsRequest(Box::new(request.clone())),
         }
     }
 }
 
 impl Peers {
-    /// Whether a message from that term may be heard; notes a newer one.
+    /// Whether a message of that term is accepted. Notes the term if it is newer.
     pub(super) fn admits(&mut self, peer: ShardId, term: Term) -> bool {
         let known = self.known.entry(peer).or_default();
         if term > known.term {
@@ -103,53 +104,55 @@ impl Peers {
         self.known.get(&peer).map(|peer| peer.term).unwrap_or_default()
     }
 
-    /// That shard has caught up in its newest term. Noted at any time: it is said only once.
+    /// Notes that a shard has caught up in its newest term. This is noted in any role, because it is announced only
+    /// once.
     pub(super) fn leads(&mut self, peer: ShardId) {
         self.known.entry(peer).or_default().leads = true;
     }
 
-    /// Whether that shard has said that it leads its newest term.
+    /// Whether that shard has announced that it leads its newest term.
     pub(crate) fn is_led(&self, peer: ShardId) -> bool {
         self.known.get(&peer).is_some_and(|peer| peer.leads)
     }
 
-    /// That shard has told a presence. Returns what waits for it.
+    /// Removes the presence broadcast or request for last items that a shard has acknowledged. Returns what waits for
+    /// the broadcast.
     pub(super) fn told(&mut self, peer: ShardId, number: u64) -> Option<PendingBroadcast> {
         let peer = self.known.get_mut(&peer)?;
-        let is_it = |pending: &Pending| match &pending.what {
-            Ephemeral::PresenceBroadcast(tell, _) => tell.number == number,
-            Ephemeral::LastItemsRequest(want) => want.number == number,
+        let is_match = |unanswered: &Unanswered| match &unanswered.message {
+            Ephemeral::PresenceBroadcast(broadcast, _) => broadcast.number == number,
+            Ephemeral::LastItemsRequest(request) => request.number == number,
             Ephemeral::Forward(_) | Ephemeral::RelationQuery(_) => false,
         };
-        let place = peer.forwards.iter().position(is_it)?;
-        match peer.forwards.remove(place)?.what {
-            Ephemeral::PresenceBroadcast(_, broadcast) => broadcast,
+        let position = peer.forwards.iter().position(is_match)?;
+        match peer.forwards.remove(position)?.message {
+            Ephemeral::PresenceBroadcast(_, pending) => pending,
             Ephemeral::Forward(_) | Ephemeral::RelationQuery(_) | Ephemeral::LastItemsRequest(_) => None,
         }
     }
 
-    /// A question has been answered.
+    /// Removes a relation query that has its reply.
     pub(crate) fn answered(&mut self, number: u64) {
-        let is_it = |pending: &Pending| matches!(&pending.what, Ephemeral::RelationQuery(ask) if ask.number == number);
+        let is_match = |unanswered: &Unanswered| matches!(&unanswered.message, Ephemeral::RelationQuery(query) if query.number == number);
         for peer in self.known.values_mut() {
-            if let Some(place) = peer.forwards.iter().position(is_it) {
-                peer.forwards.remove(place);
+            if let Some(position) = peer.forwards.iter().position(is_match) {
+                peer.forwards.remove(position);
             }
         }
     }
 
-    /// Stanzas that wait for an answer.
+    /// The number of unanswered messages.
     pub(crate) fn forwards(&self) -> usize {
         self.known.values().map(|peer| peer.forwards.len()).sum()
     }
 
-    /// How that shard keeps up with what this one owes it.
+    /// How that shard keeps up with this one's durable effects.
     pub(crate) fn pressure(&self, peer: ShardId, elapsed: Duration) -> Pressure {
         let peer = self.known.get(&peer);
         peer.map(|peer| peer.outbox.pressure(elapsed)).unwrap_or_default()
     }
 
-    /// This shard starts over: forgets all but the terms of the others, and what they had done here without a row.
+    /// Starts over: forgets all but the peers' terms, and the progress of their durable effects that no row records.
     pub(super) fn forget(&mut self) {
         self.unsaid.clear();
         for peer in self.known.values_mut() {
@@ -164,7 +167,7 @@ impl Peers {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Says something to another shard, in the term in which it is known: what leaves when that is over is not heard in the next.
+    /// Sends a message to another shard, addressed to its known term. The recipient drops it in any later term.
     pub(crate) fn to_peer(&self, to: ShardId, message: ToPeer, io: &mut Io<'_>) {
         io.out.push(Output::Peer {
             to,
@@ -174,21 +177,21 @@ impl<H: Hooks> Router<'_, H> {
         });
     }
 
-    /// A stanza for an account of another shard. A frame that its device has sent again while it waits for its answer goes on waiting:
-    /// one answer settles it.
+    /// Forwards a stanza to another shard. A repeat of a frame that is still unanswered is not forwarded: one answer
+    /// settles both.
     pub(super) fn forward(&mut self, to: ShardId, forward: Forward, io: &mut Io<'_>) {
         let peer = self.engine.peers.known.entry(to).or_default();
         if forward.repeat
             && peer
                 .forwards
                 .iter()
-                .any(|pending| pending.is_of(forward.session, forward.frame))
+                .any(|unanswered| unanswered.is_of(forward.session, forward.frame))
         {
             return;
         }
         let message = peer.leads.then(|| ToPeer::Forward(forward.clone()));
-        peer.forwards.push_back(Pending {
-            what: Ephemeral::Forward(forward),
+        peer.forwards.push_back(Unanswered {
+            message: Ephemeral::Forward(forward),
             since: io.elapsed,
         });
         if let Some(message) = message {
@@ -196,25 +199,25 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Presence for accounts of another shard. When too much waits for others it is dropped: presence is what may be.
+    /// Forwards presence for accounts of another shard. At `forwards_max` it is dropped, which presence tolerates.
     pub(super) fn forward_broadcast(
         &mut self,
         to: ShardId,
-        tell: PresenceBroadcast,
-        broadcast: Option<PendingBroadcast>,
+        broadcast: PresenceBroadcast,
+        pending: Option<PendingBroadcast>,
         io: &mut Io<'_>,
     ) {
         if self.engine.peers.forwards() >= self.engine.config.limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
-            if let Some(broadcast) = broadcast {
-                self.engine.broadcast_done(broadcast, io);
+            if let Some(pending) = pending {
+                self.engine.broadcast_done(pending, io);
             }
             return;
         }
         let peer = self.engine.peers.known.entry(to).or_default();
-        let message = peer.leads.then(|| ToPeer::PresenceBroadcast(tell.clone()));
-        peer.forwards.push_back(Pending {
-            what: Ephemeral::PresenceBroadcast(tell, broadcast),
+        let message = peer.leads.then(|| ToPeer::PresenceBroadcast(broadcast.clone()));
+        peer.forwards.push_back(Unanswered {
+            message: Ephemeral::PresenceBroadcast(broadcast, pending),
             since: io.elapsed,
         });
         if let Some(message) = message {
@@ -222,16 +225,16 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Last items of accounts of another shard. When too much waits for others there are none: the next ones come when something
-    /// is published.
-    pub(super) fn forward_last_items_request(&mut self, to: ShardId, want: LastItemsRequest, io: &mut Io<'_>) {
+    /// Requests the last items of accounts of another shard. At `forwards_max` the request is dropped, and the resource
+    /// gets items only with the next publish.
+    pub(super) fn forward_last_items_request(&mut self, to: ShardId, request: LastItemsRequest, io: &mut Io<'_>) {
         if self.engine.peers.forwards() >= self.engine.config.limits.forwards_max {
             return io.count_refusal(RefusalReason::ForwardsFull);
         }
         let peer = self.engine.peers.known.entry(to).or_default();
-        let message = peer.leads.then(|| ToPeer::LastItemsRequest(Box::new(want.clone())));
-        peer.forwards.push_back(Pending {
-            what: Ephemeral::LastItemsRequest(want),
+        let message = peer.leads.then(|| ToPeer::LastItemsRequest(Box::new(request.clone())));
+        peer.forwards.push_back(Unanswered {
+            message: Ephemeral::LastItemsRequest(request),
             since: io.elapsed,
         });
         if let Some(message) = message {
@@ -239,12 +242,12 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// A question for an account of another shard.
-    pub(super) fn ask(&mut self, to: ShardId, ask: RelationQuery, io: &mut Io<'_>) {
+    /// Sends a relation query to an account of another shard.
+    pub(super) fn ask(&mut self, to: ShardId, query: RelationQuery, io: &mut Io<'_>) {
         let peer = self.engine.peers.known.entry(to).or_default();
-        let message = peer.leads.then(|| ToPeer::RelationQuery(Box::new(ask.clone())));
-        peer.forwards.push_back(Pending {
-            what: Ephemeral::RelationQuery(ask),
+        let message = peer.leads.then(|| ToPeer::RelationQuery(Box::new(query.clone())));
+        peer.forwards.push_back(Unanswered {
+            message: Ephemeral::RelationQuery(query),
             since: io.elapsed,
         });
         if let Some(message) = message {
@@ -252,12 +255,13 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Another shard has a leader that has caught up: everything it has not answered is sent again.
+    /// Sends all unanswered messages again, to a shard's new leader that has caught up.
     pub(super) fn send_again(&mut self, to: ShardId, io: &mut Io<'_>) {
-        // First: that an account is gone is known before whoever has its address now says anything.
+        // The outbox goes first, so that an account's removal arrives before any stanza of a new account with its
+        // address.
         self.send_outbox(to, io);
         let peer = self.engine.peers.known.entry(to).or_default();
-        let again: Vec<ToPeer> = peer.forwards.iter().map(|pending| pending.what.again()).collect();
+        let again: Vec<ToPeer> = peer.forwards.iter().map(|unanswered| unanswered.message.again()).collect();
         for message in again {
             self.to_peer(to, message, io);
         }
@@ -274,36 +278,36 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         let peer = self.engine.peers.known.entry(from).or_default();
-        let Some(place) = peer.forwards.iter().position(|pending| pending.is_of(session, frame)) else {
+        let Some(position) = peer.forwards.iter().position(|unanswered| unanswered.is_of(session, frame)) else {
             return;
         };
-        peer.forwards.remove(place);
+        peer.forwards.remove(position);
         self.answered(session, frame, replies, io);
     }
 
-    /// Answers what has waited too long for a shard that has no leader.
+    /// Gives up messages that a shard, for example one without a leader, has not answered within `forward_timeout`.
     pub(super) fn expire_forwards(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
         let mut expired = Vec::new();
         for peer in self.engine.peers.known.values_mut() {
-            while let Some(pending) = peer.forwards.pop_front_if(|pending| pending.since < oldest) {
-                expired.push(pending.what);
+            while let Some(unanswered) = peer.forwards.pop_front_if(|unanswered| unanswered.since < oldest) {
+                expired.push(unanswered.message);
             }
         }
-        for what in expired {
+        for message in expired {
             io.count_refusal(RefusalReason::ForwardTimeout);
-            let forward = match what {
+            let forward = match message {
                 Ephemeral::Forward(forward) => forward,
-                Ephemeral::PresenceBroadcast(_, broadcast) => {
-                    if let Some(broadcast) = broadcast {
-                        self.engine.broadcast_expired(broadcast, io);
+                Ephemeral::PresenceBroadcast(_, pending) => {
+                    if let Some(pending) = pending {
+                        self.engine.broadcast_expired(pending, io);
                     }
                     continue;
                 }
                 Ephemeral::LastItemsRequest(_) => continue,
-                // Its sender's shard gives the request up at the same time.
-                Ephemeral::RelationQuery(ask) => {
-                    self.nodes().query_expired(ask.number);
+                // The requester's shard gives up the request at the same time.
+                Ephemeral::RelationQuery(query) => {
+                    self.nodes().query_expired(query.number);
                     continue;
                 }
             };
@@ -318,7 +322,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 }
 
-/// How another shard, or this one, keeps up with what it is owed.
+/// How another shard, or this one, keeps up with the durable effects for it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pressure {
     /// Durable effects for it that are not done.

@@ -1,4 +1,5 @@
-//! Effect execution. How a turn ends: what it wrote is proposed, and what it caused is done when that may be.
+//! Effect execution: the end of a transaction proposes its writes, and its effects are performed once they are
+//! committed.
 
 use std::sync::Arc;
 
@@ -74,7 +75,7 @@ impl<H: Hooks> Router<'_, H> {
         self.perform_ready(io);
     }
 
-    /// Tells the services of the sessions that a transaction ends, so that what they do is a part of it.
+    /// Reports the sessions that a transaction ends to the services, so that their reactions are a part of it.
     pub(super) fn report_departures(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
         while !transaction.departures.is_empty() {
             for departure in std::mem::take(&mut transaction.departures) {
@@ -83,7 +84,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Performs what may leave, in the order in which it was caused: what an effect causes in turn comes last.
+    /// Performs the ready effects in the order of their causes: effects that these cause come last.
     pub(crate) fn perform_ready(&mut self, io: &mut Io<'_>) {
         if std::mem::replace(&mut self.engine.performing, true) {
             return;
@@ -110,17 +111,17 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Forward(to, forward) => self.forward(to, forward, io),
             Effect::Foreign(outgoing) => self.engine.send_foreign_now(*outgoing, io),
             Effect::WelcomeForeign(account, contact) => self.welcome_foreign(&account, &contact.into(), io),
-            Effect::PresenceBroadcast(to, tell, broadcast) if to == self.engine.id => {
-                self.broadcast_arrives(to, tell, io);
-                if let Some(broadcast) = broadcast {
-                    self.engine.broadcast_done(broadcast, io);
+            Effect::PresenceBroadcast(to, broadcast, pending) if to == self.engine.id => {
+                self.broadcast_arrives(to, broadcast, io);
+                if let Some(pending) = pending {
+                    self.engine.broadcast_done(pending, io);
                 }
             }
-            Effect::PresenceBroadcast(to, tell, broadcast) => self.forward_broadcast(to, tell, broadcast, io),
-            Effect::LastItemsRequest(to, want) if to == self.engine.id => {
-                self.peer_message(to, ToPeer::LastItemsRequest(Box::new(want)), io)
+            Effect::PresenceBroadcast(to, broadcast, pending) => self.forward_broadcast(to, broadcast, pending, io),
+            Effect::LastItemsRequest(to, request) if to == self.engine.id => {
+                self.peer_message(to, ToPeer::LastItemsRequest(Box::new(request)), io)
             }
-            Effect::LastItemsRequest(to, want) => self.forward_last_items_request(to, want, io),
+            Effect::LastItemsRequest(to, request) => self.forward_last_items_request(to, request, io),
 
             Effect::Answer(receipt, mut replies) if receipt.session == operator::SESSION => {
                 let (ticket, result) = (
@@ -158,10 +159,10 @@ impl<H: Hooks> Router<'_, H> {
             }
             Effect::ResumeQueues => self.engine.resume_queues(),
             Effect::Forget => self.forget_departed(io),
-            Effect::RelationQuery(to, ask) if to == self.engine.id => {
-                self.peer_message(to, ToPeer::RelationQuery(Box::new(ask)), io)
+            Effect::RelationQuery(to, query) if to == self.engine.id => {
+                self.peer_message(to, ToPeer::RelationQuery(Box::new(query)), io)
             }
-            Effect::RelationQuery(to, ask) => self.ask(to, ask, io),
+            Effect::RelationQuery(to, query) => self.ask(to, query, io),
 
             Effect::WhenHeard(after, answers) => self.hold_answer(after, *answers, io),
             Effect::BringStored(session) => self.engine.bring_stored(session, io),

@@ -1,8 +1,8 @@
-//! Batches in flight, and what must wait for them.
+//! Commit pipeline: batches in flight, and the effects that wait for them.
 //!
-//! A batch gets the next number when it is evaluated. What an entity causes waits until every batch of that entity up to
-//! then is committed, also when the stanza that caused it wrote nothing (docs/design.md §4.3): otherwise a reply could tell of a
-//! state that a failure takes back.
+//! A batch gets the next number when it is evaluated. An entity's effects wait until all its batches so far are
+//! committed, even if the stanza that caused them wrote nothing (docs/design.md §4.3). Otherwise a reply could report a
+//! state that a failure undoes.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchNo(pub u64);
 
-/// Numbers batches and holds effects back. `E` is what waits.
+/// Numbers batches and holds effects of type `E` back.
 #[derive(Debug)]
 pub(crate) struct Pipeline<E> {
     evaluated: BatchNo,
@@ -20,7 +20,8 @@ pub(crate) struct Pipeline<E> {
     /// The newest batch that is to be proposed without delay.
     pub(super) urgent: BatchNo,
     held: BTreeMap<BatchNo, Vec<E>>,
-    /// The newest batch of each entity that has one in flight, by its name: an account's bare JID, or a pubsub node's address.
+    /// The newest batch of each entity that has one in flight, by its name: an account's bare JID, or a pubsub node's
+    /// address.
     busy: HashMap<Box<str>, BatchNo>,
 }
 
@@ -50,13 +51,14 @@ impl<E> Pipeline<E> {
         self.evaluated
     }
 
-    /// The upcoming batch, which is several entities' or the shard's own, changes this one, too.
+    /// Notes that the upcoming batch, which belongs to another entity or to the shard, also changes `entity`.
     pub(crate) fn will_write(&mut self, entity: &str) {
         let upcoming = self.upcoming();
         self.busy.insert(entity.into(), upcoming);
     }
 
-    /// The batch that effects of `entity` must wait for; zero when there is none. The shard itself waits for everything.
+    /// The batch that effects of `entity` must wait for; zero when there is none. The shard itself waits for
+    /// everything.
     pub(crate) fn waits_for(&self, entity: Option<&str>) -> BatchNo {
         match entity {
             None => self.evaluated,
@@ -81,12 +83,12 @@ impl<E> Pipeline<E> {
         self.held.entry(batch).or_default().push(effect);
     }
 
-    /// What waits, in order.
+    /// The held effects, in order.
     pub(super) fn held(&self) -> impl DoubleEndedIterator<Item = &E> {
         self.held.values().flatten()
     }
 
-    /// Everything up to `batch` is durable: returns what waited for it, in order.
+    /// Notes that all batches up to `batch` are durable, and returns the effects that waited for them, in order.
     pub(super) fn committed(&mut self, batch: BatchNo) -> Vec<E> {
         self.committed = self.committed.max(batch);
         let later = self.held.split_off(&BatchNo(batch.0 + 1));

@@ -1,12 +1,12 @@
-//! A backup comes into a new cluster: its rows become rows here, in steps that may be repeated.
+//! Restore of a backup into a new cluster, in steps that may be repeated.
 //!
-//! What becomes of the rows of each table is said in `rows/lifecycle.rs`. What a backup says of sessions is over: no device is connected. What
-//! their queues held goes to the account's store, as when a session ends. Numbers that shards gave their effects on each other begin anew, so
-//! effects that were not done are sent again: subscriptions, whose states converge (RFC 6121 appendix A), and what pubsub nodes have to know.
-//! As long as a shard restores, nobody logs in to it and no account is made.
+//! [`Table::on_restore`] decides how the rows of each table are treated. The sessions of a backup count as ended: no
+//! device is connected, and their queues go to the account's store. The numbers of durable effects between shards begin
+//! anew, so effects that were not done are sent again: subscriptions, whose states converge (RFC 6121 appendix A), and
+//! updates for pubsub nodes. While a shard restores, it refuses logins and new accounts.
 //!
-//! The order is the same in all shards: first what accounts own, then accounts, then effects and what else shards have to do. Nobody is there
-//! before what is theirs, and an effect finds its account.
+//! All shards restore in the same order: the rows that accounts own, then the accounts, then effects and other pending
+//! work. So no account exists before its data, and every effect finds its account.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -27,28 +27,29 @@ use heronry_xmpp::random;
 /// A step of a restore, of one shard.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Restore {
-    /// Says how far it is, or that it could begin: as [`Restore::Begin`], without beginning.
+    /// Reports the phase, or whether a restore could begin: as [`Restore::Begin`], without beginning.
     Look {
         /// Names the backup.
         backup: u128,
     },
-    /// Begins, or says how far it is. Refused when there are accounts, or when another backup is being restored.
+    /// Begins the restore, or reports its phase. Refused when there are accounts, or when another backup is being
+    /// restored.
     Begin {
         /// Names the backup.
         backup: u128,
-        /// No time here is before this one.
+        /// The shard's clock advances to at least this time.
         at: Timestamp,
     },
-    /// Takes rows; those that are there already change nothing, nor does a phase that is over.
+    /// Restores rows. Rows that exist already, and rows of a finished phase, change nothing.
     Rows {
         /// Names the backup.
         backup: u128,
-        /// What they are.
+        /// The phase of the rows.
         phase: Phase,
-        /// As [`place_of`] says. Together they must fit into an entry.
+        /// Rows that [`place_of`] assigns to this shard and phase. Together they must fit into an entry.
         rows: Arc<[(Key, Value)]>,
     },
-    /// All rows of the phases before are here, and in all other shards.
+    /// Begins a phase: all shards have all rows of the earlier ones.
     Advance {
         /// Names the backup.
         backup: u128,
@@ -69,17 +70,17 @@ impl std::fmt::Debug for Restore {
     }
 }
 
-/// How far a restore is. The numbers are on disk.
+/// The phase of a restore. The numbers are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Phase {
-    /// What accounts own comes.
+    /// The rows that accounts own are restored.
     Belongings = 0,
-    /// Accounts come.
+    /// The accounts are restored.
     Accounts = 1,
-    /// Effects that were not done come, and what else shards have to do or to know.
+    /// Effects that were not done are sent again, and the remaining state of shards is restored.
     Effects = 2,
-    /// It is done: devices may log in.
+    /// The restore is complete: devices may log in.
     Done = 3,
 }
 
@@ -95,7 +96,7 @@ impl Phase {
         })
     }
 
-    /// The one after it; `Done` stays.
+    /// The next phase; `Done` stays.
     #[must_use]
     pub const fn next(self) -> Self {
         match self {
@@ -280,7 +281,7 @@ impl<H: Hooks> Router<'_, H> {
         Ok(before)
     }
 
-    /// `None`: it is not a row of ours.
+    /// Returns `None` if the row is not valid in this phase.
     fn restore_belonging(
         &mut self,
         transaction: &mut Transaction,
@@ -301,7 +302,7 @@ impl<H: Hooks> Router<'_, H> {
             };
             let Some(stanza) = row.stanza() else { return Ok(None) };
             if !is_storable(&stanza) {
-                // Its sender's session is as gone as its recipient's: there is nobody to tell.
+                // The sender's session has ended too, so no error is returned.
                 return Ok(Some(()));
             }
             let stanza = stanza.encode();
@@ -325,7 +326,7 @@ impl<H: Hooks> Router<'_, H> {
             transaction.writes.push(Write::Put(key.clone(), value.clone()));
             return Ok(Some(()));
         };
-        // What comes later is stored behind it.
+        // Later messages are stored behind this one.
         self.engine.clock = self.engine.clock.max(row.at);
         if seen.insert(key.clone()) && self.engine.overlay.over(io.rows).row(&key)?.is_none() {
             let count = stored.entry(account).or_default();
@@ -357,7 +358,7 @@ impl<H: Hooks> Router<'_, H> {
         Ok(Some(()))
     }
 
-    /// `None`: it is not a row of ours.
+    /// Returns `None` if the row is not valid in this phase.
     fn restore_afterwards(
         &mut self,
         transaction: &mut Transaction,
@@ -384,7 +385,7 @@ impl<H: Hooks> Router<'_, H> {
         Some(())
     }
 
-    /// Whether nobody may log in, as the rows say.
+    /// Whether the rows show an unfinished restore, during which logins are refused.
     pub(super) fn read_restoring(&self, io: &Io<'_>) -> Result<bool, RowsError> {
         Ok(self.restored(io)?.is_some_and(|(_, phase)| phase != Phase::Done))
     }
@@ -425,12 +426,12 @@ impl<H: Hooks> Router<'_, H> {
     }
 }
 
-/// Whether a row is sent again, and not put.
+/// Whether a row is sent again as an effect instead of being written.
 fn is_effect(key: &[u8]) -> bool {
     Table::of_key(key).is_some_and(|table| table.on_restore() == OnRestore::Afterwards(Afterwards::Effects))
 }
 
-/// Whose row it is.
+/// The account that owns a row.
 pub(crate) fn restored_account(key: &[u8]) -> Option<BareJid> {
     row_owner(key).filter(|owner| owner.local().is_some())
 }

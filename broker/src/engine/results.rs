@@ -12,12 +12,13 @@ use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::mam;
 
 impl Engine {
-    /// Gives a session the result messages that `replies` to its frame begin with, and returns the other replies. Results that would overflow the
-    /// session's queue, and so end it, are not given: the answer becomes `resource-constraint`.
+    /// Gives a session the result messages that `replies` to its frame begin with, and returns the other replies.
+    /// Results that would overflow the session's queue, and so end it, are not given: the answer becomes
+    /// `resource-constraint`.
     pub(super) fn give_results(
         &mut self,
         transaction: &mut Transaction,
-        place: SessionIndex,
+        index: SessionIndex,
         frame: u64,
         mut replies: Vec<Arc<Stanza>>,
         io: &mut Io<'_>,
@@ -30,14 +31,14 @@ impl Engine {
         }
         if self
             .sessions
-            .get(place)
+            .get(index)
             .is_some_and(|session| session.has_had(Origin::Answer { frame }))
         {
             // The request is a repeat, and its page has ended.
             return Vec::new();
         }
         let sizes = || replies.iter().map(|reply| reply.size());
-        if sizes().sum::<usize>() > self.room_for_results(place, sizes().map(Drain::if_large).sum()) {
+        if sizes().sum::<usize>() > self.room_for_results(index, sizes().map(Drain::if_large).sum()) {
             io.count_refusal(RefusalReason::ResultsFull);
             let text = "the results do not fit into the session's queue (limits.shard.session_queue_bytes_max): \
                 ask for fewer at a time";
@@ -53,22 +54,22 @@ impl Engine {
             .into_iter()
             .zip(replies.drain(..results))
         {
-            self.answer_to(transaction, place, number, result, io);
+            self.answer_to(transaction, index, number, result, io);
         }
         replies
     }
 
-    /// Bytes that a session can take, with an eighth of its queue left for other stanzas.
-    fn room_for_results(&self, place: SessionIndex, large: usize) -> usize {
-        let queued = self.sessions.get(place).and_then(|session| session.drain.as_ref());
-        let max = self.queue_bytes_max(place, large);
+    /// Bytes of results that a session can take, with an eighth of its queue left for other stanzas.
+    fn room_for_results(&self, index: SessionIndex, large: usize) -> usize {
+        let queued = self.sessions.get(index).and_then(|session| session.drain.as_ref());
+        let max = self.queue_bytes_max(index, large);
         (max - self.config.limits.session_queue_bytes_max / 8)
             .saturating_sub(queued.map_or(0, |drain| drain.queued_bytes))
     }
 }
 
-/// The numbers by which an edge recognizes repeats of results. A request that is evaluated again after a failover may find more messages, so a
-/// number comes from the result itself and not from its position.
+/// The numbers by which an edge recognizes repeats of results. A request that is evaluated again after a failover may
+/// find more messages, so a number comes from the result itself and not from its position.
 fn numbers(frame: u64, results: &[Arc<Stanza>]) -> Vec<u64> {
     let number = |result: &Arc<Stanza>| {
         let hash = Sha256::new()

@@ -25,10 +25,10 @@ use crate::rows::Deadlines;
 use heronry_rows::{Key, RowsError, Value};
 use heronry_xmpp::xep::sm::Enable;
 
-/// Takes what edges, other shards, the store and the clock say, and performs effects.
+/// Takes the inputs from edges, other shards, the store and the clock, and performs effects.
 ///
-/// Whatever may call a service is a method of this type. Services have only the [`Engine`], so none of them can be
-/// called while it runs.
+/// Every function that may call a service is a method of this type. Services have only the [`Engine`], so none of them
+/// can be called while it runs.
 pub(crate) struct Router<'a, H> {
     pub(super) engine: &'a mut Engine,
     pub(super) hooks: &'a mut H,
@@ -95,7 +95,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.attach(edge, sessions, &asking, last, io);
             }
             (Role::Leading, message) => self.edge_message(edge, message, io),
-            // An edge sends nothing else before it has heard that the shard leads.
+            // An edge sends nothing else before the shard has announced that it leads.
             _ => {}
         }
     }
@@ -150,12 +150,12 @@ impl<H: Hooks> Router<'_, H> {
                 resume,
                 max,
             } => {
-                if let Some(place) = self.engine.sessions.at(session, edge, conn) {
+                if let Some(index) = self.engine.sessions.at(session, edge, conn) {
                     let enable = Enable {
                         resume,
                         max_seconds: max,
                     };
-                    self.enable(place, base, enable, io);
+                    self.enable(index, base, enable, io);
                 }
             }
             ToShard::Submit {
@@ -167,19 +167,19 @@ impl<H: Hooks> Router<'_, H> {
                 stanza,
                 finding,
             } => {
-                if let Some(place) = self.engine.sessions.at(session, edge, conn)
-                    && self.number(place, frame, settled, io)
+                if let Some(index) = self.engine.sessions.at(session, edge, conn)
+                    && self.number(index, frame, settled, io)
                 {
                     match finding.map(|finding| *finding) {
-                        None => self.submit(place, frame, repeat, stanza, io),
-                        Some(Finding::Refused(error)) => self.engine.bounce(place, frame, &stanza, error, io),
+                        None => self.submit(index, frame, repeat, stanza, io),
+                        Some(Finding::Refused(error)) => self.engine.bounce(index, frame, &stanza, error, io),
                         Some(Finding::NewPassword(keys)) if extensions::commands::is_command(&stanza) => {
                             let stanza = Arc::new(administration::keys::put_in(&stanza, &keys));
-                            self.submit(place, frame, repeat, stanza, io);
+                            self.submit(index, frame, repeat, stanza, io);
                         }
                         Some(Finding::NewPassword(keys)) => {
                             self.registrar()
-                                .change_password(place, frame, repeat, &stanza, &keys, io);
+                                .change_password(index, frame, repeat, &stanza, &keys, io);
                         }
                     }
                 }
@@ -192,9 +192,9 @@ impl<H: Hooks> Router<'_, H> {
                 voided,
                 inactive,
             } => {
-                if let Some(place) = self.engine.sessions.at(session, edge, conn) {
-                    self.progress(place, received, released, &voided, io);
-                    self.engine.pushes().client_state(place, inactive, io);
+                if let Some(index) = self.engine.sessions.at(session, edge, conn) {
+                    self.progress(index, received, released, &voided, io);
+                    self.engine.pushes().client_state(index, inactive, io);
                 }
             }
             ToShard::Detach {
@@ -250,12 +250,12 @@ impl<H: Hooks> Router<'_, H> {
                 frame,
                 replies,
             } => self.peer_answers(peer, session, frame, replies, io),
-            ToPeer::PresenceBroadcast(tell) => self.broadcast_arrives(peer, tell, io),
+            ToPeer::PresenceBroadcast(broadcast) => self.broadcast_arrives(peer, broadcast, io),
 
             ToPeer::LastItem(item) => self.engine.last_item_arrives(item, io),
             ToPeer::Acknowledged { number } => {
-                if let Some(broadcast) = self.engine.peers.told(peer, number) {
-                    self.engine.broadcast_done(broadcast, io);
+                if let Some(pending) = self.engine.peers.told(peer, number) {
+                    self.engine.broadcast_done(pending, io);
                 }
             }
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
@@ -274,7 +274,7 @@ impl<H: Hooks> Router<'_, H> {
             ToReplica::UnderWay { sessions, last } if term == self.engine.term => {
                 self.inherit(replica, sessions, last, io)
             }
-            // Of a leader before this one was, it is about something else.
+            // From a leader older than this replica's last term, the message concerns other deliveries.
             ToReplica::Safe if self.engine.is_following() && term > self.engine.term => {
                 self.engine.carried_over.forget()
             }
@@ -384,12 +384,12 @@ impl<H: Hooks> Router<'_, H> {
             .engine
             .accepted
             .drain(..)
-            .filter_map(|place| self.engine.sessions.get(place));
+            .filter_map(|index| self.engine.sessions.get(index));
         for session in sessions.filter(|session| session.is_attached()) {
             let accepted = (session.conn, session.inbound.accepted());
             match by_edge.binary_search_by_key(&session.edge, |(edge, _)| *edge) {
-                Ok(index) => by_edge[index].1.push(accepted),
-                Err(index) => by_edge.insert(index, (session.edge, vec![accepted])),
+                Ok(position) => by_edge[position].1.push(accepted),
+                Err(position) => by_edge.insert(position, (session.edge, vec![accepted])),
             }
         }
         for (to, accepted) in by_edge {
@@ -401,7 +401,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Follows, and forgets everything but what was under way.
+    /// Becomes a follower, and forgets everything but the deliveries in flight.
     pub(super) fn forget(&mut self) {
         if !matches!(self.engine.role, Role::Following) {
             let led = self.engine.is_leading();

@@ -1,7 +1,9 @@
-//! Routine steps: a message between two online devices, and its acknowledgements. They read no row and take about a microsecond, so any
-//! thread may evaluate them, also one that must never wait for a disk (docs/decisions/0030-stanza-path.md).
+//! Routine steps: a message between two online devices, and its acknowledgements. They read no row and take about a
+//! microsecond, so any thread may evaluate them, also one that must never wait for a disk
+//! (docs/decisions/0030-stanza-path.md).
 //!
-//! A feature that reads rows for such a message must make it fail a check here. A wrong "no" only costs a change of threads.
+//! A feature that reads rows for such a message must make it fail a check here. A wrong "no" only costs a change of
+//! threads.
 
 use super::hooks::{Archives, ClientIndex};
 use super::{Engine, Hooks};
@@ -11,7 +13,8 @@ use crate::link::{SessionId, ToPeer, ToShard};
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 
 impl ToShard {
-    /// Whether it is of a kind that can be routine. [`Shard::is_routine_from_edge`] decides.
+    /// Whether the message is of a kind that can be routine.
+    /// [`Shard::is_routine_from_edge`](crate::shard::Shard::is_routine_from_edge) decides.
     pub fn may_be_routine(&self) -> bool {
         match self {
             Self::Submit {
@@ -68,7 +71,8 @@ impl Engine {
             && (self.config.shard_of(to.bare_str()) != self.id || self.is_routine_to_receive(hooks, stanza))
     }
 
-    /// Whether a stanza goes straight to an online device of this shard, and is accepted without a commit (docs/design.md §4.2).
+    /// Whether a stanza goes straight to an online device of this shard, and is accepted without a commit
+    /// (docs/design.md §4.2).
     pub(super) fn is_routine_to_receive<H: Hooks>(&self, hooks: &H, stanza: &Stanza) -> bool {
         let Some(to) = stanza.to.as_ref().filter(|_| is_one_to_one(stanza)) else {
             return false;
@@ -97,12 +101,12 @@ impl Engine {
             && !A::archives(self, session.full.domain(), session.uses, stanza)
     }
 
-    /// Each of them may get a carbon copy.
+    /// The sessions of an account, each of which may get a carbon copy.
     pub(crate) fn sessions_of_account(&self, bare: &str) -> impl Iterator<Item = &Session> {
         self.sessions
             .of_account(bare)
             .iter()
-            .filter_map(|place| self.sessions.get(*place))
+            .filter_map(|index| self.sessions.get(*index))
     }
 
     fn session_by_id(&self, id: SessionId) -> Option<&Session> {

@@ -1,5 +1,5 @@
-//! Scans: requests that look at many rows. They read what is committed, a slice at a time and beside the shard's thread, so that nothing else waits
-//! for them; each has its turn before any has another.
+//! Scans: requests that read many rows. They read committed rows a slice at a time and off the shard's thread, so that
+//! no other work waits for them. Slices are scheduled round-robin.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use crate::link::Forward;
 use heronry_rows::Rows;
 use heronry_xmpp::stanza::StanzaError;
 
-/// Scans that wait for their turn in one shard. Beyond: `resource-constraint`.
+/// Scans that may wait in one shard. Full: `resource-constraint`.
 const WAITING_MAX: usize = 4096;
 
-/// What a request looks for in many rows of a shard, and how far it is.
+/// A request's search through many rows of a shard, with its progress.
 #[derive(Debug)]
 pub struct Scan {
     subject: Box<dyn Subject>,
-    /// It is over, or rows cannot be read.
+    /// Set when the last slice is read, or when rows cannot be read.
     ended: Option<Result<(), StanzaError>>,
 }
 
@@ -37,12 +37,12 @@ pub(super) struct Scans {
     reading: Option<(Receipt, Forward)>,
 }
 
-/// What a scan reads, and what comes of it.
+/// The subject of a scan: it reads the rows and builds the answer.
 pub(crate) trait Subject: std::fmt::Debug + Send + Sync {
     /// Reads the next slice of committed rows, beside the shard's thread. Returns whether it was the last.
     ///
     /// # Errors
-    /// What the request is answered with.
+    /// The error with which the request is answered.
     fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError>;
 
     /// Answers the request, in the shard.
@@ -61,7 +61,7 @@ impl Scan {
 }
 
 impl Engine {
-    /// Has a request look at rows, once everything that was evaluated before is among them.
+    /// Starts a scan for a request, once all earlier batches are committed.
     pub(crate) fn scan(&mut self, receipt: Receipt, request: Forward, subject: Box<dyn Subject>, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         if self.scans.waiting.len() >= WAITING_MAX {
@@ -76,7 +76,7 @@ impl Engine {
         self.finish(transaction, io);
     }
 
-    /// A scan may begin.
+    /// Queues a scan whose earlier batches are committed.
     pub(super) fn scan_begins(&mut self, asked: Asked, io: &mut Io<'_>) {
         self.scans.waiting.push_back(asked);
         self.next_scan(io);

@@ -26,7 +26,7 @@ pub(crate) trait Service {
     /// What the service keeps while other shards answer a request ([`Gathering`](super::Gathering)).
     type Collector;
 
-    /// The shard leads a new term: the service reads from its rows what was under way. `waiting` are the connections
+    /// The shard leads a new term: the service reads its unfinished work from its rows. `waiting` are the connections
     /// that edges hold without a session of the engine.
     fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>);
 

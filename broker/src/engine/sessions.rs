@@ -1,4 +1,4 @@
-//! The sessions of a shard: a slab, found by id, by account and by edge.
+//! Session table of a shard: a slab, searched by id, by account and by edge.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher as _, Hash};
@@ -10,16 +10,16 @@ use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use crate::engine::session::Session;
 use crate::link::{Conn, EdgeId, Origin, SessionId};
 
-/// Where a session stands in the slab.
+/// The index of a session in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SessionIndex(u32);
 
-/// A slab of sessions: an idle one costs its record, its addresses and two index entries.
+/// A slab of sessions: an idle one costs its record, its addresses and two hash table entries.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     slab: Vec<Option<Box<Session>>>,
     free: Vec<SessionIndex>,
-    /// The indexes hold no keys: those are in the records.
+    /// The hash tables hold no keys: those are in the records.
     by_id: HashTable<Entry>,
     /// Accounts with one session, which are nearly all.
     by_account: HashTable<Entry>,
@@ -28,33 +28,33 @@ pub(crate) struct Sessions {
     hasher: DefaultHashBuilder,
     /// When detached sessions end.
     until: BTreeSet<(u64, SessionIndex)>,
-    /// Sessions that remember what their devices were given, and when that is looked at next.
+    /// Sessions that remember their confirmed deliveries, each with the time of its next expiry check.
     remembering: VecDeque<(Duration, SessionId)>,
-    /// Those that have been looked up since the test kit counted them.
+    /// The sessions that have been looked up since the test kit counted them.
     #[cfg(test)]
     pub(crate) touched: std::cell::RefCell<hashbrown::HashSet<SessionIndex>>,
 }
 
-/// How often is looked at what devices were given.
+/// The period of the expiry check of remembered deliveries.
 const LOOK_AT_GIVEN: Duration = Duration::from_secs(60);
 
-/// Sessions looked at in one tick.
+/// The most sessions checked in one tick.
 const LOOKED_AT: usize = 1024;
 
-/// An entry of an index. It keeps its hash, so that a table grows without reading every record.
+/// An entry of a hash table. It keeps its hash, so that the table grows without reading every record.
 #[derive(Debug)]
 struct Entry {
     hash: u32,
-    place: SessionIndex,
+    index: SessionIndex,
 }
 
 impl Entry {
-    fn insert(self, index: &mut HashTable<Self>) {
-        index.insert_unique(widen(self.hash), self, |entry| widen(entry.hash));
+    fn insert(self, table: &mut HashTable<Self>) {
+        table.insert_unique(widen(self.hash), self, |entry| widen(entry.hash));
     }
 
-    fn remove(self, index: &mut HashTable<Self>) {
-        if let Ok(entry) = index.find_entry(widen(self.hash), |entry| entry.place == self.place) {
+    fn remove(self, table: &mut HashTable<Self>) {
+        if let Ok(entry) = table.find_entry(widen(self.hash), |entry| entry.index == self.index) {
             entry.remove();
         }
     }
@@ -70,7 +70,7 @@ impl Sessions {
         self.by_id.len()
     }
 
-    /// How many have no socket.
+    /// The number of sessions without a socket.
     pub(super) fn detached(&self) -> usize {
         self.until.len()
     }
@@ -83,7 +83,7 @@ impl Sessions {
             .filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
     }
 
-    /// Those with these numbers, of all that there can be ([`is_beyond`](Self::is_beyond)).
+    /// The sessions whose slab indexes are in this range ([`is_beyond`](Self::is_beyond) finds the end).
     pub(crate) fn numbered(&self, numbers: Range<u32>) -> impl Iterator<Item = &Session> {
         let end = (numbers.end as usize).min(self.slab.len());
         let slab = self.slab.get(numbers.start as usize..end);
@@ -95,16 +95,16 @@ impl Sessions {
         (number as usize) < self.slab.len()
     }
 
-    pub(crate) fn get(&self, place: SessionIndex) -> Option<&Session> {
+    pub(crate) fn get(&self, index: SessionIndex) -> Option<&Session> {
         #[cfg(test)]
-        self.touched.borrow_mut().insert(place);
-        self.slab.get(place.0 as usize)?.as_deref()
+        self.touched.borrow_mut().insert(index);
+        self.slab.get(index.0 as usize)?.as_deref()
     }
 
-    pub(crate) fn get_mut(&mut self, place: SessionIndex) -> Option<&mut Session> {
+    pub(crate) fn get_mut(&mut self, index: SessionIndex) -> Option<&mut Session> {
         #[cfg(test)]
-        self.touched.get_mut().insert(place);
-        self.slab.get_mut(place.0 as usize)?.as_deref_mut()
+        self.touched.get_mut().insert(index);
+        self.slab.get_mut(index.0 as usize)?.as_deref_mut()
     }
 
     pub(crate) fn find(&self, id: SessionId) -> Option<SessionIndex> {
@@ -113,54 +113,54 @@ impl Sessions {
 
     fn look_up<'i>(
         &self,
-        index: &'i HashTable<Entry>,
+        table: &'i HashTable<Entry>,
         key: impl Hash,
         has_key: impl Fn(&Session) -> bool,
     ) -> Option<&'i SessionIndex> {
         let hash = self.hasher.hash_one(key) as u32;
-        let matches = |entry: &Entry| entry.hash == hash && self.get(entry.place).is_some_and(&has_key);
-        index.find(widen(hash), matches).map(|entry| &entry.place)
+        let matches = |entry: &Entry| entry.hash == hash && self.get(entry.index).is_some_and(&has_key);
+        table.find(widen(hash), matches).map(|entry| &entry.index)
     }
 
-    fn entry(&self, key: impl Hash, place: SessionIndex) -> Entry {
+    fn entry(&self, key: impl Hash, index: SessionIndex) -> Entry {
         let hash = self.hasher.hash_one(key) as u32;
-        Entry { hash, place }
+        Entry { hash, index }
     }
 
     /// The session, if that connection of that edge holds it.
     pub(super) fn at(&self, id: SessionId, edge: EdgeId, conn: Conn) -> Option<SessionIndex> {
-        let place = self.find(id)?;
-        let session = self.get(place)?;
-        (session.edge == edge && session.conn == conn && session.is_attached()).then_some(place)
+        let index = self.find(id)?;
+        let session = self.get(index)?;
+        (session.edge == edge && session.conn == conn && session.is_attached()).then_some(index)
     }
 
     /// The sessions of an account, oldest first.
     pub(crate) fn of_account(&self, bare: &str) -> &[SessionIndex] {
         match self.look_up(&self.by_account, bare, |session| session.full.bare_str() == bare) {
-            Some(place) => std::slice::from_ref(place),
+            Some(index) => std::slice::from_ref(index),
             None => self.by_shared_account.get(bare).map_or(&[], Vec::as_slice),
         }
     }
 
     /// Replaces the list of an account's sessions.
-    fn set_account(&mut self, bare: &str, places: Vec<SessionIndex>) {
+    fn set_account(&mut self, bare: &str, indexes: Vec<SessionIndex>) {
         match *self.of_account(bare) {
             [] => {}
             [only] => self.entry(bare, only).remove(&mut self.by_account),
             _ => drop(self.by_shared_account.remove(bare)),
         }
-        match places[..] {
+        match indexes[..] {
             [] => {}
             [only] => self.entry(bare, only).insert(&mut self.by_account),
-            _ => drop(self.by_shared_account.insert(bare.into(), places)),
+            _ => drop(self.by_shared_account.insert(bare.into(), indexes)),
         }
     }
 
     /// The session of an account with this resource.
     pub(crate) fn of_resource(&self, bare: &str, resource: &str) -> Option<SessionIndex> {
-        let mut places = self.of_account(bare).iter().copied();
-        places.find(|place| {
-            self.get(*place)
+        let mut indexes = self.of_account(bare).iter().copied();
+        indexes.find(|index| {
+            self.get(*index)
                 .is_some_and(|session| session.full.resource() == resource)
         })
     }
@@ -173,14 +173,14 @@ impl Sessions {
         held.map(|(_, session)| (session.id, session.conn)).collect()
     }
 
-    /// The session's device has been given these, and has confirmed it.
+    /// Remembers deliveries that the session's device has confirmed.
     pub(super) fn note_given(
         &mut self,
-        place: SessionIndex,
+        index: SessionIndex,
         origins: impl IntoIterator<Item = Origin>,
         elapsed: Duration,
     ) {
-        let Some(session) = self.get_mut(place) else { return };
+        let Some(session) = self.get_mut(index) else { return };
         let began = session.given.is_none();
         session.note_given(origins, elapsed);
         if began && session.given.is_some() {
@@ -189,13 +189,13 @@ impl Sessions {
         }
     }
 
-    /// Forgets what devices were given so long ago that nobody will send it again.
+    /// Forgets confirmed deliveries that are too old to be repeated.
     pub(super) fn forget_given(&mut self, elapsed: Duration) {
         for _ in 0..LOOKED_AT {
             let Some((_, id)) = self.remembering.pop_front_if(|(due, _)| *due <= elapsed) else {
                 return;
             };
-            let session = self.find(id).and_then(|place| self.get_mut(place));
+            let session = self.find(id).and_then(|index| self.get_mut(index));
             if session.is_some_and(|session| session.forget_given(elapsed)) {
                 self.remembering.push_back((elapsed + LOOK_AT_GIVEN, id));
             }
@@ -207,47 +207,47 @@ impl Sessions {
             self.remembering.push_back((elapsed + LOOK_AT_GIVEN, session.id));
         }
         let (id, full) = (session.id, session.full.clone());
-        let place = self.free.pop().unwrap_or_else(|| {
+        let index = self.free.pop().unwrap_or_else(|| {
             self.slab.push(None);
             SessionIndex(u32::try_from(self.slab.len() - 1).expect("a process cannot hold 2^32 sessions"))
         });
-        if let Some(free) = self.slab.get_mut(place.0 as usize) {
+        if let Some(free) = self.slab.get_mut(index.0 as usize) {
             *free = Some(Box::new(session));
         }
         if let Some(former) = self.find(id) {
             self.entry(id, former).remove(&mut self.by_id);
         }
-        self.entry(id, place).insert(&mut self.by_id);
-        let mut places = self.of_account(full.bare_str()).to_vec();
-        // A new leader hears first of those that are attached, however old they are.
+        self.entry(id, index).insert(&mut self.by_id);
+        let mut indexes = self.of_account(full.bare_str()).to_vec();
+        // A new leader inserts attached sessions first, whatever their age.
         let is_younger = |other: &SessionIndex| self.get(*other).is_some_and(|other| other.id > id);
-        let position = places.iter().position(is_younger).unwrap_or(places.len());
-        places.insert(position, place);
-        self.set_account(full.bare_str(), places);
-        place
+        let position = indexes.iter().position(is_younger).unwrap_or(indexes.len());
+        indexes.insert(position, index);
+        self.set_account(full.bare_str(), indexes);
+        index
     }
 
-    pub(super) fn remove(&mut self, place: SessionIndex) -> Option<Session> {
-        let full = self.get(place)?.full.clone();
-        let others = self.of_account(full.bare_str()).iter().filter(|other| **other != place);
+    pub(super) fn remove(&mut self, index: SessionIndex) -> Option<Session> {
+        let full = self.get(index)?.full.clone();
+        let others = self.of_account(full.bare_str()).iter().filter(|other| **other != index);
         self.set_account(full.bare_str(), others.copied().collect());
-        let session = *self.slab.get_mut(place.0 as usize)?.take()?;
-        self.free.push(place);
-        self.entry(session.id, place).remove(&mut self.by_id);
+        let session = *self.slab.get_mut(index.0 as usize)?.take()?;
+        self.free.push(index);
+        self.entry(session.id, index).remove(&mut self.by_id);
         if let Some(until) = session.detached_until() {
-            self.until.remove(&(until, place));
+            self.until.remove(&(until, index));
         }
         Some(session)
     }
 
     /// Notes when a detached session ends.
-    pub(super) fn ends_at(&mut self, place: SessionIndex, until: u64) {
-        self.until.insert((until, place));
+    pub(super) fn ends_at(&mut self, index: SessionIndex, until: u64) {
+        self.until.insert((until, index));
     }
 
     /// A detached session is attached again.
-    pub(super) fn goes_on(&mut self, place: SessionIndex, until: u64) {
-        self.until.remove(&(until, place));
+    pub(super) fn goes_on(&mut self, index: SessionIndex, until: u64) {
+        self.until.remove(&(until, index));
     }
 
     /// A detached session whose time is over.
@@ -255,6 +255,6 @@ impl Sessions {
         self.until
             .first()
             .filter(|(until, _)| *until <= now)
-            .map(|(_, place)| *place)
+            .map(|(_, index)| *index)
     }
 }

@@ -1,4 +1,4 @@
-//! Transaction. One evaluation by one entity: what it writes, and what it causes.
+//! Transactions: the writes and effects of one evaluation by one entity.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use heronry_rows::{Key, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
-/// Who evaluates.
+/// The entity that evaluates.
 #[derive(Clone, Debug)]
 pub(super) enum Entity {
     Account(BareJid),
@@ -24,7 +24,7 @@ pub(super) enum Entity {
 }
 
 impl Entity {
-    /// Its name: no two entities have one. A node of an account is none of its own.
+    /// The entity's unique name. A node of an account has the name of that account.
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Account(account) => account.as_str(),
@@ -33,73 +33,76 @@ impl Entity {
     }
 }
 
-/// So many writes are looked through faster than looked up.
+/// Up to this number of writes, a linear search is faster than the index.
 const FEW_WRITES: usize = 32;
 
-/// The writes and effects of one evaluation. Writes become one batch; effects wait for it, or for the entity's last one.
+/// The writes and effects of one evaluation. Writes become one batch; effects wait for it, or for the entity's last
+/// one.
 #[derive(Debug)]
 pub(crate) struct Transaction {
-    /// Who evaluates; `None` for the shard itself.
+    /// The entity that evaluates; `None` for the shard itself.
     pub(super) entity: Option<Entity>,
-    /// `index` knows places in it: it grows, or [`Transaction::take_back`] takes from it.
+    /// `index` holds positions in this list, so only [`Transaction::take_back`] and [`Transaction::take_back_from`] may
+    /// remove writes.
     pub(crate) writes: Vec<Write>,
     pub(crate) effects: Vec<Effect>,
-    /// The sessions that it ends, of which services have not been told.
+    /// The sessions that it ends and that are not reported to the services yet.
     pub(super) departures: Vec<Departure>,
-    /// Where the last write of each key is, of the first `indexed` ones.
+    /// The position of each key's last write among the first `indexed` writes.
     index: HashMap<Key, usize>,
     indexed: usize,
 }
 
-/// What waits until a presence has been told to everybody: whoever leads next says it again otherwise.
+/// Work that waits until a presence has reached all shards. Until then, a new leader would repeat the broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum PendingBroadcast {
-    /// The frame that said it: it is accepted then.
+    /// The frame with the presence, which is then accepted.
     Frame(SessionId, u64),
-    /// The farewell of a session that has ended: its row is removed then.
+    /// The unavailable presence of an ended session, whose row is then removed.
     Unavailable(BareJid, SessionId),
 }
 
-/// What an evaluation causes.
+/// An action that a transaction causes and the router performs.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// To an edge.
+    /// A message to an edge.
     Edge(EdgeId, ToEdge),
-    /// To a shard, which may be this one.
+    /// A message to a shard, which may be this one.
     Peer(ShardId, ToPeer),
-    /// To an account: of this shard or another.
+    /// A stanza for an account of this shard or another.
     Forward(ShardId, Forward),
-    /// To a foreign address whose domain is in this shard.
+    /// A stanza for a foreign address whose domain is in this shard.
     Foreign(Box<Outgoing>),
-    /// The account is seen by this foreign contact from now on.
+    /// This foreign contact sees the account's presence from now on.
     WelcomeForeign(BareJid, BareJid),
-    /// Presence for accounts: of this shard or another; and what waits for it to be told.
+    /// Presence for accounts of this shard or another, and the work that waits for its acknowledgement.
     PresenceBroadcast(ShardId, PresenceBroadcast, Option<PendingBroadcast>),
-    /// Last items for a resource: of accounts of this shard or another.
+    /// A resource's request for the last items of accounts of this shard or another.
     LastItemsRequest(ShardId, LastItemsRequest),
-    /// A stanza has been taken responsibility for; `replies` are for its sender.
+    /// The shard has taken responsibility for a stanza; the replies are for its sender.
     Answer(Receipt, Vec<Arc<Stanza>>),
     /// A frame of a session of this shard is done.
     Done(SessionId, u64),
     /// A durable effect for another shard, or this one.
     Durable { to: ShardId, number: u64, effect: Durable },
-    /// What another shard, or this one, has had done up to this number is committed.
+    /// The durable effects of another shard, or of this one, are committed here up to this number.
     SayDone(ShardId, u64),
-    /// A request looks at many rows.
+    /// A scan may begin.
     Scan(Box<super::scans::Asked>),
     /// A service continues.
     Service(ServiceTask),
     /// Services forget removed accounts: the note of the removal is committed.
     Forget,
-    /// Sessions were ended in a transaction of a service: all services are told.
+    /// Sessions were ended in a transaction of a service, and are reported to all services.
     Departed(Vec<Departure>),
     /// Replayed notifications are committed.
     ResumeQueues,
-    /// An account is asked what it thinks of who asks a pubsub node.
+    /// A pubsub node queries an account's relation to a requester.
     RelationQuery(ShardId, RelationQuery),
-    /// The first of these, once each shard has done what it is owed up to that number; the other when that takes too long.
+    /// Performs the first effect once each shard has done its durable effects up to that number, or the second after a
+    /// timeout.
     WhenHeard(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
-    /// What the account had stored is committed, and shall be brought to this session.
+    /// The account's stored messages are committed, and are to be delivered to this session.
     BringStored(SessionId),
     /// The stanza with this stamp in the queue of a pair may leave for the other server.
     RemoteReady(Pair, Timestamp),
@@ -107,9 +110,10 @@ pub(crate) enum Effect {
     RowWaits(SessionId),
     /// Rows of a session shall be read.
     Read(SessionId),
-    /// What was under way to a session that has lost its socket is in committed rows. Before that nobody but this effect has it for certain.
+    /// The deliveries in flight to a detached session are in committed rows. Until then this effect holds the only
+    /// certain copy.
     InRows(SessionId, Vec<Queued>),
-    /// What that replica had under way when it led is safe.
+    /// The deliveries that this replica had in flight as leader are safe.
     Safe(EdgeId),
     /// The operator's request has been carried out.
     Administered(u64, super::Administered),
@@ -141,7 +145,7 @@ impl Transaction {
         }
     }
 
-    /// Whether the entity of that name evaluates.
+    /// Whether this is a transaction of the entity with that name.
     pub(crate) fn is_of(&self, name: &str) -> bool {
         self.entity.as_ref().is_some_and(|entity| entity.name() == name)
     }
@@ -154,15 +158,15 @@ impl Transaction {
         self.writes.push(Write::Delete(key));
     }
 
-    /// As [`Self::put`], for a row that a turn may write again and again: only the last value is kept.
+    /// As [`Self::put`], for a row that a transaction may write repeatedly: only the last value is kept.
     pub(crate) fn replace(&mut self, key: Key, row: &impl prost::Message) {
         match self.latest(&key) {
-            Some(place) => self.writes[place] = Write::Put(key, Value::from(row.encode_to_vec())),
+            Some(position) => self.writes[position] = Write::Put(key, Value::from(row.encode_to_vec())),
             None => self.put(key, row),
         }
     }
 
-    /// What it put into rows whose keys begin so was not to be.
+    /// Undoes the puts of rows with this key prefix.
     pub(crate) fn take_back(&mut self, prefix: &[u8]) {
         self.writes
             .retain(|write| !matches!(write, Write::Put(key, _) if key.starts_with(prefix)));
@@ -170,24 +174,24 @@ impl Transaction {
         self.indexed = 0;
     }
 
-    /// Only its first writes, so many, were to be.
-    pub(super) fn take_back_from(&mut self, kept: usize) {
-        self.writes.truncate(kept);
+    /// Undoes all but the first `count` writes.
+    pub(super) fn take_back_from(&mut self, count: usize) {
+        self.writes.truncate(count);
         self.index.clear();
         self.indexed = 0;
     }
 
-    /// What the turn makes of a row, if it writes it.
+    /// The transaction's last write of a row, if any.
     pub(super) fn written(&mut self, key: &Key) -> Option<&Write> {
-        self.latest(key).map(|place| &self.writes[place])
+        self.latest(key).map(|position| &self.writes[position])
     }
 
     fn latest(&mut self, key: &Key) -> Option<usize> {
         if self.writes.len() <= FEW_WRITES {
             return self.writes.iter().rposition(|write| write.key() == key);
         }
-        for (place, write) in self.writes.iter().enumerate().skip(self.indexed) {
-            self.index.insert(write.key().clone(), place);
+        for (position, write) in self.writes.iter().enumerate().skip(self.indexed) {
+            self.index.insert(write.key().clone(), position);
         }
         self.indexed = self.writes.len();
         self.index.get(key).copied()
@@ -209,7 +213,7 @@ mod tests {
     use super::*;
     use crate::engine::account::stored::StoredCountRow;
 
-    /// However many writes there are.
+    /// With few writes and with many.
     #[test]
     fn the_last_write_of_a_row_counts() {
         let mut transaction = Transaction::of_shard();

@@ -1,4 +1,27 @@
-//! A shard: the accounts and sessions of a set of slots, evaluated in one place and one order.
+//! A shard: the accounts, sessions and services of a set of slots, evaluated on one node and in one order.
+//!
+//! A [`Shard`] does no I/O. Each step gets an [`Io`] with the applied rows, the clocks and randomness, and appends
+//! [`Output`]s to it. The caller feeds the shard:
+//!
+//! - its role: [`Shard::lead`], [`Shard::follow`], and [`Shard::failed`] when a commit fails or a link breaks;
+//! - messages: [`Shard::from_edge`], [`Shard::from_peer`], [`Shard::from_replica`] and [`Shard::administer`], with
+//!   [`Shard::flush`] after each run of them;
+//! - changes in the cluster: [`Shard::peer_leads`] and [`Shard::edge_died`];
+//! - the time: [`Shard::tick`], several times a second.
+//!
+//! The caller performs the outputs in order. Most are messages to send or events to count. Three need an answer:
+//!
+//! | Output | The caller | Then calls |
+//! |---|---|---|
+//! | [`Output::Propose`] | makes a batch durable and applies it | [`Shard::committed`] |
+//! | [`Output::Read`] | reads a page of rows | [`Shard::page`] |
+//! | [`Output::Scan`] | calls [`Scan::read`] | [`Shard::scanned`] |
+//!
+//! The shard goes on evaluating while batches are in flight. It holds back the replies and deliveries of an entity
+//! until that entity's batches are committed, so no reply reports a state that a failure undoes. Messages carry a
+//! [`Term`], and those of a former leader are dropped.
+//!
+//! The private module `engine` describes the inside.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -30,7 +53,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// A shard that does nothing until it is told to [`Self::lead`].
+    /// A shard that does nothing before [`Self::lead`] is called.
     pub fn new(id: ShardId, config: Arc<Config>) -> Self {
         Self {
             engine: Engine::new(id, config),
@@ -38,37 +61,37 @@ impl Shard {
         }
     }
 
-    /// Which shard this is.
+    /// The shard's id.
     pub fn id(&self) -> ShardId {
         self.engine.id()
     }
 
-    /// The term it is or was in.
+    /// The shard's current term or, while it follows, its last one.
     pub fn term(&self) -> Term {
         self.engine.term()
     }
 
-    /// Whether it evaluates: it leads, and all its edges have attached.
+    /// Whether the shard evaluates stanzas: it leads, and all its edges have attached.
     pub fn is_leading(&self) -> bool {
         self.engine.is_leading()
     }
 
-    /// Whether another leads, or nobody.
+    /// Whether this replica follows: another one leads, or none does.
     pub fn is_following(&self) -> bool {
         self.engine.is_following()
     }
 
-    /// There are other cluster nodes from now on, or there are none ([`Config::alone`]).
+    /// Sets whether this is the only cluster node ([`Config::alone`]).
     pub fn set_alone(&mut self, alone: bool) {
         self.engine.set_alone(alone);
     }
 
-    /// The cluster's feature level, which only grows.
+    /// Raises the cluster's feature level; a lower value is ignored.
     pub fn set_feature_level(&mut self, level: u32) {
         self.engine.set_feature_level(level);
     }
 
-    /// What is going on.
+    /// The shard's current state, for status and metrics.
     pub fn stats(&self) -> Stats {
         let (stats, pubsub) = (self.engine.stats(), &self.services.pubsub);
         let (connected, disconnected) = self.services.mqtt.sessions.counts();
@@ -86,8 +109,9 @@ impl Shard {
         self.services.pubsub.slow_subscribers()
     }
 
-    /// Begins a term, or another round of the one it was in before it followed: forgets what is not durable and asks all edges to
-    /// attach. The rows must hold everything that was committed in earlier terms and rounds.
+    /// Begins a term, or another round of the term that the shard was in before it followed: forgets all state that is
+    /// not durable and asks all edges to attach. The rows must hold everything that was committed in earlier terms and
+    /// rounds.
     ///
     /// # Errors
     /// When the rows cannot be read; the shard then follows.
@@ -95,8 +119,8 @@ impl Shard {
         self.step(io, |router, io| router.lead(term, io))
     }
 
-    /// A batch could not be committed, so everything evaluated since is void; or a link has broken and what went over it may be
-    /// lost. Begins another round of the same term.
+    /// Begins another round of the same term. To be called when a batch could not be committed, which voids everything
+    /// evaluated since, or when a link has broken and may have lost messages.
     ///
     /// # Errors
     /// When the rows cannot be read; the shard then follows.
@@ -104,8 +128,8 @@ impl Shard {
         self.step(io, |router, io| router.failed(io))
     }
 
-    /// Another leads: forgets everything but what was under way, which that one is told when it has said so. Nothing it held back ever
-    /// leaves.
+    /// Makes this replica a follower. It forgets everything but the deliveries in flight, which it reports to the new
+    /// leader once that has announced itself. Held effects are never performed.
     pub fn follow(&mut self, io: &mut Io<'_>) {
         self.step(io, |router, io| router.follow(io));
     }
@@ -117,28 +141,28 @@ impl Shard {
         self.engine.await_living_edges(lives, elapsed);
     }
 
-    /// An edge says something, in the term it knows.
+    /// Takes a message from an edge; `term` is this shard's term as the edge knows it.
     pub fn from_edge(&mut self, edge: EdgeId, term: Term, message: ToShard, io: &mut Io<'_>) {
         self.step(io, |router, io| router.from_edge(edge, term, message, io));
     }
 
-    /// Another shard says that it leads `term` from now on.
+    /// Takes another shard's announcement that it leads `term`.
     pub fn peer_leads(&mut self, peer: ShardId, term: Term, io: &mut Io<'_>) {
         self.step(io, |router, io| router.peer_leads(peer, term, io));
     }
 
-    /// Another shard, in its `term`, says something to this one, which it knows in the term `known`. What it had for another term it says
-    /// again, from the beginning, when it has heard of this one.
+    /// Takes a message from another shard in its `term`; `known` is this shard's term as the sender knows it. A message
+    /// for another term is dropped: the sender repeats all unanswered ones when it learns of the current term.
     pub fn from_peer(&mut self, peer: ShardId, term: Term, known: Term, message: ToPeer, io: &mut Io<'_>) {
         self.step(io, |router, io| router.from_peer(peer, term, known, message, io));
     }
 
-    /// Another replica of this shard says something, about that term.
+    /// Takes a message about `term` from another replica of this shard.
     pub fn from_replica(&mut self, replica: EdgeId, term: Term, message: ToReplica, io: &mut Io<'_>) {
         self.step(io, |router, io| router.from_replica(replica, term, message, io));
     }
 
-    /// Carries out an operator's request; [`Output::Administered`] says what came of it, once it is committed.
+    /// Carries out an operator's request; [`Output::Administered`] has the result, once it is committed.
     pub fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
         self.step(io, |router, io| router.administer(ticket, request, io));
     }
@@ -153,7 +177,7 @@ impl Shard {
         self.step(io, |router, io| router.page(reader, ticket, rows, io));
     }
 
-    /// Answers [`Output::Scan`]; `None`: it has broken off.
+    /// Answers [`Output::Scan`]; `None` if the scan has failed.
     pub fn scanned(&mut self, scan: Option<Box<Scan>>, io: &mut Io<'_>) {
         self.engine.scanned(scan, io);
         self.step(io, |_, _| ());
@@ -164,18 +188,19 @@ impl Shard {
         self.step(io, |router, io| router.edge_died(edge, io));
     }
 
-    /// Time has passed. To be called some times a second.
+    /// Handles timeouts and periodic work. To be called several times a second.
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.step(io, |router, io| router.tick(io));
     }
 
-    /// To be called when a run of messages has been taken: tells other shards what was done for them, and edges what was accepted.
+    /// To be called after a run of messages: reports finished durable effects to other shards, and accepted frames to
+    /// edges.
     pub fn flush(&mut self, io: &mut Io<'_>) {
         self.step(io, |router, io| router.flush(io));
     }
 
-    /// The newest batch that is to be proposed without delay. Later ones are logouts that no device waits for: they may wait a moment
-    /// to share the commit of another batch.
+    /// The newest batch that is to be proposed without delay. Later ones are logouts that no device waits for: they may
+    /// wait a moment to share the commit of another batch.
     pub fn urgent_batch(&self) -> BatchNo {
         self.engine.urgent_batch()
     }
@@ -207,12 +232,12 @@ impl Shard {
         self.engine.flush_may_read()
     }
 
-    /// Whether it has been offered batches while it shed load, and has not [consulted](Self::consult) since.
+    /// Whether the shard has been offered batches while it shed load, and has not [consulted](Self::consult) since.
     pub fn has_shed(&self) -> bool {
         self.engine.has_shed()
     }
 
-    /// Reports how much it has refused, and stops refusing if the overload of its node seems to be over.
+    /// Reports the shard's refusals, and stops refusing if the overload of its node seems to be over.
     pub fn consult(&mut self, relief: &mut Relief, elapsed: Duration) {
         self.engine.consult(relief, elapsed);
     }
@@ -237,7 +262,7 @@ impl Shard {
         self.engine.trace_committed(no, now);
     }
 
-    /// To be called after every step of the shard, with what it has put out.
+    /// To be called after every step of the shard, with its outputs.
     pub fn trace_outputs(&mut self, outputs: &[Output], now: Timestamp, elapsed: Duration) {
         self.engine.trace_outputs(outputs, now, elapsed);
     }

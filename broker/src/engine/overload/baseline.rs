@@ -1,27 +1,27 @@
-//! How long a commit takes without a queue: what disks and links need, and no refusal shortens.
+//! Baseline of commit times: the time that disks and links need without a queue, which no refusal shortens.
 
 use std::time::Duration;
 
 /// A slower commit moves the baseline by this part of the difference.
 const RISE: u32 = 32;
 
-/// How long a shard that sheds load must have admitted the least before its baseline rises.
+/// How long a shard that sheds load must have admitted the minimum before its baseline rises.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What a commit has waited for, besides disks and links.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wait {
     Nothing,
-    /// Its shard admits the least, but shares the processor with refusals and with other shards.
+    /// The shard admits the minimum, but shares the processor with refusals and with other shards.
     Processor,
     Queue,
 }
 
-/// It falls at once, and rises only by commits that had no queue before them.
+/// The baseline falls at once, and rises only by commits that had no queue before them.
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
     time: Duration,
-    /// Since when all commits were of [`Wait::Processor`] and slower, and the fastest of them.
+    /// The start of the current run of slower commits with [`Wait::Processor`], and the fastest of them.
     slow: Option<(Duration, Duration)>,
 }
 

@@ -1,8 +1,8 @@
-//! Load shedding. A shard whose commits stay late admits only as many writing stanzas as it can commit in time, and answers the others
-//! with `resource-constraint` of type `wait` (RFC 6120 §8.3.3.18).
+//! Load shedding. A shard whose commits stay late admits only as many writing stanzas as it can commit in time, and
+//! answers the others with `resource-constraint` of type `wait` (RFC 6120 §8.3.3.18).
 //!
-//! One batch at a time is timed. As in CoDel (RFC 8289), only a queue that stands counts: bursts, stalls and the backlog of a failover
-//! wait as ever. The limit follows from Little's law.
+//! One batch at a time is timed. As in CoDel (RFC 8289), only a standing queue counts: bursts, stalls and the backlog
+//! of a failover only wait. The limit follows from Little's law.
 
 mod baseline;
 mod relief;
@@ -20,17 +20,19 @@ use relief::Offered;
 
 pub use relief::Relief;
 
-/// Uncommitted batches that are a queue: four times what one stream can have under way. With fewer, late commits are a slow disk.
+/// The fewest uncommitted batches that count as a queue: four times what one stream can have in flight. With fewer,
+/// late commits mean a slow disk.
 const QUEUE_MIN: u64 = 128;
 
 /// Uncommitted batches that are always admitted.
 const LIMIT_MIN: u64 = 2;
 
-/// While load is shed, a commit may wait in the queue for this part of the target. A publish passes four more queues on its way to a
-/// subscriber, which on a busy processor are as long.
+/// While load is shed, a commit may wait in the queue for this part of the target. A publish passes four more queues on
+/// its way to a subscriber, which on a busy processor are as long.
 const QUEUE_SHARE: u32 = 5;
 
-/// How long nothing is refused before an overload is forgotten, and how far apart late commits may be to count as one queue.
+/// How long nothing is refused before an overload is forgotten, and how far apart late commits may be to count as one
+/// queue.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long nothing is refused after any shard has got a new leader.
@@ -113,8 +115,8 @@ impl Overload {
         }
     }
 
-    /// Batches up to this one are committed. One is late if it took longer than the target and than twice the baseline. With a target of
-    /// zero none is.
+    /// Batches up to this one are committed. One is late if it took longer than the target and than twice the baseline.
+    /// With a target of zero none is.
     pub(super) fn committed(&mut self, batch: BatchNo, limits: &Limits, now: Duration) {
         let (target, grace) = (limits.commit_delay_target, limits.commit_delay_grace);
         let Some((_, began)) = self.probe.take_if(|(probe, _)| *probe <= batch) else {
@@ -187,7 +189,7 @@ impl Engine {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Refuses a stanza for an entity of this shard if there is no room for it. Says whether it did.
+    /// Refuses a stanza for an entity of this shard if there is no room for it. Returns whether it did.
     pub(super) fn shed(&mut self, receipt: Receipt, forward: &Forward, io: &mut Io<'_>) -> bool {
         if !self
             .engine
@@ -207,8 +209,9 @@ impl<H: Hooks> Router<'_, H> {
         true
     }
 
-    /// Messages and publishers' requests may be refused. A repeat may not, for it may have been carried out; nor a routine message, which
-    /// costs no more than its refusal; nor an owner's request, which may be what ends the overload.
+    /// Messages and publishers' requests may be refused. A repeat may not, for it may have been carried out; nor a
+    /// routine message, which costs no more than its refusal; nor an owner's request, which may be what ends the
+    /// overload.
     fn may_shed(&self, forward: &Forward) -> bool {
         let stanza = &forward.stanza;
         !forward.repeat
@@ -239,7 +242,8 @@ mod tests {
     }
 
     impl Model {
-        /// Offers so many batches in each round, whose commit takes `base` and `each` for every batch. Returns how many the last admitted.
+        /// Offers `offered` batches in each round, whose commit takes `base` plus `each` for every batch. Returns how
+        /// many the last round admitted.
         fn run(&mut self, rounds: u32, offered: u64, base: Duration, each: Duration) -> u64 {
             let mut depth = 0;
             for _ in 0..rounds {
@@ -302,7 +306,7 @@ mod tests {
         assert!(model.run(1, 400, MS, MS / 2) < 40);
     }
 
-    /// They share a processor: a commit takes as long as the batches of all of them.
+    /// The shards share a processor: a commit takes as long as the batches of all of them.
     #[test]
     fn shards_that_wait_for_each_other_do_not_raise_each_others_limits() {
         let mut shards: [Model; 16] = Default::default();

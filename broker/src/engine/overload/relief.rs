@@ -1,7 +1,7 @@
-//! When an overload is over. Late commits do not tell: the small entries of a shard that sheds load cost so much more for each batch that
-//! it would go on refusing a load which it carries with larger ones. Nor can one shard tell, for what it commits depends on what the others
-//! admit. So when the shards of a node together refuse little, all try without a limit; and they are slower to try again if a queue comes
-//! of it.
+//! Relief: detecting the end of an overload. Commit times do not show it: a shard that sheds load writes small entries,
+//! which cost so much more per batch that it would keep refusing a load that it could carry with larger ones. One shard
+//! cannot detect it either, because its throughput depends on what the others admit. So when the shards of a node
+//! together refuse little, all try without a limit; if a queue results, the next try needs fewer refusals.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const WINDOW_BATCHES: u64 = 64;
 /// At first shards try when they refuse no more than one batch in so many.
 const FIRST_ODDS: u64 = 3;
 
-/// Shards do not try sooner. Their first limits may be too high, so that they refuse little.
+/// The least time before shards try. Their first limits may be too high, so that they refuse little.
 const SETTLING: Duration = Duration::from_millis(500);
 
 /// A try has failed if shedding begins again within this time.
@@ -30,14 +30,15 @@ pub(super) struct Offered {
     pub(super) refused: u64,
 }
 
-/// Tells the shards of a node when to stop shedding load ([`Shard::consult`](crate::engine::Shard::consult)). They all share one.
+/// Decides when the shards of a node stop shedding load ([`Shard::consult`](crate::shard::Shard::consult)). They all
+/// share one.
 #[derive(Debug, Default)]
 pub struct Relief {
     /// Since when any shard sheds load.
     began: Option<Duration>,
-    /// When shards were told last to try.
+    /// When the last try began.
     tried_at: Option<Duration>,
-    /// They try when no more than one batch in so many is refused.
+    /// Shards try when no more than one batch in so many is refused.
     odds: u64,
     window_began: Duration,
     window: Offered,
@@ -45,7 +46,7 @@ pub struct Relief {
 }
 
 impl Relief {
-    /// Counts for a shard that has been shedding load `since` then. Says whether it is to try without.
+    /// Adds the counts of a shard that has shed load from `since` on. Returns whether it should try without a limit.
     pub(super) fn count(&mut self, since: Duration, offered: Offered, now: Duration) -> bool {
         if self.tried_at.is_some_and(|tried_at| since <= tried_at) {
             return true;
@@ -89,7 +90,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// From `since` on each shard is offered 100 batches a millisecond, and refuses so many. Says when the first is told to try.
+    /// From `since` on each shard is offered 100 batches a millisecond, and refuses so many. Returns the time until the
+    /// first one tries.
     fn tries_after(relief: &mut Relief, since: Duration, refusals: &[u64]) -> Duration {
         let mut time = Duration::ZERO;
         while !refusals

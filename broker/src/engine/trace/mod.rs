@@ -98,7 +98,7 @@ impl Engine {
         }
     }
 
-    /// So many messages for or from an address are lost.
+    /// Records the loss of messages for or from an address.
     pub(super) fn trace_loss(&mut self, loss: Loss, address: &str, messages: u64, now: Timestamp) {
         for trace in self.traces.iter_mut().filter(|trace| trace.is_about(address)) {
             let header = words("messages", &[("count", &messages.to_string()), ("jid", address)]);
@@ -174,7 +174,7 @@ impl Trace {
         addresses.any(|jid| self.is_about(jid.as_str()))
     }
 
-    /// The header of what one shard passes to another, if that is traced.
+    /// The header of a message between shards, if it is traced.
     fn header_in(&self, message: &ToPeer) -> Option<String> {
         match stanza_in(message) {
             Some(stanza) => self.concerns(stanza).then(|| header(stanza)),

@@ -7,7 +7,7 @@ use crate::link::{Conn, Durable, EdgeId, ToPeer};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
 
-/// Connections of one trace. Full: what further clients of the account are sent is missing from it.
+/// Connections of one trace. Full: packets to further clients of the account are not traced.
 pub(super) const CLIENTS_MAX: usize = 16_384;
 
 /// Filters of one packet that a step names.
@@ -49,7 +49,7 @@ impl Trace {
             Action::Release(id) => words("pubrel", &[("id", &id.to_string()), from]),
             Action::Subscribe(filters) => with_filters("subscribe", filters, from),
             Action::Unsubscribe(filters) => with_filters("unsubscribe", filters, from),
-            Action::Disconnect(wish) => words("disconnect", &[("normal", &wish.discard_will.to_string()), from]),
+            Action::Disconnect(disconnect) => words("disconnect", &[("normal", &disconnect.discard_will.to_string()), from]),
             Action::Acknowledged(complete) => {
                 for seq in &complete.seqs {
                     self.answered(Counter::Released(edge, conn), *seq, "confirmed".to_owned(), now);
@@ -116,7 +116,7 @@ impl Trace {
         (self.is_about(publisher) || self.is_about(topic)).then(|| publish(message, ("from", publisher)))
     }
 
-    /// MQTT answers each packet by itself.
+    /// Records the step of the packet with exactly this number: MQTT acknowledgements are not cumulative.
     fn answered(&mut self, counter: Counter, number: u64, step: String, now: Timestamp) {
         let found = self
             .awaited
