@@ -25,9 +25,12 @@ impl<H: Hooks> Router<'_, H> {
         for consequence in consequences {
             match consequence {
                 Consequence::Push(to, content) => {
-                    self.engine.push_change(transaction, account, requester, to, &content, io)
+                    self.engine
+                        .push_change(transaction, account, requester, to, &content, io)
                 }
-                Consequence::Deliver(to, stanza) => self.engine.address(transaction, account, requester, to, &stanza, io),
+                Consequence::Deliver(to, stanza) => {
+                    self.engine.address(transaction, account, requester, to, &stanza, io)
+                }
                 Consequence::Remember(flag) => {
                     if let Some(index) = requester {
                         self.engine.remember(transaction, index, |flags| match flag {

@@ -81,7 +81,13 @@ impl Engine {
             return (0..self.config.map.shards()).map(ShardId).collect();
         }
         let is_match = |query: &&Query| query.account == *account && query.about == *about;
-        let mut shards: Vec<ShardId> = self.heard.queries.iter().filter(is_match).map(|query| query.by).collect();
+        let mut shards: Vec<ShardId> = self
+            .heard
+            .queries
+            .iter()
+            .filter(is_match)
+            .map(|query| query.by)
+            .collect();
         // The account's own nodes read the roster without a query.
         shards.extend(has_nodes.then_some(self.id));
         shards.sort_unstable();

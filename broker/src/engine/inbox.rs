@@ -187,9 +187,19 @@ impl<H: Hooks> Router<'_, H> {
             session: forward.session,
             frame: forward.frame,
         };
-        if !(forward.repeat && self.engine.absorb_repeat(transaction, index, origin, pending_receipt, io)) {
-            self.engine
-                .enqueue(transaction, index, origin, Arc::clone(&forward.stanza), pending_receipt, io);
+        if !(forward.repeat
+            && self
+                .engine
+                .absorb_repeat(transaction, index, origin, pending_receipt, io))
+        {
+            self.engine.enqueue(
+                transaction,
+                index,
+                origin,
+                Arc::clone(&forward.stanza),
+                pending_receipt,
+                io,
+            );
         }
     }
 

@@ -261,7 +261,11 @@ impl<H: Hooks> Router<'_, H> {
         // address.
         self.send_outbox(to, io);
         let peer = self.engine.peers.known.entry(to).or_default();
-        let again: Vec<ToPeer> = peer.forwards.iter().map(|unanswered| unanswered.message.again()).collect();
+        let again: Vec<ToPeer> = peer
+            .forwards
+            .iter()
+            .map(|unanswered| unanswered.message.again())
+            .collect();
         for message in again {
             self.to_peer(to, message, io);
         }
@@ -278,7 +282,11 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         let peer = self.engine.peers.known.entry(from).or_default();
-        let Some(position) = peer.forwards.iter().position(|unanswered| unanswered.is_of(session, frame)) else {
+        let Some(position) = peer
+            .forwards
+            .iter()
+            .position(|unanswered| unanswered.is_of(session, frame))
+        else {
             return;
         };
         peer.forwards.remove(position);

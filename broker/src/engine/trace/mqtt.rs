@@ -49,7 +49,9 @@ impl Trace {
             Action::Release(id) => words("pubrel", &[("id", &id.to_string()), from]),
             Action::Subscribe(filters) => with_filters("subscribe", filters, from),
             Action::Unsubscribe(filters) => with_filters("unsubscribe", filters, from),
-            Action::Disconnect(disconnect) => words("disconnect", &[("normal", &disconnect.discard_will.to_string()), from]),
+            Action::Disconnect(disconnect) => {
+                words("disconnect", &[("normal", &disconnect.discard_will.to_string()), from])
+            }
             Action::Acknowledged(complete) => {
                 for seq in &complete.seqs {
                     self.answered(Counter::Released(edge, conn), *seq, "confirmed".to_owned(), now);

@@ -299,7 +299,11 @@ impl Reading<'_> {
 
     /// Whether the requester is affiliated with a node, or subscribed to it.
     fn is_connected(&self, node: &str) -> Result<bool, StanzaError> {
-        let prefix = entity_prefix(self.request.shard, &self.request.service, &self.request.origin.to_bare());
+        let prefix = entity_prefix(
+            self.request.shard,
+            &self.request.service,
+            &self.request.origin.to_bare(),
+        );
         let prefix = [&prefix[..], node.as_bytes(), &[0]].concat();
         Ok(!self.rows.scan(&prefix, &prefix, 1).map_err(unreadable)?.is_empty())
     }

@@ -106,7 +106,13 @@ impl Engine {
         }
     }
 
-    fn send_unavailable_to(&mut self, transaction: &mut Transaction, index: SessionIndex, to: Vec<Jid>, io: &mut Io<'_>) {
+    fn send_unavailable_to(
+        &mut self,
+        transaction: &mut Transaction,
+        index: SessionIndex,
+        to: Vec<Jid>,
+        io: &mut Io<'_>,
+    ) {
         if let Some(unavailable) = self.unavailable(index).filter(|_| !to.is_empty()) {
             self.send_presence(transaction, unavailable, to, Vec::new(), None, io);
         }

@@ -116,8 +116,9 @@ impl Feature for Push {
         let enables = request.is_payload("enable", NS);
         // §5: the last request for a node counts. §6: without a node, all of the service are disabled.
         let is_for_all = !enables && requested.node.is_none();
-        row.all
-            .retain(|known| known.service != requested.service.as_str() || !(is_for_all || known.node == requested.node));
+        row.all.retain(|known| {
+            known.service != requested.service.as_str() || !(is_for_all || known.node == requested.node)
+        });
         if enables {
             row.all.push(registration(context, requested)?);
             let surplus = row

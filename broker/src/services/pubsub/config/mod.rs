@@ -133,7 +133,8 @@ impl Config {
     /// The fields of the public metadata (§5.4).
     pub(crate) fn metadata(&self) -> impl Iterator<Item = Field> {
         let public = FIELDS.iter().filter(|field| field.is_metadata);
-        public.map(|field| field.shown(self, Kind::Form))
+        public
+            .map(|field| field.shown(self, Kind::Form))
             .map(|field| Field {
                 options: Vec::new(),
                 is_open: false,
@@ -167,7 +168,8 @@ impl Config {
     /// An unknown field, or an invalid value.
     pub(crate) fn meets(&self, preconditions: &Form, limits: &Limits) -> Result<bool, Improper> {
         if let Some(unknown) = preconditions.own_fields().find(|precondition| {
-            !IS_ELSEWHERE.iter().any(|is| is(&precondition.var)) && !FIELDS.iter().any(|field| field.var == precondition.var)
+            !IS_ELSEWHERE.iter().any(|is| is(&precondition.var))
+                && !FIELDS.iter().any(|field| field.var == precondition.var)
         }) {
             return Err(Improper::Unknown(unknown.var.clone()));
         }

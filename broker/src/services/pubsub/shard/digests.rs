@@ -255,8 +255,8 @@ impl PubsubService<'_> {
         io: &Io<'_>,
     ) -> Option<Stanza> {
         let digesting = subscriptions.iter().filter(|subscriber| subscriber.options().digest);
-        let mut waited =
-            digesting.filter_map(|subscriber| self.take_digest(transaction, subscriber.key.get(KEY_BEGINS..)?, true, io));
+        let mut waited = digesting
+            .filter_map(|subscriber| self.take_digest(transaction, subscriber.key.get(KEY_BEGINS..)?, true, io));
         let waited = waited.next()?.with_children_of([last]);
         Some(match &last.id {
             Some(id) => waited.with_id(id.clone()),
@@ -266,7 +266,9 @@ impl PubsubService<'_> {
 
     /// Discards the digest of a subscription that has ended.
     pub(super) fn forget_digest(&self, transaction: &mut Transaction, subscriber: &Key, io: &Io<'_>) {
-        let Some(name) = subscriber.get(KEY_BEGINS..) else { return };
+        let Some(name) = subscriber.get(KEY_BEGINS..) else {
+            return;
+        };
         if self.digest(name, io).is_some() {
             self.take_digest(transaction, name, true, io);
             transaction.delete(self.digest_key(Part::Head, &[name]));

@@ -374,10 +374,17 @@ impl PubsubService<'_> {
             }
             PubsubEffect::CollectionNotice(notice) => {
                 let origin = Jid::from(&notice.address.service);
-                let outcome = self.at_node(transaction, &notice.address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.take_collection_notice(notice)?;
-                    Ok(None)
-                });
+                let outcome = self.at_node(
+                    transaction,
+                    &notice.address,
+                    &origin,
+                    &HashMap::new(),
+                    io,
+                    |evaluation| {
+                        evaluation.take_collection_notice(notice)?;
+                        Ok(None)
+                    },
+                );
                 if let Err(refusal) = outcome {
                     tracing::error!(?refusal, "a pubsub node cannot take what a relative tells it");
                 }

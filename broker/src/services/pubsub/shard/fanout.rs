@@ -330,7 +330,10 @@ impl PubsubService<'_> {
 /// Returns where the next page begins.
 fn leave_for_next(subscribers: &mut Vec<Subscriber>) -> Option<Key> {
     let last = subscribers.last()?;
-    let whole = subscribers.iter().take_while(|subscriber| subscriber.jid != last.jid).count();
+    let whole = subscribers
+        .iter()
+        .take_while(|subscriber| subscriber.jid != last.jid)
+        .count();
     if whole == 0 {
         return Some([&last.key[..], &[0]].concat().into());
     }

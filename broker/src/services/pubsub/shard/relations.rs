@@ -129,7 +129,10 @@ impl PubsubService<'_> {
             transaction.effects.push(effect);
             return self.engine.finish(transaction, io);
         }
-        let row = self.engine.rows(io).row(&contact_key(&query.account, query.about.as_str()));
+        let row = self
+            .engine
+            .rows(io)
+            .row(&contact_key(&query.account, query.about.as_str()));
         let row = row.unwrap_or_else(|error| {
             tracing::error!(%error, "a roster cannot be read");
             None
