@@ -98,7 +98,7 @@ impl CatchingUp {
     }
 
     /// Notes a former leader that has reported all of its deliveries in flight.
-    pub(super) fn told_by(&mut self, former: EdgeId) {
+    pub(super) fn reported_by(&mut self, former: EdgeId) {
         self.former.push(former);
     }
 
@@ -320,7 +320,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         if self.engine.sessions.len() > 0 {
             self.engine
-                .heard
+                .revocations
                 .begin(io.elapsed + self.engine.config.limits.forward_timeout);
         }
         if !self.engine.alone {

@@ -217,7 +217,7 @@ impl<H: Hooks> Router<'_, H> {
                     .into_iter()
                     .for_each(|under_way| self.engine.carried_over.add(under_way));
                 if last {
-                    catching_up.told_by(former);
+                    catching_up.reported_by(former);
                 }
                 return;
             }

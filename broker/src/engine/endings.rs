@@ -101,7 +101,7 @@ impl Endings {
 
 impl<H: Hooks> Router<'_, H> {
     /// Queues endings and carries out as many as the slice allows.
-    pub(crate) fn end_in_turn(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
+    pub(crate) fn end_in_slices(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
         self.engine.queue_endings(endings);
         self.continue_endings(io);
     }
@@ -137,7 +137,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn mqtt_request(&mut self, edge: EdgeId, conn: Conn, request: Box<Request>, io: &mut Io<'_>) {
         if matches!(request.action, Some(Action::Disconnect(_))) {
             let client = Subject::Client(request.client.as_str().into());
-            return self.end_in_turn([(client, Ending::Client(edge, conn, request))], io);
+            return self.end_in_slices([(client, Ending::Client(edge, conn, request))], io);
         }
         if !self.engine.endings.waiting.is_empty()
             && matches!(request.action, Some(Action::Connect(_) | Action::Resume(_)))
@@ -158,7 +158,7 @@ impl<H: Hooks> Router<'_, H> {
             return self.carry_out_ending(Ending::Unattached(id), io);
         }
         session.drain.get_or_insert_default().detached_until = Some(u64::MAX);
-        self.end_in_turn([(Subject::Session(id), Ending::Unattached(id))], io);
+        self.end_in_slices([(Subject::Session(id), Ending::Unattached(id))], io);
     }
 
     /// Batches have been committed: the next slice may begin.
@@ -242,7 +242,7 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
-    /// Queues endings. They begin with the next [`Router::end_in_turn`] or tick.
+    /// Queues endings. They begin with the next [`Router::end_in_slices`] or tick.
     pub(crate) fn queue_endings(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>) {
         for (subject, ending) in endings {
             self.endings.order.push_back(subject.clone());

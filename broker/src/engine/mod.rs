@@ -23,7 +23,7 @@
 //! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
 //!   effects; [`departing`] makes services forget a removed account.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
-//!   the answers of several shards, and [`heard`] holds answers until a roster change is applied.
+//!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
 //! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread, and
 //!   [`overload`] sheds load.
@@ -52,7 +52,6 @@ mod frames;
 mod gathering;
 mod gone;
 mod handover;
-mod heard;
 pub(crate) mod hooks;
 mod inbox;
 mod inspection;
@@ -68,6 +67,7 @@ mod pipeline;
 mod refusals;
 mod restore;
 mod results;
+mod revocations;
 mod router;
 mod routine;
 pub(crate) mod scans;
@@ -92,12 +92,12 @@ use carried_over::CarriedOver;
 use endings::Endings;
 use gathering::Gatherings;
 use gone::Gone;
-use heard::Heard;
 use heronry_rows::{Key, Rows, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;
 use overload::Overload;
 use peers::Peers;
 use pipeline::Pipeline;
+use revocations::Revocations;
 use scans::Scans;
 use session::Session;
 
@@ -173,7 +173,7 @@ pub(crate) struct Engine {
     /// The counters of ended sessions.
     gone: Gone,
     /// Answers that wait until pubsub nodes have applied a roster change.
-    heard: Heard,
+    revocations: Revocations,
     /// When push notifications are repeated or given up.
     push_deadlines: Deadlines,
     /// Whether this is the only cluster node.
@@ -218,7 +218,7 @@ impl Engine {
             federation: Queues::default(),
             endings: Endings::default(),
             gone: Gone::default(),
-            heard: Heard::default(),
+            revocations: Revocations::default(),
             push_deadlines: Deadlines::default(),
             term: Term::default(),
             role: Role::Following,

@@ -18,7 +18,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 pub(crate) struct Peers {
     pub(super) known: HashMap<ShardId, Peer, BuildHasherDefault<ShardHasher>>,
     /// For each shard, the number up to which its durable effects are done here, if that is not reported yet.
-    pub(super) unsaid: BTreeMap<ShardId, u64>,
+    pub(super) unreported: BTreeMap<ShardId, u64>,
 }
 
 /// Fibonacci hashing of shard numbers. No client chooses them, and a fixed order keeps simulations repeatable.
@@ -117,7 +117,7 @@ impl Peers {
 
     /// Removes the presence broadcast or request for last items that a shard has acknowledged. Returns what waits for
     /// the broadcast.
-    pub(super) fn told(&mut self, peer: ShardId, number: u64) -> Option<PendingBroadcast> {
+    pub(super) fn acknowledged(&mut self, peer: ShardId, number: u64) -> Option<PendingBroadcast> {
         let peer = self.known.get_mut(&peer)?;
         let is_match = |unanswered: &Unanswered| match &unanswered.message {
             Ephemeral::PresenceBroadcast(broadcast, _) => broadcast.number == number,
@@ -154,7 +154,7 @@ impl Peers {
 
     /// Starts over: forgets all but the peers' terms, and the progress of their durable effects that no row records.
     pub(super) fn forget(&mut self) {
-        self.unsaid.clear();
+        self.unreported.clear();
         for peer in self.known.values_mut() {
             *peer = Peer {
                 term: peer.term,
@@ -243,7 +243,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Sends a relation query to an account of another shard.
-    pub(super) fn ask(&mut self, to: ShardId, query: RelationQuery, io: &mut Io<'_>) {
+    pub(super) fn forward_query(&mut self, to: ShardId, query: RelationQuery, io: &mut Io<'_>) {
         let peer = self.engine.peers.known.entry(to).or_default();
         let message = peer.leads.then(|| ToPeer::RelationQuery(Box::new(query.clone())));
         peer.forwards.push_back(Unanswered {

@@ -146,7 +146,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Effect::Done(session, frame) => self.engine.frame_done(session, frame),
             Effect::Durable { to, number, effect } => self.send_durable(to, number, effect, io),
-            Effect::SayDone(to, number) => self.engine.note_done(to, number),
+            Effect::ReportDone(to, number) => self.engine.note_done(to, number),
 
             Effect::Scan(asked) => self.engine.scan_begins(*asked, io),
             Effect::Service(task) => self.services().perform(task, io),
@@ -162,9 +162,9 @@ impl<H: Hooks> Router<'_, H> {
             Effect::RelationQuery(to, query) if to == self.engine.id => {
                 self.peer_message(to, ToPeer::RelationQuery(Box::new(query)), io)
             }
-            Effect::RelationQuery(to, query) => self.ask(to, query, io),
+            Effect::RelationQuery(to, query) => self.forward_query(to, query, io),
 
-            Effect::WhenHeard(after, answers) => self.hold_answer(after, *answers, io),
+            Effect::AfterEffects(after, answers) => self.hold_answer(after, *answers, io),
             Effect::BringStored(session) => self.engine.bring_stored(session, io),
             Effect::RemoteReady(pair, at) => self.engine.remote_ready(&pair, at, io),
             Effect::RowWaits(session) => self.engine.row_waits(session, io),

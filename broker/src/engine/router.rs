@@ -10,12 +10,12 @@ use super::endings::{Detach, Ending, Endings, Subject};
 use super::federation::Queues;
 use super::gathering::Gatherings;
 use super::gone::Gone;
-use super::heard::Heard;
 use super::hooks::{Clients, Nodes};
 use super::lost::Resumption;
 use super::negotiation::Wanted;
 use super::overload::Overload;
 use super::pipeline::Pipeline;
+use super::revocations::Revocations;
 use super::scans::Scans;
 use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Reader, Role, Service, Sessions};
 use crate::component::Components;
@@ -212,7 +212,7 @@ impl<H: Hooks> Router<'_, H> {
                     voided,
                     clean,
                 });
-                self.end_in_turn([(Subject::Session(session), Ending::Detach(detach))], io);
+                self.end_in_slices([(Subject::Session(session), Ending::Detach(detach))], io);
             }
             ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
             ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
@@ -254,7 +254,7 @@ impl<H: Hooks> Router<'_, H> {
 
             ToPeer::LastItem(item) => self.engine.last_item_arrives(item, io),
             ToPeer::Acknowledged { number } => {
-                if let Some(pending) = self.engine.peers.told(peer, number) {
+                if let Some(pending) = self.engine.peers.acknowledged(peer, number) {
                     self.engine.broadcast_done(pending, io);
                 }
             }
@@ -328,7 +328,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.federation.edge_died(edge);
                 self.clients().edge_died(edge);
                 let lost = |(session, conn)| (Subject::Session(session), Ending::EdgeLost(session, edge, conn));
-                self.end_in_turn(self.engine.sessions.of_edge(edge).into_iter().map(lost), io);
+                self.end_in_slices(self.engine.sessions.of_edge(edge).into_iter().map(lost), io);
             }
         }
     }
@@ -423,7 +423,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.federation = Queues::default();
         self.engine.endings = Endings::default();
         self.engine.gone = Gone::default();
-        self.engine.heard = Heard::default();
+        self.engine.revocations = Revocations::default();
         self.engine.components = Components::default();
         self.engine.push_deadlines = Deadlines::default();
         self.engine.accepted.clear();

@@ -86,7 +86,7 @@ pub(crate) enum Effect {
     /// A durable effect for another shard, or this one.
     Durable { to: ShardId, number: u64, effect: Durable },
     /// The durable effects of another shard, or of this one, are committed here up to this number.
-    SayDone(ShardId, u64),
+    ReportDone(ShardId, u64),
     /// A scan may begin.
     Scan(Box<super::scans::Asked>),
     /// A service continues.
@@ -101,7 +101,7 @@ pub(crate) enum Effect {
     RelationQuery(ShardId, RelationQuery),
     /// Performs the first effect once each shard has done its durable effects up to that number, or the second after a
     /// timeout.
-    WhenHeard(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
+    AfterEffects(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
     /// The account's stored messages are committed, and are to be delivered to this session.
     BringStored(SessionId),
     /// The stanza with this stamp in the queue of a pair may leave for the other server.

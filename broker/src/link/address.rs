@@ -25,7 +25,7 @@ impl NodeId {
     }
 
     /// An id that no node has.
-    pub(crate) fn nobodys() -> Self {
+    pub(crate) fn unused() -> Self {
         Self("\u{1}".into())
     }
 

@@ -270,7 +270,7 @@ impl Device {
         &mut self.told.get_or_insert_default().heard
     }
 
-    pub(super) fn has_heard(&self) -> bool {
+    pub(super) fn note_shown(&self) -> bool {
         self.told.as_ref().is_some_and(|told| !told.heard.is_empty())
     }
 

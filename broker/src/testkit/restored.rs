@@ -95,7 +95,7 @@ impl Stage for Watched<'_> {
 
     fn hear(&mut self, who: &FullJid) -> Option<Element> {
         let device = self.world.told(who);
-        while !self.world.devices[device].has_heard() && self.world.step() {
+        while !self.world.devices[device].note_shown() && self.world.step() {
             self.look();
         }
         self.world.hear(who)

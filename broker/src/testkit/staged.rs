@@ -100,7 +100,7 @@ impl Stage for World {
 
     fn hear(&mut self, who: &FullJid) -> Option<Element> {
         let device = self.told(who);
-        self.until(PATIENCE, |world| world.devices[device].has_heard());
+        self.until(PATIENCE, |world| world.devices[device].note_shown());
         self.devices[device].heard().pop_front()
     }
 

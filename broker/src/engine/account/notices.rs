@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::commands::Administration;
-use crate::engine::account::commands::administration::{HeardRow, Notice, NoticeRow, heard_key};
+use crate::engine::account::commands::administration::{Notice, NoticeRow, ShownRow, heard_key};
 use crate::engine::{Hooks, Io, SessionIndex, Transaction};
 use crate::link::Origin;
 use heronry_rows::{Key, Rows, RowsError, Value};
@@ -142,17 +142,17 @@ impl<H: Hooks> Administration<'_, H> {
     }
 
     /// Records that an account has received the message of the day as an announcement.
-    pub(super) fn has_heard(&self, transaction: &mut Transaction, account: &BareJid, since: u64, io: &Io<'_>) {
+    pub(super) fn note_shown(&self, transaction: &mut Transaction, account: &BareJid, since: u64, io: &Io<'_>) {
         let Ok(heard) = self.heard(account, io) else { return };
         if heard.of_the_day < since && !is_anonymous(account) {
             let of_the_day = since;
-            transaction.put(heard_key(account), &HeardRow { of_the_day, ..heard });
+            transaction.put(heard_key(account), &ShownRow { of_the_day, ..heard });
         }
     }
 
-    fn heard(&self, account: &BareJid, io: &Io<'_>) -> Result<HeardRow, RowsError> {
+    fn heard(&self, account: &BareJid, io: &Io<'_>) -> Result<ShownRow, RowsError> {
         let row = self.engine.overlay.over(io.rows).row(&heard_key(account));
         let row = row.inspect_err(|error| tracing::error!(%error, "what an account has heard cannot be read"))?;
-        Ok(row.and_then(|row| HeardRow::decode(row).ok()).unwrap_or_default())
+        Ok(row.and_then(|row| ShownRow::decode(row).ok()).unwrap_or_default())
     }
 }

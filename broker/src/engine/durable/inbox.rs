@@ -173,11 +173,11 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Acknowledges completed effects to their shards, unless a service's log is full.
     pub(in super::super) fn report_done(&mut self, io: &mut Io<'_>) {
-        if self.engine.peers.unsaid.is_empty() || self.hooks.logs(self.engine).any(|log| log.is_full) {
+        if self.engine.peers.unreported.is_empty() || self.hooks.logs(self.engine).any(|log| log.is_full) {
             return;
         }
         let behind = self.nodes().log().map_or(Duration::ZERO, |log| log.delay(io.now));
-        for (to, number) in std::mem::take(&mut self.engine.peers.unsaid) {
+        for (to, number) in std::mem::take(&mut self.engine.peers.unreported) {
             if to == self.engine.id {
                 self.durables_done(to, number, behind, io);
             } else {
@@ -191,7 +191,7 @@ impl Engine {
     /// Acknowledges effects once all pending batches are committed, including the notes of these effects.
     pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
-        transaction.effects.push(Effect::SayDone(from, number));
+        transaction.effects.push(Effect::ReportDone(from, number));
         self.finish(transaction, io);
     }
 
@@ -236,8 +236,8 @@ impl Engine {
     /// Notes that a shard's effects up to `number` are committed. The next [`flush`](crate::shard::Shard::flush)
     /// acknowledges them unless a service's log is full; until then the sender stays within its window.
     pub(in super::super) fn note_done(&mut self, to: ShardId, number: u64) {
-        let unsaid = self.peers.unsaid.entry(to).or_default();
-        *unsaid = number.max(*unsaid);
+        let unreported = self.peers.unreported.entry(to).or_default();
+        *unreported = number.max(*unreported);
     }
 
     pub(super) fn inbox_last_key(&self, from: ShardId) -> Key {

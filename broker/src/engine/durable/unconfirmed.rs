@@ -53,7 +53,7 @@ impl<H: Hooks> Router<'_, H> {
         let Notified { stamp, mut sessions } = notified;
         sessions.retain(|index| {
             let session = self.engine.sessions.get_mut(*index);
-            session.is_some_and(|session| session.outbound.owe_for_last(Timestamp(stamp), receipt))
+            session.is_some_and(|session| session.outbound.add_receipt_to_last(Timestamp(stamp), receipt))
         });
         let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
         inbox.unconfirmed.push_back(Unconfirmed {

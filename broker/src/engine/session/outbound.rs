@@ -178,7 +178,7 @@ impl Outbound {
 
     /// Attaches a receipt to the last delivery, if that was accepted at `since` or later and has none. Returns whether
     /// it was attached.
-    pub(crate) fn owe_for_last(&mut self, since: Timestamp, receipt: Receipt) -> bool {
+    pub(crate) fn add_receipt_to_last(&mut self, since: Timestamp, receipt: Receipt) -> bool {
         let last = self.queued_mut().next_back();
         let last = last.filter(|last| last.delivery.at >= since && last.receipt.is_none());
         last.map(|last| last.receipt = Some(receipt)).is_some()

@@ -213,7 +213,7 @@ impl Trace {
                     delivered(recipient.conn, recipient.seq, &fanout.stanza);
                 }
             }
-            ToEdge::Mqtt { conn, notice } => self.client_hears((edge, *conn), notice, now),
+            ToEdge::Mqtt { conn, notice } => self.client_receives((edge, *conn), notice, now),
             ToEdge::MqttFanout(fanout) => {
                 for conn in &fanout.conns {
                     self.client_gets((edge, Conn(*conn)), &fanout.delivery, now);

@@ -66,7 +66,7 @@ impl Trace {
         self.evaluates(format!("received from edge {}", edge.node), header, now);
     }
 
-    pub(super) fn client_hears(&mut self, at: (EdgeId, Conn), notice: &Notice, now: Timestamp) {
+    pub(super) fn client_receives(&mut self, at: (EdgeId, Conn), notice: &Notice, now: Timestamp) {
         let Some(client) = self.clients.get(&at) else { return };
         let to = ("to", &**client);
         match notice {

@@ -123,8 +123,8 @@ fn a_token_is_good_for_the_client_and_the_mechanism_it_was_made_for() {
     )));
     let nameless = with(&token, "", EXPORTER, "", "");
     assert!(hears(&mut broker, &nameless).contains("<invalid-mechanism "));
-    let unsaid = with(&token, PHONE, EXPORTER, "", "").replace("urn:xmpp:fast:0", "urn:y");
-    assert!(hears(&mut broker, &unsaid).contains("<invalid-mechanism "));
+    let unreported = with(&token, PHONE, EXPORTER, "", "").replace("urn:xmpp:fast:0", "urn:y");
+    assert!(hears(&mut broker, &unreported).contains("<invalid-mechanism "));
     // On a channel with somebody in the middle the proof is worth nothing.
     broker.channel = Some(ChannelBindings::none().with_exporter([8; 32]));
     assert!(!is_let_in(&hears(&mut broker, &with(&token, PHONE, EXPORTER, "", ""))));

@@ -280,7 +280,7 @@ impl<H: Hooks> Administration<'_, H> {
         match task {
             Task::Count(users) => match AccountListing::count(users, self.slots()) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing))),
-                None => outcome.says(users.fields().0, self.present(users).len().to_string()),
+                None => outcome.add_field(users.fields().0, self.present(users).len().to_string()),
             },
             Task::List(users) => match AccountListing::list(users, self.slots(), order.max) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing))),
@@ -414,8 +414,8 @@ impl<H: Hooks> Administration<'_, H> {
         let row = self.engine.overlay.over(io.rows).row(&last_login::key(account));
         match row.map(|row| row.and_then(|row| LastLoginRow::decode(row).ok())) {
             Ok(Some(row)) => {
-                outcome.says("accountjids", account.as_str());
-                outcome.says("lastlogin", date_time(row.at));
+                outcome.add_field("accountjids", account.as_str());
+                outcome.add_field("lastlogin", date_time(row.at));
             }
             Ok(None) => outcome.fails(format!("{account} has never logged in")),
             Err(error) => {
@@ -435,11 +435,11 @@ impl<H: Hooks> Administration<'_, H> {
             return outcome.fails(format!("the roster of {account} cannot be read"));
         };
         let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
-        outcome.says("accountjids", account.as_str());
-        outcome.says("rostersize", roster.items.to_string());
+        outcome.add_field("accountjids", account.as_str());
+        outcome.add_field("rostersize", roster.items.to_string());
         let indexes = self.engine.sessions.of_account(account.as_str()).iter();
         for session in indexes.filter_map(|index| self.engine.sessions.get(*index)) {
-            outcome.says("onlineresources", session.full.resource());
+            outcome.add_field("onlineresources", session.full.resource());
         }
     }
 
@@ -516,7 +516,7 @@ impl<H: Hooks> Administration<'_, H> {
             };
             let mut transaction = Transaction::of(&full.bare());
             if announcement.since > 0 {
-                self.has_heard(&mut transaction, &full.bare(), announcement.since, io);
+                self.note_shown(&mut transaction, &full.bare(), announcement.since, io);
             }
             let message = Arc::new(announcement.message.clone().with_to(full));
             self.engine

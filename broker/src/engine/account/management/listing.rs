@@ -115,7 +115,7 @@ impl AccountListing {
         match self.wanted {
             Wanted::Number(counted) => {
                 let all = counted * self.slots.len() / self.done.max(1);
-                outcome.says(number, all.to_string());
+                outcome.add_field(number, all.to_string());
             }
             Wanted::Addresses(listed, _) => {
                 outcome.fields.insert(addresses.to_owned(), listed);

@@ -139,7 +139,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
         let key = unavailable_key(account, session);
         let row = self.engine.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
-            tracing::error!(%error, "a farewell cannot be read");
+            tracing::error!(%error, "an unavailable presence cannot be read");
             None
         });
         let Some(row) = row else { return };

@@ -167,7 +167,7 @@ impl Settings {
     }
 
     /// Whether the summaries of a registration have this detail.
-    fn tells(&self, registration: &RegistrationRow, detail: Detail) -> bool {
+    fn includes(&self, registration: &RegistrationRow, detail: Detail) -> bool {
         detail <= self.summary_max && detail as u32 <= registration.detail.unwrap_or(self.summary as u32)
     }
 }

@@ -59,13 +59,13 @@ impl Pushes<'_> {
 
         let (settings, body_max) = (&self.engine.config.push, self.engine.config.limits.push.body_bytes_max);
         let sender = settings
-            .tells(registration, Detail::Sender)
+            .includes(registration, Detail::Sender)
             .then(|| last.sender.clone());
         let body = match last.body.as_deref() {
-            Some(body) if !body.is_empty() && settings.tells(registration, Detail::Body) => {
+            Some(body) if !body.is_empty() && settings.includes(registration, Detail::Body) => {
                 Some(body[..body.floor_char_boundary(body_max)].to_owned())
             }
-            Some(_) if settings.tells(registration, Detail::Count) => settings.placeholder.clone(),
+            Some(_) if settings.includes(registration, Detail::Count) => settings.placeholder.clone(),
             _ => None,
         };
         match self.pending_push(transaction, &registration.notification, io) {
@@ -183,7 +183,7 @@ impl Pushes<'_> {
                 .engine
                 .config
                 .push
-                .tells(registration, Detail::Count)
+                .includes(registration, Detail::Count)
                 .then_some(registration.count),
             sender: pending.sender.as_deref(),
             body: pending.body.as_deref(),

@@ -96,5 +96,5 @@ impl MqttService<'_> {
 
 /// Whether the blacklist or the whitelist of XEP-0133 shuts a client out.
 pub(super) fn is_client_barred(config: &Config, name: &str) -> bool {
-    config.access_lists.bar_anybody() && Jid::parse(name).is_ok_and(|jid| config.is_barred(&jid))
+    config.access_lists.bar_any() && Jid::parse(name).is_ok_and(|jid| config.is_barred(&jid))
 }

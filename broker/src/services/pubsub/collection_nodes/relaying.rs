@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::DEPTH_MAX;
 use super::notice::{CollectionNotice, Event, News, NotifiedNode, Source, Way};
-use super::rows::{HeardRow, ParentRow, heard_key};
+use super::rows::{ParentRow, ShownRow, heard_key};
 use crate::pubsub::address::notification_id;
 use crate::pubsub::{Evaluation, Node, NodeId};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -136,12 +136,12 @@ impl Evaluation<'_> {
         }
         if from != origin {
             let key = heard_key(self.address, node.incarnation(), origin.node.as_str());
-            let last_relayed: HeardRow = self.rows.read(&key)?.unwrap_or_default();
+            let last_relayed: ShownRow = self.rows.read(&key)?.unwrap_or_default();
             let is_known = last_relayed.incarnation == origin.incarnation && last_relayed.number >= event.number;
             if is_known || self.is_child(node, &origin.node)? {
                 return Ok(());
             }
-            let row = HeardRow {
+            let row = ShownRow {
                 incarnation: origin.incarnation,
                 number: event.number,
             };

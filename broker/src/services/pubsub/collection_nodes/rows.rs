@@ -29,7 +29,7 @@ pub(crate) struct ChildRow {
 /// The last notification that a collection has received from a descendant other than a child. With it, a notification
 /// that arrives on several paths is relayed once.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct HeardRow {
+pub(crate) struct ShownRow {
     /// The descendant's incarnation.
     #[prost(uint64, tag = "1")]
     pub(crate) incarnation: u64,
@@ -54,12 +54,12 @@ pub(crate) fn child_of(rest: &[u8]) -> Option<NodeId> {
     NodeId::new(std::str::from_utf8(rest).ok()?)
 }
 
-/// The key prefix of [`HeardRow`].
+/// The key prefix of [`ShownRow`].
 pub(crate) fn heard_prefix(address: &NodeAddress, incarnation: u64) -> Key {
     of_node(Table::PubsubHeard, address, &incarnation.to_be_bytes())
 }
 
-/// The key of [`HeardRow`].
+/// The key of [`ShownRow`].
 pub(crate) fn heard_key(address: &NodeAddress, incarnation: u64, origin: &str) -> Key {
     let rest = [&incarnation.to_be_bytes(), origin.as_bytes()].concat();
     of_node(Table::PubsubHeard, address, &rest)

@@ -64,7 +64,7 @@ impl PubsubService<'_> {
             {
                 // No node has this id. Once the shard has done this effect, it has no admission by the old relation
                 // under way.
-                let address = NodeAddress::new(account.clone(), NodeId::nobodys());
+                let address = NodeAddress::new(account.clone(), NodeId::unused());
                 self.send_relation_to_shard(shard, transaction, address, 0, contact, roster_relation, io);
             }
         }

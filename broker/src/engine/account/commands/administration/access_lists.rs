@@ -91,7 +91,7 @@ impl AccessLists {
     }
 
     /// Whether any local address can be cut off.
-    pub(crate) fn bar_anybody(&self) -> bool {
+    pub(crate) fn bar_any(&self) -> bool {
         !self.of(AccessList::Blacklist).entries.is_empty()
     }
 

@@ -15,7 +15,7 @@ use crate::feature::Context;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind};
-pub(crate) use notices::{HeardRow, Notice, NoticeRow, heard_key};
+pub(crate) use notices::{Notice, NoticeRow, ShownRow, heard_key};
 pub(crate) use order::Order;
 pub(crate) use outcome::Outcome;
 

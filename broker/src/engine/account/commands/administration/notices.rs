@@ -30,7 +30,7 @@ pub(crate) struct NoticeRow {
 
 /// The notices that an account has received.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct HeardRow {
+pub(crate) struct ShownRow {
     /// [`NoticeRow::since`] of the last message of the day that the account has received.
     #[prost(uint64, tag = "1")]
     pub(crate) of_the_day: u64,
@@ -64,7 +64,7 @@ impl Notice {
     }
 }
 
-/// The key of an account's [`HeardRow`].
+/// The key of an account's [`ShownRow`].
 pub(crate) fn heard_key(account: &BareJid) -> Key {
     account_key(Table::Heard, account.as_str(), &[])
 }

@@ -28,7 +28,7 @@ impl Outcome {
     }
 
     /// Adds a value to a field.
-    pub(crate) fn says(&mut self, var: &str, value: impl Into<String>) {
+    pub(crate) fn add_field(&mut self, var: &str, value: impl Into<String>) {
         self.fields.entry(var.to_owned()).or_default().push(value.into());
     }
 
@@ -86,7 +86,7 @@ impl Outcome {
             Task::Count(users) => {
                 let numbers = all.fields.remove(users.fields().0).unwrap_or_default();
                 let sum: u64 = numbers.iter().filter_map(|number| number.parse::<u64>().ok()).sum();
-                all.says(users.fields().0, sum.to_string());
+                all.add_field(users.fields().0, sum.to_string());
             }
             Task::List(users) => {
                 let listed = all.fields.entry(users.fields().1.to_owned()).or_default();

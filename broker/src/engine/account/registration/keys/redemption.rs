@@ -53,7 +53,7 @@ impl<H: Hooks> Registrar<'_, H> {
             KeyRequest::Redeem(_, account) => {
                 let shard = self.engine.config.shard_of(account.jid.as_str());
                 let answers = (answer(result), answer(Err(StanzaError::recipient_unavailable())));
-                Effect::WhenHeard(
+                Effect::AfterEffects(
                     BTreeMap::from([(shard, self.engine.last_durable(shard, io))]),
                     Box::new(answers),
                 )

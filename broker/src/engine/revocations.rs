@@ -14,7 +14,7 @@ use heronry_xmpp::jid::BareJid;
 
 /// The held answers, and the recent relation queries.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct Revocations {
     waiting: VecDeque<Waiting>,
     queries: VecDeque<Query>,
     /// Until this time, any shard may have made a query that is not in `queries`, for example to a former leader.
@@ -43,7 +43,7 @@ struct Query {
     at: Duration,
 }
 
-impl Heard {
+impl Revocations {
     /// Begins a term: all shards count as having queried until `until`.
     pub(super) fn begin(&mut self, until: Duration) {
         self.inherited_until = until;
@@ -55,13 +55,18 @@ impl Engine {
     /// access.
     pub(crate) fn note_query(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
         let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
-        while self.heard.queries.pop_front_if(|query| query.at < forgotten).is_some() {}
-        if self.heard.queries.len() >= self.config.limits.forwards_max {
+        while self
+            .revocations
+            .queries
+            .pop_front_if(|query| query.at < forgotten)
+            .is_some()
+        {}
+        if self.revocations.queries.len() >= self.config.limits.forwards_max {
             // Too many queries to remember: all shards count as having queried.
-            self.heard.queries.clear();
-            self.heard.inherited_until = io.elapsed + self.config.limits.forward_timeout;
+            self.revocations.queries.clear();
+            self.revocations.inherited_until = io.elapsed + self.config.limits.forward_timeout;
         }
-        self.heard.queries.push_back(Query {
+        self.revocations.queries.push_back(Query {
             account: account.clone(),
             about: about.clone(),
             by,
@@ -77,12 +82,12 @@ impl Engine {
         has_nodes: bool,
         io: &Io<'_>,
     ) -> Vec<ShardId> {
-        if io.elapsed < self.heard.inherited_until {
+        if io.elapsed < self.revocations.inherited_until {
             return (0..self.config.map.shards()).map(ShardId).collect();
         }
         let is_match = |query: &&Query| query.account == *account && query.about == *about;
         let mut shards: Vec<ShardId> = self
-            .heard
+            .revocations
             .queries
             .iter()
             .filter(is_match)
@@ -104,7 +109,7 @@ impl Engine {
         let after: BTreeMap<ShardId, u64> = revocations.collect();
         transaction
             .effects
-            .push(Effect::WhenHeard(after, Box::new((answer, late))));
+            .push(Effect::AfterEffects(after, Box::new((answer, late))));
     }
 
     /// Holds an answer until all durable effects so far, for any shard, are done.
@@ -119,7 +124,7 @@ impl Engine {
         let after = shards.map(|shard| (shard, self.last_durable(shard, io))).collect();
         transaction
             .effects
-            .push(Effect::WhenHeard(after, Box::new((answer, late))));
+            .push(Effect::AfterEffects(after, Box::new((answer, late))));
     }
 }
 
@@ -131,7 +136,7 @@ impl<H: Hooks> Router<'_, H> {
         (answer, late): (Effect, Effect),
         io: &mut Io<'_>,
     ) {
-        self.engine.heard.waiting.push_back(Waiting {
+        self.engine.revocations.waiting.push_back(Waiting {
             again: Some(after.keys().copied().collect()),
             after,
             since: io.elapsed,
@@ -143,10 +148,10 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Releases the answers whose durable effects are done.
     pub(super) fn release_answers(&mut self, io: &mut Io<'_>) {
-        if self.engine.heard.waiting.is_empty() {
+        if self.engine.revocations.waiting.is_empty() {
             return;
         }
-        for mut waiting in std::mem::take(&mut self.engine.heard.waiting) {
+        for mut waiting in std::mem::take(&mut self.engine.revocations.waiting) {
             waiting
                 .after
                 .retain(|shard, number| !self.engine.has_done(*shard, *number));
@@ -163,7 +168,7 @@ impl<H: Hooks> Router<'_, H> {
             if waiting.after.is_empty() {
                 self.engine.ready.push_back(waiting.answer);
             } else {
-                self.engine.heard.waiting.push_back(waiting);
+                self.engine.revocations.waiting.push_back(waiting);
             }
         }
         self.perform_ready(io);
@@ -172,7 +177,12 @@ impl<H: Hooks> Router<'_, H> {
     /// Replaces answers that have waited for `forward_timeout`: a shard may be without a leader for long.
     pub(super) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
-        while let Some(waiting) = self.engine.heard.waiting.pop_front_if(|waiting| waiting.since < oldest) {
+        while let Some(waiting) = self
+            .engine
+            .revocations
+            .waiting
+            .pop_front_if(|waiting| waiting.since < oldest)
+        {
             io.count_refusal(RefusalReason::NodesNotTold);
             self.engine.ready.push_back(waiting.late);
         }
