@@ -399,7 +399,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             if drains {
                 let mut transaction = Transaction::of(&account);
-                transaction.effects.push(Effect::Read(id));
+                transaction.cause(Effect::Read(id));
                 self.finish(transaction, io);
             }
         }

@@ -245,7 +245,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Lets a former leader drop its deliveries in flight, once all resulting writes are committed.
     pub(super) fn report_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
-        transaction.effects.push(Effect::Safe(former));
+        transaction.cause(Effect::Safe(former));
         self.finish(transaction, io);
     }
 

@@ -50,9 +50,7 @@ impl<H: Hooks> Router<'_, H> {
                             .send_presence(transaction, presence, vec![to.clone()], Vec::new(), None, io);
                     }
                     if self.engine.reaches(&to) {
-                        transaction
-                            .effects
-                            .push(Effect::WelcomeForeign(account.clone(), to.to_bare()));
+                        transaction.cause(Effect::WelcomeForeign(account.clone(), to.to_bare()));
                     }
                 }
                 Consequence::Lost(loss, messages) => self.engine.count_loss(loss, account.as_str(), messages, io),

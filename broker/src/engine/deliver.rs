@@ -9,7 +9,7 @@ use crate::engine::account::gateway_inbox::is_for_inbox;
 use crate::engine::account::stored::{is_storable, stored_count_key};
 use crate::engine::session::{Drain, Item, QueueRow, Receipt, WAITING, queue_key};
 use crate::link::address::NodeAddress;
-use crate::link::{Addressee, Origin, ToEdge};
+use crate::link::{Addressee, FrameId, Origin, ToEdge};
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
@@ -235,7 +235,7 @@ impl Engine {
         drain.last_row_at = drain.last_row_at.max(item.at.0);
         let row = QueueRow::new(item, false);
         transaction.put(queue_key(&session.full, session.id, WAITING | item.at.0), &row);
-        transaction.effects.push(Effect::RowWaits(session.id));
+        transaction.cause(Effect::RowWaits(session.id));
         if let Some((receipt, settled)) = awaited {
             self.safe_in_row(transaction, index, receipt, settled, io);
         }
@@ -266,7 +266,17 @@ impl Engine {
         let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
-        self.note_executed(transaction, &account, receipt.session, receipt.frame, settled, &[], io);
+        self.note_executed(
+            transaction,
+            &account,
+            FrameId {
+                session: receipt.session,
+                frame: receipt.frame,
+                settled,
+            },
+            &[],
+            io,
+        );
         transaction.answer(receipt, Vec::new());
     }
 
@@ -300,11 +310,21 @@ impl Engine {
         }
         let Some((receipt, settled)) = awaited else { return };
         if stored {
-            self.note_executed(transaction, &account, receipt.session, receipt.frame, settled, &[], io);
+            self.note_executed(
+                transaction,
+                &account,
+                FrameId {
+                    session: receipt.session,
+                    frame: receipt.frame,
+                    settled,
+                },
+                &[],
+                io,
+            );
             transaction.answer(receipt, Vec::new());
         } else {
             let error = stanza.error(&StanzaError::service_unavailable());
-            transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+            transaction.reply(receipt, error);
         }
     }
 
@@ -370,7 +390,7 @@ impl<H: Hooks> Router<'_, H> {
         let rows: Vec<Key> = done.into_iter().filter_map(|queued| queued.row).collect();
         self.engine.remove_keys(&mut transaction, &account, &rows, io);
         if more {
-            transaction.effects.push(Effect::Read(id));
+            transaction.cause(Effect::Read(id));
         }
         if !transaction.writes.is_empty() || !transaction.effects.is_empty() {
             self.finish(transaction, io);

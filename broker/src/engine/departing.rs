@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{Effect, Engine, Hooks, Io, Router, Service, Transaction};
 use crate::link::{Durable, ShardId};
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Key, Rows, Write};
+use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
 
 /// The entities that forget an account in one step.
@@ -31,10 +31,8 @@ impl Engine {
 
     /// Notes in the transaction that services have to forget a removed account.
     pub(crate) fn departs(&mut self, transaction: &mut Transaction, account: BareJid) {
-        transaction
-            .writes
-            .push(Write::Put(self.departing_key(&account), Bytes::new()));
-        transaction.effects.push(Effect::Forget);
+        transaction.put_bytes(self.departing_key(&account), Bytes::new());
+        transaction.cause(Effect::Forget);
         self.departing.insert(account);
     }
 

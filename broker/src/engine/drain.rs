@@ -8,7 +8,7 @@ use super::{Effect, Engine, Io, Output, Read, Reader, SessionIndex, Transaction}
 use crate::engine::account::stored::{StoredRow, stamp_of, stored_prefix};
 use crate::engine::session::{Drain, Item, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix};
 use crate::link::{Origin, SessionId};
-use heronry_rows::{Key, Timestamp, Value, Write};
+use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::payload::message_has_expired;
 
@@ -26,7 +26,7 @@ impl Engine {
     /// Orders the session's further stanzas after the stored messages.
     pub(super) fn expect_stored(&mut self, transaction: &mut Transaction, index: SessionIndex) {
         if let Some(session) = self.sessions.get(index).filter(|session| session.has_inbox()) {
-            return transaction.effects.push(Effect::BringStored(session.id));
+            return transaction.cause(Effect::BringStored(session.id));
         }
         if self.retrieves_stored(index) {
             return;
@@ -42,7 +42,7 @@ impl Engine {
             })
         });
         drain.stored_soon += 1;
-        transaction.effects.push(Effect::BringStored(id));
+        transaction.cause(Effect::BringStored(id));
     }
 
     /// Begins to deliver the stored messages, which are now committed.
@@ -161,7 +161,7 @@ impl Engine {
                 return;
             };
             match if stage_over { next_stage(session) } else { Next::Read } {
-                Next::Read => transaction.effects.push(Effect::Read(id)),
+                Next::Read => transaction.cause(Effect::Read(id)),
                 Next::Wait => {}
                 Next::Over => session.drain = None,
             }
@@ -234,7 +234,7 @@ impl Engine {
             // The row of a delivery in flight is keyed by the delivery's number.
             let moved = queue_key(&session.full, session.id, seq);
             transaction.delete(key);
-            transaction.writes.push(Write::Put(moved.clone(), value.clone()));
+            transaction.put_bytes(moved.clone(), value.clone());
             return self.deliver(transaction, index, item, Some(moved), None);
         }
         self.deliver(transaction, index, item, Some(key), None);
@@ -291,7 +291,7 @@ impl Engine {
     /// Ends the replay of inherited notifications. The queues resume when it is committed.
     pub(crate) fn end_replay(&mut self, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
-        transaction.effects.push(Effect::ResumeQueues);
+        transaction.cause(Effect::ResumeQueues);
         self.finish(transaction, io);
     }
 

@@ -9,10 +9,10 @@ use prost::Message;
 
 use super::{Engine, Io, Transaction};
 use crate::engine::session::FRAMES_MAX;
-use crate::link::{Forward, Origin, SessionId};
+use crate::link::{Forward, FrameId, Origin, SessionId};
 use crate::rows::Deadlines;
 use crate::tables::{Table, account_key, shard_key};
-use heronry_rows::{Key, Rows, Timestamp, Write};
+use heronry_rows::{Key, Rows, Timestamp};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -75,11 +75,8 @@ impl Engine {
         replies: &[Arc<Stanza>],
         io: &mut Io<'_>,
     ) {
-        let part = ExecutedFrame {
-            frame: request.frame,
-            replies: replies.iter().map(|reply| reply.encode()).collect(),
-        };
-        self.note(transaction, self.part_key(request.session), part, request.settled, io);
+        let replies = replies.iter().map(|reply| reply.encode()).collect();
+        self.note(transaction, self.part_key(request.session), request.id(), replies, io);
     }
 
     /// The key of the note of parts. They belong to no entity.
@@ -97,26 +94,17 @@ impl Engine {
         Some(replies.map(Arc::new).collect())
     }
 
-    /// Notes that the transaction executes a frame. Frames up to `settled` cannot be repeated any more.
-    #[expect(clippy::too_many_arguments, reason = "who, whose, which, until when, what")]
+    /// Notes that the transaction executes a frame, with these replies.
     pub(crate) fn note_executed(
         &mut self,
         transaction: &mut Transaction,
         entity: impl AsRef<str>,
-        session: SessionId,
-        frame: u64,
-        settled: u64,
+        id: FrameId,
         replies: &[Arc<Stanza>],
         io: &mut Io<'_>,
     ) {
         let replies = replies.iter().map(|reply| reply.encode()).collect();
-        self.note(
-            transaction,
-            executed_key(entity, session),
-            ExecutedFrame { frame, replies },
-            settled,
-            io,
-        );
+        self.note(transaction, executed_key(entity, id.session), id, replies, io);
     }
 
     /// The id under which an account has archived the message of that frame. It may not have been delivered.
@@ -135,28 +123,28 @@ impl Engine {
         id: &str,
         io: &mut Io<'_>,
     ) {
-        let archived = ExecutedFrame {
-            frame: forward.frame,
-            replies: vec![Bytes::copy_from_slice(id.as_bytes())],
-        };
+        let key = archived_key(account, forward.session);
         self.note(
             transaction,
-            archived_key(account, forward.session),
-            archived,
-            forward.settled,
+            key,
+            forward.id(),
+            vec![Bytes::copy_from_slice(id.as_bytes())],
             io,
         );
     }
 
-    fn note(&mut self, transaction: &mut Transaction, key: Key, frame: ExecutedFrame, settled: u64, io: &mut Io<'_>) {
+    fn note(&mut self, transaction: &mut Transaction, key: Key, id: FrameId, replies: Vec<Bytes>, io: &mut Io<'_>) {
         let at = self.stamp(io);
         let row = self.executed_row(&key, io);
         if row.is_none() {
             self.schedule_expiry(transaction, at, &key);
         }
         let mut row = row.unwrap_or_default();
-        row.frames.retain(|executed| executed.frame > settled);
-        row.frames.push(frame);
+        row.frames.retain(|executed| executed.frame > id.settled);
+        row.frames.push(ExecutedFrame {
+            frame: id.frame,
+            replies,
+        });
         row.at = at.0;
         transaction.put(key, &row);
     }
@@ -211,9 +199,7 @@ impl Engine {
 
     fn schedule_expiry(&self, transaction: &mut Transaction, at: Timestamp, key: &Key) {
         let due = at.0 + u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
-        transaction
-            .writes
-            .push(Write::Put(self.deadline_key(due, key), Bytes::new()));
+        transaction.put_bytes(self.deadline_key(due, key), Bytes::new());
     }
 
     fn deadline_key(&self, due: u64, key: &[u8]) -> Key {
@@ -234,9 +220,7 @@ impl Engine {
             let keep = u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
             match self.executed_row(&key, io) {
                 Some(row) if row.at.saturating_add(keep) > now => {
-                    transaction
-                        .writes
-                        .push(Write::Put(self.deadline_key(row.at + keep, &key), Bytes::new()));
+                    transaction.put_bytes(self.deadline_key(row.at + keep, &key), Bytes::new());
                 }
                 Some(_) => transaction.delete(key),
                 None => {}

@@ -11,7 +11,7 @@ use crate::engine::account::{amp, anonymous, blocking, commands, multicast, rost
 use crate::engine::session::{Numbered, Receipt};
 use crate::extensions;
 use crate::feature::{self, Consequence, Target};
-use crate::link::{Forward, Origin, SessionId, ShardId};
+use crate::link::{Forward, FrameId, Origin, SessionId, ShardId};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
@@ -198,7 +198,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.capabilities_answered(&mut transaction, index, stanza, io);
             }
             self.engine.pushes().route_push_answer(&mut transaction, stanza, io);
-            transaction.effects.push(Effect::Done(id, frame));
+            transaction.cause(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
         let Some(session) = self.engine.sessions.get(index) else {
@@ -252,9 +252,11 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.note_executed(
                 &mut transaction,
                 &account,
-                id,
-                frame,
-                settled,
+                FrameId {
+                    session: id,
+                    frame,
+                    settled,
+                },
                 std::slice::from_ref(&reply),
                 io,
             );
@@ -271,7 +273,7 @@ impl<H: Hooks> Router<'_, H> {
         replies.push(reply);
         self.engine.answers_to(&mut transaction, index, frame, replies, io);
         self.carry_out(&mut transaction, &account, Some(index), consequences, io);
-        transaction.effects.push(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id, frame));
         self.finish(transaction, io);
     }
 
@@ -291,7 +293,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         let mut transaction = Transaction::of(&account);
         self.engine.answers_to(&mut transaction, index, frame, replies, io);
-        transaction.effects.push(Effect::Done(session, frame));
+        transaction.cause(Effect::Done(session, frame));
         self.finish(transaction, io);
     }
 }
@@ -307,7 +309,7 @@ impl Engine {
         };
         let mut transaction = Transaction::of(account);
         self.answers_to(&mut transaction, index, frame, replies, io);
-        transaction.effects.push(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id, frame));
         self.finish(transaction, io);
         true
     }
@@ -371,7 +373,7 @@ impl Engine {
         };
         let archived = A::sent(self, &mut transaction, index, (frame, repeat), &stanza, io);
         self.carbons_of_sent(&mut transaction, index, frame, archived.as_ref().unwrap_or(&stanza), io);
-        transaction.effects.push(Effect::Forward(
+        transaction.cause(Effect::Forward(
             to,
             Forward {
                 session,
@@ -415,7 +417,7 @@ impl Engine {
             stanza,
             query: None,
         };
-        transaction.effects.push(Effect::Forward(to, forward));
+        transaction.cause(Effect::Forward(to, forward));
         self.finish(transaction, io);
     }
 
@@ -445,7 +447,7 @@ impl Engine {
         if let Some(reply) = reply {
             self.answer_to(&mut transaction, index, frame, Arc::new(reply), io);
         }
-        transaction.effects.push(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id, frame));
         self.finish(transaction, io);
     }
 

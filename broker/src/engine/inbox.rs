@@ -62,9 +62,8 @@ impl<H: Hooks> Router<'_, H> {
         }
         if let Some(delegated) = delegation::wrap(&self.engine.config, &forward.stanza) {
             self.engine.durably(&mut transaction, delegated, io);
-            let (session, frame) = (forward.session, forward.frame);
             self.engine
-                .note_executed(&mut transaction, &account, session, frame, forward.settled, &[], io);
+                .note_executed(&mut transaction, &account, forward.id(), &[], io);
             transaction.answer(receipt, Vec::new());
             return self.finish(transaction, io);
         }
@@ -92,9 +91,7 @@ impl<H: Hooks> Router<'_, H> {
         let account = to.to_bare();
         let disposition = self.engine.destination(kind, to, stanza, io);
         if self.clients().take_message(transaction, stanza, io) && !self.engine.is_also_for_sessions(to, &disposition) {
-            let (session, frame) = (forward.session, forward.frame);
-            self.engine
-                .note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+            self.engine.note_executed(transaction, &account, forward.id(), &[], io);
             return transaction.answer(receipt, Vec::new());
         }
         if let Some(replies) = self.engine.ruled(transaction, to, stanza, &disposition, io) {
@@ -131,9 +128,7 @@ impl<H: Hooks> Router<'_, H> {
                     return transaction.answer(receipt, error(stanza, &full));
                 }
                 self.engine.pushes().wake_for_stored(transaction, &account, stanza, io);
-                let (session, frame) = (forward.session, forward.frame);
-                self.engine
-                    .note_executed(transaction, &account, session, frame, forward.settled, &[], io);
+                self.engine.note_executed(transaction, &account, forward.id(), &[], io);
                 transaction.answer(receipt, Vec::new());
             }
             Disposition::Bounce(condition) => transaction.answer(receipt, error(stanza, &condition)),
@@ -348,9 +343,8 @@ impl<H: Hooks> Router<'_, H> {
         self.carry_out(transaction, account, None, consequences, io);
         if !writes.is_empty() {
             transaction.writes.extend(writes);
-            let (session, frame) = (forward.session, forward.frame);
             self.engine
-                .note_executed(transaction, account, session, frame, forward.settled, &replies, io);
+                .note_executed(transaction, account, forward.id(), &replies, io);
         }
         transaction.answer(receipt, replies);
     }

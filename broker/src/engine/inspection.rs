@@ -140,7 +140,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         let mut transaction = Transaction::of_shard();
         let result = Administered::Findings(Box::new(findings));
-        transaction.effects.push(Effect::Administered(ticket, result));
+        transaction.cause(Effect::Administered(ticket, result));
         self.finish(transaction, io);
     }
 }

@@ -430,7 +430,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             self.engine.expect_stored(&mut transaction, index);
         }
-        transaction.effects.push(super::Effect::Read(id));
+        transaction.cause(super::Effect::Read(id));
         self.finish(transaction, io);
         self.services().account_wakes(account, io);
         Ok(())

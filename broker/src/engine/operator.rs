@@ -77,7 +77,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Disposition::Bounce(_) | Disposition::Ignore => Administered::Unknown,
         };
-        transaction.effects.push(Effect::Administered(ticket, result));
+        transaction.cause(Effect::Administered(ticket, result));
         self.finish(transaction, io);
     }
 }

@@ -1,8 +1,6 @@
 //! Effect execution: the end of a transaction proposes its writes, and its effects are performed once they are
 //! committed.
 
-use std::sync::Arc;
-
 use super::durable::unconfirmed;
 use super::session::Receipt;
 use super::transaction::{Effect, Entity, Transaction};
@@ -62,7 +60,7 @@ impl Engine {
     /// Answers a request with at most one reply, once everything that the shard has written is committed.
     pub(crate) fn reply(&mut self, receipt: Receipt, reply: Option<Stanza>, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
-        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        transaction.reply(receipt, reply);
         self.finish(transaction, io);
     }
 }

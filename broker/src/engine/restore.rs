@@ -20,7 +20,7 @@ use crate::engine::session::QueueRow;
 use crate::link::Durable;
 use crate::tables::place::{RestorePlace, place_of, queued_stanza};
 use crate::tables::{Afterwards, OnRestore, Table, shard_key};
-use heronry_rows::{Key, Rows, RowsError, Timestamp, Value, Write};
+use heronry_rows::{Key, Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random;
 
@@ -136,7 +136,7 @@ impl<H: Hooks> Router<'_, H> {
             transaction.effects.clear();
             Administered::Unavailable
         });
-        transaction.effects.push(Effect::Administered(ticket, result));
+        transaction.cause(Effect::Administered(ticket, result));
         self.finish(transaction, io);
     }
 
@@ -323,7 +323,7 @@ impl<H: Hooks> Router<'_, H> {
             None
         };
         let Some((key, row)) = message else {
-            transaction.writes.push(Write::Put(key.clone(), value.clone()));
+            transaction.put_bytes(key.clone(), value.clone());
             return Ok(Some(()));
         };
         // Later messages are stored behind this one.

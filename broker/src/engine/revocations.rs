@@ -107,9 +107,7 @@ impl Engine {
             _ => None,
         });
         let after: BTreeMap<ShardId, u64> = revocations.collect();
-        transaction
-            .effects
-            .push(Effect::AfterEffects(after, Box::new((answer, late))));
+        transaction.cause(Effect::AfterEffects(after, Box::new((answer, late))));
     }
 
     /// Holds an answer until all durable effects so far, for any shard, are done.
@@ -122,9 +120,7 @@ impl Engine {
     ) {
         let shards = (0..self.config.map.shards()).map(ShardId);
         let after = shards.map(|shard| (shard, self.last_durable(shard, io))).collect();
-        transaction
-            .effects
-            .push(Effect::AfterEffects(after, Box::new((answer, late))));
+        transaction.cause(Effect::AfterEffects(after, Box::new((answer, late))));
     }
 }
 

@@ -2,7 +2,6 @@
 //! no other work waits for them. Slices are scheduled round-robin.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use super::{Effect, Engine, Io, Output, RefusalReason, Transaction};
 use crate::engine::session::Receipt;
@@ -67,11 +66,11 @@ impl Engine {
         if self.scans.waiting.len() >= WAITING_MAX {
             io.count_refusal(RefusalReason::ScansFull);
             let error = request.stanza.error(&StanzaError::resource_constraint());
-            transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+            transaction.reply(receipt, error);
         } else {
             let scan = Box::new(Scan { subject, ended: None });
             let asked = Asked { receipt, request, scan };
-            transaction.effects.push(Effect::Scan(Box::new(asked)));
+            transaction.cause(Effect::Scan(Box::new(asked)));
         }
         self.finish(transaction, io);
     }

@@ -204,6 +204,21 @@ impl Transaction {
     pub(crate) fn answer(&mut self, receipt: Receipt, replies: Vec<Arc<Stanza>>) {
         self.effects.push(Effect::Answer(receipt, replies));
     }
+
+    /// Answers a request with at most one reply.
+    pub(crate) fn reply(&mut self, receipt: Receipt, reply: Option<Stanza>) {
+        self.answer(receipt, reply.map(Arc::new).into_iter().collect());
+    }
+
+    /// Adds an effect, or a service's task.
+    pub(crate) fn cause(&mut self, effect: impl Into<Effect>) {
+        self.effects.push(effect.into());
+    }
+
+    /// As [`Self::put`], for a row that is encoded already.
+    pub(crate) fn put_bytes(&mut self, key: Key, row: Value) {
+        self.writes.push(Write::Put(key, row));
+    }
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ pub use delivery::{Addressee, Delivery, Fanout, Recipient, Serial};
 pub use durable::Durable;
 pub(crate) use durable::{ROOM_DISPATCH_ROW, is_room_effect};
 pub use edge::{Attachment, Binding, Finding, Interests, Managed, ResumeRefused, SessionFlags, ToEdge, ToShard};
+pub(crate) use peer::FrameId;
 pub use peer::{Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, ToPeer, ToReplica, UnderWay};
 
 /// A set of slots whose entities are evaluated in one place.

@@ -168,3 +168,50 @@ pub struct PresenceBroadcast {
     /// Accounts whose presence its sender asks for (RFC 6121 §4.3).
     pub probes: Vec<BareJid>,
 }
+
+/// A frame of a session, as the note of its execution names it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FrameId {
+    /// The sender's session.
+    pub(crate) session: SessionId,
+    /// The frame's number.
+    pub(crate) frame: u64,
+    /// Frames of the session up to this number cannot be repeated any more.
+    pub(crate) settled: u64,
+}
+
+impl FrameId {
+    /// The frame's stanza on its way to an entity.
+    pub(crate) fn forward(self, repeat: bool, stanza: Arc<Stanza>) -> Forward {
+        let Self {
+            session,
+            frame,
+            settled,
+        } = self;
+        Forward {
+            session,
+            frame,
+            settled,
+            repeat,
+            stanza,
+            query: None,
+        }
+    }
+}
+
+impl Forward {
+    /// The frame that it carries.
+    pub(crate) fn id(&self) -> FrameId {
+        let Self {
+            session,
+            frame,
+            settled,
+            ..
+        } = *self;
+        FrameId {
+            session,
+            frame,
+            settled,
+        }
+    }
+}

@@ -117,7 +117,7 @@ impl<H: Hooks> Router<'_, H> {
                 true => Err(blocking::blocked()),
                 false => self.engine.directed(&mut transaction, sender, &copy, io),
             };
-            transaction.effects.push(match admitted {
+            transaction.cause(match admitted {
                 Ok(_) => {
                     let forward = Forward {
                         session,

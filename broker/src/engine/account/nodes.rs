@@ -130,7 +130,7 @@ impl Engine {
                 accounts,
                 nodes: Arc::clone(nodes),
             };
-            transaction.effects.push(Effect::LastItemsRequest(shard, request));
+            transaction.cause(Effect::LastItemsRequest(shard, request));
         }
     }
 
@@ -160,7 +160,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         let mut transaction = Transaction::of_shard();
         let answer = disco::answer_for_unknown_account(&forward.stanza);
-        transaction.answer(receipt, answer.map(Arc::new).into_iter().collect());
+        transaction.reply(receipt, answer);
         self.finish(transaction, io);
     }
 }

@@ -8,7 +8,6 @@ use super::{Component, delegation};
 use crate::engine::account::disco::NS_INFO;
 use crate::engine::{Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
 use crate::link::{Durable, SessionId, ShardId};
-use heronry_rows::Write;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
 
@@ -98,7 +97,7 @@ impl Engine {
             }
             (Kind::Iq(IqType::Result), Some(node), Ok(info)) => {
                 let key = delegation::info_key(self.id, component.domain.as_str(), node);
-                transaction.writes.push(Write::Put(key, info.to_bytes()));
+                transaction.put_bytes(key, info.to_bytes());
             }
             _ => {}
         }

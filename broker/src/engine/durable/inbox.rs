@@ -191,7 +191,7 @@ impl Engine {
     /// Acknowledges effects once all pending batches are committed, including the notes of these effects.
     pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
-        transaction.effects.push(Effect::ReportDone(from, number));
+        transaction.cause(Effect::ReportDone(from, number));
         self.finish(transaction, io);
     }
 

@@ -13,7 +13,7 @@ use crate::engine::{Engine, Hooks, Pressure, Router, Service};
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::tables::{Table, shard_key};
 use crate::{extensions, levels};
-use heronry_rows::{Key, Rows, Write};
+use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -113,10 +113,8 @@ impl Engine {
         if self.feature_level < levels::UNNOTED_ENDS {
             transaction.put(self.outbox_last_key(to), &LastRow { number });
         }
-        transaction
-            .writes
-            .push(Write::Put(outbox_key(self.id, to, number), row));
-        transaction.effects.push(Effect::Durable { to, number, effect });
+        transaction.put_bytes(outbox_key(self.id, to, number), row);
+        transaction.cause(Effect::Durable { to, number, effect });
     }
 
     /// The number of the last effect for that shard, in flight or not.

@@ -211,7 +211,7 @@ impl Engine {
             entry.store(transaction, self.id);
         }
         self.federation.push(pair.clone(), entry);
-        transaction.effects.push(Effect::RemoteReady(pair, at));
+        transaction.cause(Effect::RemoteReady(pair, at));
     }
 
     /// The pair whose queue takes the stanza.

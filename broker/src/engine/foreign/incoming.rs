@@ -162,15 +162,7 @@ impl<H: Hooks> Router<'_, H> {
         stanza.from = stanza.from.map(|from| from.to_bare().into());
         self.subscription_arrives(transaction, account, verb, &Arc::new(stanza), io);
         if !transaction.writes.is_empty() {
-            self.engine.note_executed(
-                transaction,
-                account,
-                forward.session,
-                forward.frame,
-                forward.settled,
-                &[],
-                io,
-            );
+            self.engine.note_executed(transaction, account, forward.id(), &[], io);
         }
         transaction.answer(receipt, Vec::new());
     }

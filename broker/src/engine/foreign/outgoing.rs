@@ -90,7 +90,7 @@ impl Engine {
             self.durably(transaction, outgoing.stanza, io);
         } else if !is_of_domain {
             // Deliveries leave in the order of their numbers only if one entity numbers them all.
-            transaction.effects.push(Effect::Foreign(Box::new(outgoing)));
+            transaction.cause(Effect::Foreign(Box::new(outgoing)));
         } else if self.config.component(domain).is_some() {
             self.send_to_component(transaction, outgoing, io);
         } else {

@@ -7,7 +7,6 @@
 mod baseline;
 mod relief;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::{BatchNo, Engine, Hooks, Io, Limits, RefusalReason, Router, Transaction};
@@ -204,7 +203,7 @@ impl<H: Hooks> Router<'_, H> {
         io.count_refusal(RefusalReason::Overload);
         let error = forward.stanza.error(&StanzaError::resource_constraint());
         let mut transaction = Transaction::of(&to.to_bare());
-        transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+        transaction.reply(receipt, error);
         self.finish(transaction, io);
         true
     }

@@ -17,7 +17,7 @@ use crate::engine::account::presence;
 use crate::engine::account::uses::Uses;
 use crate::feature::Audience;
 use crate::link::address::NodeAddress;
-use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionFlags, SessionId};
+use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, FrameId, Origin, SessionFlags, SessionId};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::stanza::Stanza;
@@ -133,6 +133,15 @@ pub(crate) enum Stage {
 }
 
 impl Session {
+    /// One of its frames.
+    pub(crate) fn frame_id(&self, frame: u64) -> FrameId {
+        FrameId {
+            session: self.id,
+            frame,
+            settled: self.inbound.settled,
+        }
+    }
+
     /// A session as its edge holds it, or as a former leader knew it.
     pub(crate) fn attached(
         edge: EdgeId,

@@ -93,11 +93,9 @@ impl ArchiveService<'_> {
     ) -> Option<()> {
         let archive = Archive::new(owner, io.rows, self.engine.config(), io.now);
         for (class, series) in decode::<ArchiveRow>(row.clone()).ok()?.by_class() {
-            transaction
-                .writes
-                .push(Write::Put(archive.expiry_key(class, series.first.at), Value::new()));
+            transaction.put_bytes(archive.expiry_key(class, series.first.at), Value::new());
         }
-        transaction.writes.push(Write::Put(archive.key(), row.clone()));
+        transaction.put_bytes(archive.key(), row.clone());
         Some(())
     }
 }

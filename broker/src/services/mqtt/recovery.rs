@@ -7,7 +7,7 @@ use super::rows::{Position, SessionRow, SubscriptionRow, client_key, end_of, spl
 use crate::engine::{Io, Transaction};
 use crate::pubsub::topic::rows::{damaged, for_each};
 use crate::tables::Table;
-use heronry_rows::{Key, Rows, RowsError, Value, Write};
+use heronry_rows::{Key, Rows, RowsError, Value};
 
 /// Whether a row belongs to a session.
 pub(crate) fn is_session_row(key: &[u8]) -> bool {
@@ -94,7 +94,7 @@ impl MqttService<'_> {
                 if table == Table::MqttQueue {
                     self.load_queue_row(name, key)?;
                 }
-                transaction.writes.push(Write::Put(key.clone(), value.clone()));
+                transaction.put_bytes(key.clone(), value.clone());
             }
         }
         self.engine.finish(transaction, io);

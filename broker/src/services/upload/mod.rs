@@ -16,7 +16,7 @@ use prost::Message as _;
 use self::quota::QuotaRow;
 use crate::engine::session::Receipt;
 use crate::engine::{Config, Departure, Effect, Engine, Io, NotRestored, SessionIndex, Transaction};
-use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use crate::link::{Conn, Durable, EdgeId, Forward, FrameId, ShardId};
 use crate::services::Service;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Value};
@@ -79,14 +79,16 @@ impl UploadService<'_> {
         self.engine.note_executed(
             &mut transaction,
             &account,
-            id,
-            frame,
-            settled,
+            FrameId {
+                session: id,
+                frame,
+                settled,
+            },
             std::slice::from_ref(&reply),
             io,
         );
         self.engine.answer_to(&mut transaction, sender, frame, reply, io);
-        transaction.effects.push(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id, frame));
         self.engine.finish(transaction, io);
     }
 
@@ -236,7 +238,7 @@ impl Service for UploadService<'_> {
     fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
         let reply = stateless_reply(self.engine.config(), &forward.stanza);
         let mut transaction = Transaction::of_shard();
-        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        transaction.reply(receipt, reply);
         self.engine.finish(transaction, io);
     }
 }

@@ -24,7 +24,7 @@ use crate::engine::session::Receipt;
 use crate::engine::{
     Act, Audit, Collector, Effect, Gathering, Hooks, Io, Next, Output, RefusalReason, SessionIndex, Transaction,
 };
-use crate::link::{Forward, Origin, SessionId, ShardId};
+use crate::link::{Forward, FrameId, Origin, SessionId, ShardId};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Condition, IqType, Kind, Stanza, StanzaError};
@@ -196,15 +196,17 @@ impl<H: Hooks> Administration<'_, H> {
             self.engine.note_executed(
                 &mut transaction,
                 &account,
-                id,
-                frame,
-                settled,
+                FrameId {
+                    session: id,
+                    frame,
+                    settled,
+                },
                 std::slice::from_ref(&reply),
                 io,
             );
         }
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
-        transaction.effects.push(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id, frame));
         self.router().finish(transaction, io);
     }
 

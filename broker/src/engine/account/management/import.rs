@@ -55,7 +55,7 @@ impl<H: Hooks> Router<'_, H> {
             }
         };
         let wrote = !transaction.writes.is_empty();
-        transaction.effects.push(Effect::Administered(ticket, result));
+        transaction.cause(Effect::Administered(ticket, result));
         if wrote {
             for account in accounts {
                 self.engine.pipeline.will_write(account.jid.as_str());

@@ -17,7 +17,7 @@ use crate::engine::hooks::{Cause, Clients};
 use crate::engine::{
     Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
 };
-use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
+use heronry_rows::{Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
 use heronry_xmpp::stanza::Stanza;
@@ -246,7 +246,7 @@ impl<H: Hooks> Router<'_, H> {
             Administer::EndSession { account, resource } => {
                 let mut transaction = Transaction::of(&account);
                 let result = self.end_session(&mut transaction, &account, &resource, io);
-                transaction.effects.push(Effect::Administered(ticket, result));
+                transaction.cause(Effect::Administered(ticket, result));
                 self.finish(transaction, io);
             }
             Administer::Import { accounts, existing } => self.import(ticket, &accounts, existing, io),
@@ -299,7 +299,7 @@ impl<H: Hooks> Router<'_, H> {
                 if !row.disabled {
                     let version = self.engine.stamp(io).0;
                     transaction.put(key(&jid), &row.disable(version));
-                    transaction.writes.push(Write::Put(disabled_key(&jid), Value::new()));
+                    transaction.put_bytes(disabled_key(&jid), Value::new());
                     self.end_all(transaction, &jid, StreamError::not_authorized(), "account-disabled", io);
                 }
                 Administered::Done

@@ -56,7 +56,7 @@ impl<H: Hooks> Router<'_, H> {
                     .engine
                     .becomes_unavailable(&mut transaction, index, Some(stanza), Some(&pending), io)
                 {
-                    transaction.effects.push(Effect::Done(id, frame));
+                    transaction.cause(Effect::Done(id, frame));
                 }
                 self.engine
                     .hand_over_unconfirmed(&mut transaction, &account, before, io);
@@ -92,7 +92,7 @@ impl<H: Hooks> Router<'_, H> {
         let contacts = self.engine.contacts_of(&account, io);
         let pending = PendingBroadcast::Frame(id, frame);
         if !self.broadcast(&mut transaction, index, stanza, &contacts, initial, &pending, io) {
-            transaction.effects.push(Effect::Done(id, frame));
+            transaction.cause(Effect::Done(id, frame));
         }
         if initial {
             self.show_other_resources(&mut transaction, &account, index, io);
@@ -478,7 +478,7 @@ impl Engine {
         for (shard, (to, probes)) in by_shard {
             let number = self.stamp(io).0;
             let presence = Arc::clone(&presence);
-            transaction.effects.push(Effect::PresenceBroadcast(
+            transaction.cause(Effect::PresenceBroadcast(
                 shard,
                 PresenceBroadcast {
                     number,

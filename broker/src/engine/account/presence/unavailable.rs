@@ -108,7 +108,7 @@ impl Engine {
                     return;
                 };
                 let mut transaction = Transaction::of(&account);
-                transaction.effects.push(Effect::Done(session, frame));
+                transaction.cause(Effect::Done(session, frame));
                 self.finish(transaction, io);
             }
             PendingBroadcast::Unavailable(account, session) => {

@@ -15,7 +15,7 @@ use crate::engine::{Config, Event, Hooks, Io, Output, Router, Transaction};
 use crate::link::address::{NodeAddress, NodeId};
 use crate::link::{Durable, ShardId};
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Value, Write};
+use heronry_rows::Value;
 use heronry_xmpp::backoff::Backoff;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random;
@@ -173,9 +173,7 @@ impl Pushes<'_> {
         pending.attempts += 1;
         let id = &*registration.notification;
         transaction.put(self.pending_push_key(id), &pending);
-        transaction
-            .writes
-            .push(Write::Put(self.push_deadline_key(pending.deadline, id), Value::new()));
+        transaction.put_bytes(self.push_deadline_key(pending.deadline, id), Value::new());
         self.engine.push_deadlines.note(pending.deadline);
 
         let summary = Summary {

@@ -8,7 +8,7 @@ use crate::engine::account::management::{AccountRow, key};
 use crate::engine::account::registration;
 use crate::engine::hooks::Clients;
 use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction};
-use crate::link::{Conn, EdgeId, ToEdge};
+use crate::link::{Conn, EdgeId, FrameId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
@@ -121,14 +121,16 @@ impl<H: Hooks> Registrar<'_, H> {
         self.engine.note_executed(
             &mut transaction,
             &account,
-            id,
-            frame,
-            settled,
+            FrameId {
+                session: id,
+                frame,
+                settled,
+            },
             std::slice::from_ref(&reply),
             io,
         );
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
-        transaction.effects.push(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id, frame));
         io.out.push(Output::Count(Event::Account("password-changed")));
         self.router().finish(transaction, io);
     }

@@ -49,7 +49,7 @@ impl RosterListing {
                     let state = row.state();
                     Item::listed(jid, row.name, row.groups, state).to_element()
                 });
-                self.outcome.says("accountjids", account.as_str());
+                self.outcome.add_field("accountjids", account.as_str());
                 let query = Element::new("query", payload::NS).with_children(items);
                 self.outcome.elements.push(query);
             }
@@ -80,14 +80,7 @@ impl Engine {
         let Some(session) = self.sessions.get(index) else {
             return;
         };
-        let forward = Forward {
-            session: session.id,
-            frame,
-            settled: session.inbound.settled,
-            repeat: false,
-            stanza: request.clone().into(),
-            query: None,
-        };
+        let forward = session.frame_id(frame).forward(false, request.clone().into());
         self.scan(Self::receipt(self.id, &forward), forward, Box::new(reading), io);
     }
 
@@ -113,7 +106,7 @@ impl Engine {
         for change in &answer.changes {
             self.push_change(&mut transaction, &account, Some(index), Audience::Origin, change, io);
         }
-        transaction.effects.push(Effect::Done(session, frame));
+        transaction.cause(Effect::Done(session, frame));
         self.finish(transaction, io);
     }
 }

@@ -8,6 +8,7 @@ use crate::engine::hooks::Nodes;
 use crate::engine::session::Receipt;
 use crate::engine::{Effect, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
 use crate::feature::{Consequence, Context};
+use crate::link::FrameId;
 use crate::rows::EvaluationRows;
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -44,7 +45,7 @@ impl<H: Hooks> Router<'_, H> {
             return self.finish(transaction, io);
         }
         if account == *other {
-            transaction.effects.push(Effect::Done(id, frame));
+            transaction.cause(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
         let origin = Jid::from(&session.full);
@@ -55,15 +56,24 @@ impl<H: Hooks> Router<'_, H> {
             Ok((writes, consequences)) => {
                 if !writes.is_empty() {
                     transaction.writes = writes;
-                    self.engine
-                        .note_executed(&mut transaction, &account, id, frame, settled, &[], io);
+                    self.engine.note_executed(
+                        &mut transaction,
+                        &account,
+                        FrameId {
+                            session: id,
+                            frame,
+                            settled,
+                        },
+                        &[],
+                        io,
+                    );
                 }
                 let waits = self.nodes().lose_access(&account, &consequences, io);
                 self.carry_out(&mut transaction, &account, Some(index), consequences, io);
                 if waits {
                     self.engine.answer_after_revocation(&mut transaction, done(), done());
                 } else {
-                    transaction.effects.push(Effect::Done(id, frame));
+                    transaction.cause(Effect::Done(id, frame));
                 }
                 self.finish(transaction, io);
             }

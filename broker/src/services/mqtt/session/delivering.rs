@@ -111,7 +111,7 @@ impl MqttService<'_> {
             return self.deliver_at_most_once(&deliver, io);
         }
         let mut transaction = deliver.transaction();
-        transaction.effects.push(Task::DeliverOnce(Box::new(deliver)).into());
+        transaction.cause(Task::DeliverOnce(Box::new(deliver)));
         self.engine.finish(transaction, io);
     }
 
@@ -205,7 +205,7 @@ impl MqttService<'_> {
             transaction.delete(progress_key);
         }
         if has_volatile {
-            transaction.effects.push(Task::DeliverOnce(Box::new(deliver)).into());
+            transaction.cause(Task::DeliverOnce(Box::new(deliver)));
         }
     }
 

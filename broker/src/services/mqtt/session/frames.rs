@@ -136,9 +136,7 @@ impl MqttService<'_> {
                     Reason::SERVER_BUSY
                 };
                 let mut transaction = transaction_of(&name);
-                transaction
-                    .effects
-                    .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
+                transaction.cause(notice_to(edge, conn, Notice::Closed(reason.0.into())));
                 self.engine.finish(transaction, io);
             }
             (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),

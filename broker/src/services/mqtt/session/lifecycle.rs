@@ -72,9 +72,7 @@ impl MqttService<'_> {
         let row: SessionRow = match row {
             Ok(row) => row,
             Err(reason) => {
-                transaction
-                    .effects
-                    .push(notice_to(edge, conn, Notice::Closed(reason.0.into())));
+                transaction.cause(notice_to(edge, conn, Notice::Closed(reason.0.into())));
                 return self.engine.finish(transaction, io);
             }
         };
@@ -84,9 +82,7 @@ impl MqttService<'_> {
             session_present: row.was_present,
             session_expiry: row.expiry,
         };
-        transaction
-            .effects
-            .push(Task::Connected(client.frame_ref(name, 0), connected).into());
+        transaction.cause(Task::Connected(client.frame_ref(name, 0), connected));
         self.note_arrival(name, &row);
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
@@ -252,9 +248,7 @@ impl MqttService<'_> {
         };
         client.state = State::Disconnected;
         let mut transaction = transaction_of(name);
-        transaction
-            .effects
-            .push(client.notice(Notice::Closed(ending.reason.0.into())));
+        transaction.cause(client.notice(Notice::Closed(ending.reason.0.into())));
         let mut row: SessionRow = self.engine.row_or_log(&session_key(name), io).unwrap_or_default();
         (row.left_at, row.sent) = (now, sent);
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
@@ -392,7 +386,7 @@ impl MqttService<'_> {
             .any(|effect| matches!(effect, Effect::Durable { .. }))
         {
             // Durable effects are committed in the order of their numbers, so no other batch may come before this one.
-            transaction.effects.push(Task::Expel(account.clone(), why).into());
+            transaction.cause(Task::Expel(account.clone(), why));
         } else {
             self.disconnect_clients(&account.into(), why, io);
         }

@@ -135,7 +135,7 @@ impl MqttService<'_> {
         reason: Reason,
         io: &mut Io<'_>,
     ) {
-        transaction.effects.push(Task::Step(frame_ref, reason).into());
+        transaction.cause(Task::Step(frame_ref, reason));
         self.engine.finish(transaction, io);
     }
 }

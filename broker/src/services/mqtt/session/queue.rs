@@ -156,7 +156,7 @@ impl MqttService<'_> {
             id: client.last_id,
         };
         let after = std::mem::replace(&mut queue.last, position).seq;
-        transaction.writes.push(Write::Put(position.key(name), value.clone()));
+        transaction.put_bytes(position.key(name), value.clone());
         if self.engine.is_traced() {
             let message = QueueRow::decode(value.clone()).ok().and_then(|row| row.message);
             self.engine.trace_client("queued", name, message.as_ref(), io.now);
@@ -167,7 +167,7 @@ impl MqttService<'_> {
             position,
             value,
         };
-        transaction.effects.push(Task::Queued(Box::new(queued)).into());
+        transaction.cause(Task::Queued(Box::new(queued)));
         bytes
     }
 
@@ -270,7 +270,7 @@ impl MqttService<'_> {
             .count_loss(Loss::MqttMessageExpired, name, expired.len() as u64, io);
         let mut transaction = transaction_of(name);
         transaction.writes.extend(expired);
-        transaction.effects.push(Task::SendQueue(name.to_owned()).into());
+        transaction.cause(Task::SendQueue(name.to_owned()));
         self.engine.finish(transaction, io);
         false
     }
@@ -291,7 +291,7 @@ impl MqttService<'_> {
         };
         let mut transaction = transaction_of(name);
         transaction.put(position.key(name), &QueueRow::default());
-        transaction.effects.push(client.notice(Notice::Deliver(release)));
+        transaction.cause(client.notice(Notice::Deliver(release)));
         self.engine.finish(transaction, io);
     }
 

@@ -40,7 +40,7 @@ impl RoomService<'_> {
         });
         if !transaction.writes.is_empty() {
             self.engine
-                .note_executed(&mut transaction, address, session, frame, forward.settled, &replies, io);
+                .note_executed(&mut transaction, address, forward.id(), &replies, io);
         }
         transaction.answer(receipt, replies);
         self.engine.finish(transaction, io);
@@ -96,7 +96,7 @@ impl RoomService<'_> {
         let mut transaction = Transaction::of(address);
         match self.in_room(&mut transaction, address, Backlog::Ignored, io, |_| Ok(())) {
             Ok(()) if self.rooms.sweeping.contains(address) => {
-                transaction.effects.push(RoomTask::Sweep(address.clone()).into());
+                transaction.cause(RoomTask::Sweep(address.clone()));
             }
             Ok(()) => {}
             Err(error) => tracing::error!(%error, "a room cannot apply a change to its occupants"),
@@ -133,7 +133,7 @@ impl RoomService<'_> {
         self.send_dispatch(transaction, &outcome.dispatch, &outcome.shards, io);
         if outcome.sweeps && self.rooms.sweeping.insert(address.clone()) {
             transaction.put(sweep_key(self.engine.id(), address.as_str()), &());
-            transaction.effects.push(RoomTask::Sweep(address.clone()).into());
+            transaction.cause(RoomTask::Sweep(address.clone()));
         } else if !outcome.sweeps && self.rooms.sweeping.remove(address) {
             transaction.delete(sweep_key(self.engine.id(), address.as_str()));
         }

@@ -57,7 +57,7 @@ impl RoomService<'_> {
         let stamp = self.engine.stamp(io).0;
         self.engine.advance_clock(stamp + dispatch.steps.len() as u64);
         transaction.put(self.incoming_key(stamp), &*dispatch);
-        transaction.effects.push(RoomTask::Deliver(stamp).into());
+        transaction.cause(RoomTask::Deliver(stamp));
         let waiting = &mut self.rooms.incoming.waiting;
         waiting.push_back((stamp, (waiting.len() < LOADED).then_some(dispatch)));
     }

@@ -8,7 +8,7 @@ use crate::muc::RoomService;
 use crate::muc::rows::{RoomRow, Tie, directory_key, jid_in, tie_key, ties_prefix};
 use crate::muc::sweep::tie_of;
 use crate::tables::{Table, account_key};
-use heronry_rows::{Key, Rows, RowsError, Value, Write};
+use heronry_rows::{Key, Rows, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 
 /// Whether a row of a backup is for [`RoomService::restore_room_row`].
@@ -50,7 +50,7 @@ impl RoomService<'_> {
         if let Some((user, tie)) = tie_of(table, rest) {
             transaction.put(tie_key(self.engine.id(), user, tie, room.as_str()), &());
         }
-        transaction.writes.push(Write::Put(key.clone(), value.clone()));
+        transaction.put_bytes(key.clone(), value.clone());
         Some(())
     }
 

@@ -146,9 +146,7 @@ impl RoomService<'_> {
                 Some(_) => self.send_exit(transaction, &room, client.clone(), io),
                 // One batch may end many sessions, and has no space for all their rooms. A new leader finds listeners
                 // without a session.
-                None => transaction
-                    .effects
-                    .push(RoomTask::Exit(room, Box::new(client.clone())).into()),
+                None => transaction.cause(RoomTask::Exit(room, Box::new(client.clone()))),
             }
         }
     }

@@ -92,7 +92,7 @@ impl RoomService<'_> {
     fn retire_dispatches(&mut self, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         if self.retire_incoming(&mut transaction, io) | self.retire_outgoing(&mut transaction) {
-            transaction.effects.push(RoomTask::Retire.into());
+            transaction.cause(RoomTask::Retire);
         }
         if !transaction.writes.is_empty() {
             self.engine.finish(transaction, io);

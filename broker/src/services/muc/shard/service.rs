@@ -80,14 +80,7 @@ impl RoomService<'_> {
             return Err(StanzaError::resource_constraint().with_application(condition));
         }
 
-        let forward = Forward {
-            session: session.id,
-            frame,
-            settled: session.inbound.settled,
-            repeat: false,
-            stanza: Arc::clone(request),
-            query: None,
-        };
+        let forward = session.frame_id(frame).forward(false, Arc::clone(request));
         let request = Arc::clone(request);
         let gathering = Gathering {
             kind: "room search",
@@ -109,10 +102,7 @@ impl RoomService<'_> {
             }
             Err(error) => {
                 let mut transaction = Transaction::of_shard();
-                transaction.answer(
-                    receipt,
-                    forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
-                );
+                transaction.reply(receipt, forward.stanza.error(&error));
                 self.engine.finish(transaction, io);
             }
         }

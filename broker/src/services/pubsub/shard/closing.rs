@@ -41,9 +41,7 @@ impl PubsubService<'_> {
     pub(super) fn begin_closing(&mut self, transaction: &mut Transaction, address: &NodeAddress, left: Key) {
         let closing = self.pubsub.closing.entry(address.clone()).or_default();
         closing.left.insert(left);
-        transaction
-            .effects
-            .push(PubsubTask::GoOnClosing(address.clone()).into());
+        transaction.cause(PubsubTask::GoOnClosing(address.clone()));
     }
 
     /// Answers a request to a node in this transaction, or as soon as the node is closed.
@@ -76,7 +74,7 @@ impl PubsubService<'_> {
             let (receipt, forward, _) = request;
             let error = forward.stanza.error(&StanzaError::resource_constraint());
             let mut transaction = Transaction::of_node(address);
-            transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+            transaction.reply(receipt, error);
             self.engine.finish(transaction, io);
         } else if let Some(closing) = self.pubsub.closing.get_mut(address) {
             closing.requests.push_back(request);
@@ -106,9 +104,7 @@ impl PubsubService<'_> {
             }
         }
         let mut transaction = Transaction::of_node(address);
-        transaction
-            .effects
-            .push(PubsubTask::GoOnClosing(address.clone()).into());
+        transaction.cause(PubsubTask::GoOnClosing(address.clone()));
         self.engine.finish(transaction, io);
     }
 

@@ -138,7 +138,7 @@ impl PubsubService<'_> {
         }
         if from != self.engine.id() {
             let message = ToPeer::Acknowledged { number: request.number };
-            transaction.effects.push(Effect::Peer(from, message));
+            transaction.cause(Effect::Peer(from, message));
         }
         self.engine.finish(transaction, io);
     }

@@ -17,7 +17,7 @@ use crate::pubsub::effect::{Notify, SubscriberRow};
 use crate::pubsub::{PubsubService, body_of};
 use crate::rows::{Deadlines, Due};
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Key, Rows, Value, Write};
+use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -78,7 +78,7 @@ impl PubsubService<'_> {
             self.engine.id().0,
             key.get(KEY_BEGINS..).unwrap_or_default(),
         );
-        transaction.writes.push(Write::Put(key, value.clone()));
+        transaction.put_bytes(key, value.clone());
     }
 
     fn digest_key(&self, part: Part, rest: &[&[u8]]) -> Key {
@@ -130,11 +130,11 @@ impl PubsubService<'_> {
                 transaction.delete(self.digest_key(Part::Due, &[&digest.due.to_be_bytes(), name]));
             }
             let due_key = self.digest_key(Part::Due, &[&due.to_be_bytes(), name]);
-            transaction.writes.push(Write::Put(due_key, Bytes::new()));
+            transaction.put_bytes(due_key, Bytes::new());
             digest.due = due;
         }
         let notification = self.digest_key(Part::Notification, &[name, &[0], &stamp.to_be_bytes()]);
-        transaction.writes.push(Write::Put(notification, stanza));
+        transaction.put_bytes(notification, stanza);
         transaction.put(self.digest_key(Part::Head, &[name]), &digest);
     }
 
@@ -238,7 +238,7 @@ impl PubsubService<'_> {
         transaction.delete(self.digest_key(Part::Due, &[&digest.due.to_be_bytes(), name]));
         if rest.due > 0 {
             let due = self.digest_key(Part::Due, &[&rest.due.to_be_bytes(), name]);
-            transaction.writes.push(Write::Put(due, Bytes::new()));
+            transaction.put_bytes(due, Bytes::new());
         }
         transaction.put(self.digest_key(Part::Head, &[name]), &rest);
         let id = stanzas.last()?.id.clone()?;

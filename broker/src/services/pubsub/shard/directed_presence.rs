@@ -10,7 +10,7 @@ use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::Finding;
 use crate::pubsub::{NodeAddress, PubsubService, node_count_key};
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Key, Rows, Value, Write};
+use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::PresenceType;
 
@@ -39,7 +39,7 @@ impl PubsubService<'_> {
                 let known = self.pubsub.directed_presence.entry(account.clone()).or_default();
                 if known.len() < DIRECTED_PRESENCE_MAX && known.insert(device.clone()) {
                     let key = self.directed_presence_key(account, device.as_str());
-                    transaction.writes.push(Write::Put(key, Value::new()));
+                    transaction.put_bytes(key, Value::new());
                 }
             }
             _ => {}

@@ -43,7 +43,7 @@ impl PubsubService<'_> {
         };
         // The reply may depend on an uncommitted batch of any node.
         let mut transaction = Transaction::of_shard();
-        transaction.answer(receipt, reply.map(Arc::new).into_iter().collect());
+        transaction.reply(receipt, reply);
         self.engine.finish(transaction, io);
     }
 
@@ -168,16 +168,8 @@ impl PubsubService<'_> {
             return self.begin_evicting(transaction, Evicting::new(receipt, forward, address, replies), io);
         }
         if !transaction.writes.is_empty() {
-            let (session, frame, settled) = (forward.session, forward.frame, forward.settled);
-            self.engine.note_executed(
-                &mut transaction,
-                address.evaluator(),
-                session,
-                frame,
-                settled,
-                &replies,
-                io,
-            );
+            self.engine
+                .note_executed(&mut transaction, address.evaluator(), forward.id(), &replies, io);
         }
         self.answer_of_node(&mut transaction, &address, receipt, replies);
         self.engine.finish(transaction, io);
@@ -310,9 +302,7 @@ impl PubsubService<'_> {
         match &**effect {
             PubsubEffect::Notify(_) | PubsubEffect::NotifyContacts { .. } => {
                 let stamp = self.log_notification(transaction, effect, io);
-                transaction
-                    .effects
-                    .push(PubsubTask::Notify(stamp, Arc::clone(effect)).into());
+                transaction.cause(PubsubTask::Notify(stamp, Arc::clone(effect)));
             }
             PubsubEffect::Follow {
                 address,

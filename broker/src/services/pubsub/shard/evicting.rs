@@ -41,7 +41,7 @@ impl PubsubService<'_> {
     /// Finishes a transaction that leaves a node with too many items. The request is not noted as executed, so the next
     /// leader continues when it is repeated.
     pub(super) fn begin_evicting(&mut self, mut transaction: Transaction, evicting: Box<Evicting>, io: &mut Io<'_>) {
-        transaction.effects.push(PubsubTask::Evict(evicting).into());
+        transaction.cause(PubsubTask::Evict(evicting));
         self.engine.finish(transaction, io);
     }
 
@@ -66,16 +66,8 @@ impl PubsubService<'_> {
             address,
             replies,
         } = *evicting;
-        let (session, frame, settled) = (request.session, request.frame, request.settled);
-        self.engine.note_executed(
-            &mut transaction,
-            address.evaluator(),
-            session,
-            frame,
-            settled,
-            &replies,
-            io,
-        );
+        self.engine
+            .note_executed(&mut transaction, address.evaluator(), request.id(), &replies, io);
         self.answer_of_node(&mut transaction, &address, receipt, replies);
         self.engine.finish(transaction, io);
     }

@@ -16,7 +16,7 @@ use crate::link::ShardId;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::{NodeAddress, NodeId, PubsubService, node_count_key, nodes_prefix};
 use crate::tables::{Table, account_key};
-use heronry_rows::{Key, Rows, Write};
+use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::{BareJid, Jid};
 
 /// The most nodes that are sent one change. A contact's subscriptions to further nodes of one owner continue.
@@ -44,7 +44,7 @@ impl PubsubService<'_> {
             self.send_relation_to_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
         }
         if roster_relation.subscribed {
-            transaction.writes.push(Write::Put(key.into(), bytes::Bytes::new()));
+            transaction.put_bytes(key.into(), bytes::Bytes::new());
         }
     }
 

@@ -195,7 +195,7 @@ impl PubsubService<'_> {
         };
         let mut transaction = Transaction::of(&account);
         for shard in shards {
-            transaction.effects.push(Effect::Forward(*shard, forward.clone()));
+            transaction.cause(Effect::Forward(*shard, forward.clone()));
         }
         self.engine.finish(transaction, io);
     }

@@ -95,10 +95,7 @@ impl PubsubService<'_> {
         let stamp = self.stamp_of_notification(io);
         let committing = &mut self.pubsub.notifying.committing;
         committing.insert(notification.address().clone(), stamp);
-        transaction.writes.push(Write::Put(
-            notifying_key(self.engine.id(), stamp),
-            notification.encode(),
-        ));
+        transaction.put_bytes(notifying_key(self.engine.id(), stamp), notification.encode());
         stamp
     }
 

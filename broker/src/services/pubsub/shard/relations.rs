@@ -64,7 +64,7 @@ impl PubsubService<'_> {
         let Some(about) = about.filter(|_| !full) else {
             io.count_refusal(RefusalReason::ForwardsFull);
             let error = forward.stanza.error(&StanzaError::resource_constraint());
-            transaction.answer(receipt, error.map(Arc::new).into_iter().collect());
+            transaction.reply(receipt, error);
             return self.engine.finish(transaction, io);
         };
         let number = self.engine.stamp(io).0;
@@ -90,7 +90,7 @@ impl PubsubService<'_> {
             about,
             relation,
         };
-        transaction.effects.push(Effect::RelationQuery(shard, query));
+        transaction.cause(Effect::RelationQuery(shard, query));
         let parked = Parked {
             receipt,
             forward,
@@ -126,7 +126,7 @@ impl PubsubService<'_> {
                 return tracing::error!(?refusal, "a pubsub node cannot answer a relative");
             }
             let effect = reply(RosterRelation::default(), relative.encode_to_vec());
-            transaction.effects.push(effect);
+            transaction.cause(effect);
             return self.engine.finish(transaction, io);
         }
         let row = self
@@ -143,7 +143,7 @@ impl PubsubService<'_> {
             self.engine.note_query(&query.account, &query.about, from, io);
         }
         let mut transaction = Transaction::of(&query.account);
-        transaction.effects.push(reply(roster_relation, Vec::new()));
+        transaction.cause(reply(roster_relation, Vec::new()));
         self.engine.finish(transaction, io);
     }
 

@@ -15,7 +15,7 @@ use crate::pubsub::{
     term_key,
 };
 use crate::tables::Table;
-use heronry_rows::{Key, Rows, RowsError, Value, Write};
+use heronry_rows::{Key, Rows, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 
 /// The derived changes of the rows that one step restores.
@@ -91,9 +91,7 @@ impl PubsubService<'_> {
             let now = self.engine.stamp(io).0;
             // The node is checked soon, and then at its next real deadline.
             self.pubsub.deadlines.note(now);
-            transaction
-                .writes
-                .push(Write::Put(deadline_key(self.engine.id(), now, &address), Bytes::new()));
+            transaction.put_bytes(deadline_key(self.engine.id(), now, &address), Bytes::new());
             let state = StateRow {
                 subscriptions: known.subscriptions,
                 followers: known.followers,
@@ -114,7 +112,7 @@ impl PubsubService<'_> {
             let generation = rest.first_chunk::<8>().map(|number| u64::from_be_bytes(*number));
             let state = self.restored_state(restored, &address, io)?;
             if generation == Some(state.generation) {
-                transaction.writes.push(Write::Put(key.clone(), value.clone()));
+                transaction.put_bytes(key.clone(), value.clone());
             }
             return Ok(Some(()));
         }
@@ -145,7 +143,7 @@ impl PubsubService<'_> {
                 self.enqueue_pubsub_effect(transaction, shard, follow, io);
             }
         }
-        transaction.writes.push(Write::Put(key.clone(), value.clone()));
+        transaction.put_bytes(key.clone(), value.clone());
         Ok(Some(()))
     }
 
@@ -169,7 +167,7 @@ impl PubsubService<'_> {
     /// Restores a leftover row of a node in this shard.
     pub(crate) fn restore_leftover(&mut self, transaction: &mut Transaction, value: &Value, io: &Io<'_>) {
         let key = leftover_key(self.engine.id(), self.engine.stamp(io).0);
-        transaction.writes.push(Write::Put(key, value.clone()));
+        transaction.put_bytes(key, value.clone());
     }
 
     fn restore_node(
@@ -184,15 +182,13 @@ impl PubsubService<'_> {
             return Ok(None);
         };
         let known = self.engine.rows(io).row(&node_key(address))?.is_some();
-        transaction.writes.push(Write::Put(node_key(address), value.clone()));
+        transaction.put_bytes(node_key(address), value.clone());
         // The root is never listed.
         if row.moved.is_none() && !address.node.is_root() {
             let config = row.config.clone().unwrap_or_default();
             let listed = NodeOfShardRow::of(&row, &config);
             for term in &listed.terms {
-                transaction
-                    .writes
-                    .push(Write::Put(term_key(self.engine.id(), address, term), Bytes::new()));
+                transaction.put_bytes(term_key(self.engine.id(), address, term), Bytes::new());
             }
             transaction.put(node_of_shard_key(self.engine.id(), address), &listed);
             if !known {
@@ -214,7 +210,7 @@ impl PubsubService<'_> {
 
     fn find_by_entity(&self, transaction: &mut Transaction, address: &NodeAddress, incarnation: u64, entity: &BareJid) {
         let key = entity_key(self.engine.id(), address, incarnation, entity);
-        transaction.writes.push(Write::Put(key, Bytes::new()));
+        transaction.put_bytes(key, Bytes::new());
     }
 
     fn restored_node(

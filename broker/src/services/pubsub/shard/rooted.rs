@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::engine::{Io, Transaction};
 use crate::pubsub::PubsubService;
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Key, Value, Write};
+use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
 
 /// The most services that a new leader reads.
@@ -22,7 +22,7 @@ impl PubsubService<'_> {
         } else {
             self.pubsub.rooted.insert(service.clone(), incarnation);
             let row = Value::copy_from_slice(&incarnation.to_be_bytes());
-            transaction.writes.push(Write::Put(key, row));
+            transaction.put_bytes(key, row);
         }
     }
 

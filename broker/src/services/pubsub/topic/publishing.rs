@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::Topics;
 use super::access::Access;
 use crate::engine::{Engine, Io, Loss, Pressure, RefusalReason, Transaction};
-use crate::link::ShardId;
 use crate::link::mqtt::{FRAMES_MAX, Message, reason_of};
+use crate::link::{FrameId, ShardId};
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::topic::peer::{PeerBody, Publication, Publish, Reply, account_of, session_id, transaction_of_topic};
 use crate::pubsub::{Evaluation, NodeAddress, PubsubService, Refusal, Waiver, attachments};
@@ -196,8 +196,17 @@ impl PubsubService<'_> {
         // A lone node has no failover that a connection survives.
         if !transaction.writes.is_empty() && !self.engine.is_alone() && !publish.message.is_volatile() {
             let settled = frame.saturating_sub(FRAMES_MAX as u64);
-            self.engine
-                .note_executed(&mut transaction, &publish.topic, session, frame, settled, &[], io);
+            self.engine.note_executed(
+                &mut transaction,
+                &publish.topic,
+                FrameId {
+                    session,
+                    frame,
+                    settled,
+                },
+                &[],
+                io,
+            );
         }
         reply(&mut transaction, from, call, reason);
         self.engine.finish(transaction, io);
@@ -287,9 +296,7 @@ impl PubsubService<'_> {
 
 fn reply(transaction: &mut Transaction, to: ShardId, call: u64, reason: Reason) {
     if call != 0 {
-        transaction
-            .effects
-            .push(PeerBody::Reply(Reply::of(reason)).to(to, call));
+        transaction.cause(PeerBody::Reply(Reply::of(reason)).to(to, call));
     }
 }
 

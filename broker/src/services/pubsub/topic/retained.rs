@@ -11,7 +11,7 @@ use crate::pubsub::topic::index::{is_wild, literal_prefix, seek_after, unqualifi
 use crate::pubsub::topic::peer::{PeerBody, Read, Reply, transaction_of_topic};
 use crate::pubsub::topic::rows::{RetainedRow, retained_key, topic_of_retained};
 use heronry_mqtt::{Reason, topic};
-use heronry_rows::{Key, Value, Write};
+use heronry_rows::{Key, Value};
 
 /// Rows that are read at once, and how often for one page.
 const ROWS: usize = 8;
@@ -32,9 +32,7 @@ impl PubsubService<'_> {
             Some(true) | None => Reason::SUCCESS,
         };
         let mut transaction = transaction_of_topic(&read.filter);
-        transaction
-            .effects
-            .push(PeerBody::Reply(Reply::of(reason)).to(from, call));
+        transaction.cause(PeerBody::Reply(Reply::of(reason)).to(from, call));
         self.engine.finish(transaction, io);
     }
 
@@ -55,7 +53,7 @@ impl PubsubService<'_> {
         }
         // A value may be in a batch of any node.
         let mut transaction = Transaction::of_shard();
-        transaction.effects.push(PeerBody::Reply(reply).to(from, call));
+        transaction.cause(PeerBody::Reply(reply).to(from, call));
         self.engine.finish(transaction, io);
     }
 
@@ -101,7 +99,7 @@ impl PubsubService<'_> {
     /// Restores a retained value to the shard that has its topic now.
     pub(crate) fn restore_retained(&self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
         let key = retained_key(self.engine.id(), topic_of_retained(key)?);
-        transaction.writes.push(Write::Put(key, value.clone()));
+        transaction.put_bytes(key, value.clone());
         Some(())
     }
 }

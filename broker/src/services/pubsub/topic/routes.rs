@@ -157,7 +157,7 @@ impl PubsubService<'_> {
         let max = self.engine.config().limits.mqtt.qos0_bytes_max;
         let credit = self.pubsub.topics.credits.entry(to).or_default();
         if credit.take(DELIVERY_BYTES + deliver.encoded_len(), max) {
-            transaction.effects.push(PeerBody::Deliver(deliver).to(to, 0));
+            transaction.cause(PeerBody::Deliver(deliver).to(to, 0));
         } else {
             io.count_refusal(RefusalReason::MqttBehind);
         }

@@ -73,9 +73,7 @@ impl ThingsService<'_> {
             Route::Home(home, _) => {
                 forward.query = Some(request.payload);
                 let mut transaction = Transaction::of(&account);
-                transaction
-                    .effects
-                    .push(Effect::Forward(self.engine.config().shard_of(home.as_str()), forward));
+                transaction.cause(Effect::Forward(self.engine.config().shard_of(home.as_str()), forward));
                 self.engine.finish(transaction, io);
                 Ok(())
             }
@@ -144,7 +142,7 @@ impl ThingsService<'_> {
         let replies: Vec<_> = reply.into_stanzas(&request.stanza).into_iter().map(Arc::new).collect();
         if is_noted {
             self.engine
-                .note_executed(&mut transaction, home, session, frame, forward.settled, &replies, io);
+                .note_executed(&mut transaction, home, forward.id(), &replies, io);
         }
         transaction.answer(receipt, replies);
         self.engine.finish(transaction, io);
@@ -409,14 +407,7 @@ impl Service for ThingsService<'_> {
             return self.engine.settle(sender, frame, None, io);
         };
         let account = session.full.bare();
-        let forward = Forward {
-            session: session.id,
-            frame,
-            settled: session.inbound.settled,
-            repeat,
-            stanza: Arc::clone(&stanza),
-            query: None,
-        };
+        let forward = session.frame_id(frame).forward(repeat, Arc::clone(&stanza));
         if let Err(error) = self.send_to_things(account, forward, io) {
             count_refusal(&stanza, &error, io);
             self.engine.bounce(sender, frame, &stanza, error, io);
@@ -427,10 +418,7 @@ impl Service for ThingsService<'_> {
         if let Err(error) = self.things_forwarded(receipt, &forward, io) {
             count_refusal(&forward.stanza, &error, io);
             let mut transaction = Transaction::of_shard();
-            transaction.answer(
-                receipt,
-                forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
-            );
+            transaction.reply(receipt, forward.stanza.error(&error));
             self.engine.finish(transaction, io);
         }
     }

@@ -40,7 +40,7 @@ impl<H: Hooks> Registrar<'_, H> {
             }
             None => Administered::Unavailable,
         };
-        transaction.effects.push(Effect::Administered(ticket, result));
+        transaction.cause(Effect::Administered(ticket, result));
         self.router().finish(transaction, io);
     }
 }
