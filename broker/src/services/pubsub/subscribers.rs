@@ -190,7 +190,7 @@ impl Evaluation<'_> {
         }
         let found = Found {
             jid: jid.clone(),
-            subid: format!("{:x}", self.message_number()),
+            subid: format!("{:x}", self.now.0),
             row: SubscriptionRow {
                 options: Some(Options {
                     temporary: node.config.tempsub,
