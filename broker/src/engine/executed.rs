@@ -135,7 +135,9 @@ impl Engine {
 
     fn note(&mut self, transaction: &mut Transaction, key: Key, id: FrameId, replies: Vec<Bytes>, io: &mut Io<'_>) {
         let at = self.stamp(io);
-        let row = self.executed_row(&key, io);
+        let row = self
+            .row_after(transaction, &key, io)
+            .and_then(|row| ExecutedRow::decode(row).ok());
         if row.is_none() {
             self.schedule_expiry(transaction, at, &key);
         }
@@ -167,7 +169,9 @@ impl Engine {
         for (session, frames) in senders {
             let key = executed_key(account, session);
             let at = self.stamp(io);
-            let row = self.executed_row(&key, io);
+            let row = self
+                .row_after(transaction, &key, io)
+                .and_then(|row| ExecutedRow::decode(row).ok());
             if row.is_none() {
                 self.schedule_expiry(transaction, at, &key);
             }

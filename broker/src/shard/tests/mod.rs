@@ -6,6 +6,7 @@ mod archive;
 mod at_once;
 mod clock;
 mod closing;
+mod engine;
 mod fanout;
 mod federation;
 mod load;

@@ -368,11 +368,11 @@ impl Engine {
         }
     }
 
-    /// Whether the account blocks any address, according to its row.
+    /// Whether an account has a block list. A row that cannot be read counts as having one.
     pub(super) fn account_blocks(&self, account: &BareJid, io: &Io<'_>) -> bool {
         // An account whose row cannot be read counts as blocking no address.
         self.account(account, io)
-            .is_ok_and(|row| row.is_some_and(|row| row.blocks))
+            .map_or(true, |row| row.is_some_and(|row| row.blocks))
     }
 
     pub(crate) fn account(&self, account: &BareJid, io: &Io<'_>) -> Result<Option<AccountRow>, RowsError> {
