@@ -48,6 +48,13 @@ pub struct Payload {
     pub namespace: &'static str,
 }
 
+impl Payload {
+    /// The payload with this name in this namespace.
+    pub(crate) const fn new(name: &'static str, namespace: &'static str) -> Self {
+        Self { name, namespace }
+    }
+}
+
 /// One extension, serving accounts and the broker's domain.
 pub trait Feature: Sync + std::fmt::Debug {
     /// The document that the feature implements.
@@ -75,12 +82,7 @@ pub trait Feature: Sync + std::fmt::Debug {
 
 /// The feature that answers `request`: the first one wins.
 pub(crate) fn answering(config: &Config, request: &Stanza) -> Option<&'static dyn Feature> {
-    let answers = |feature: &&dyn Feature| {
-        feature
-            .payloads()
-            .iter()
-            .any(|payload| request.is_payload(payload.name, payload.namespace))
-    };
+    let is_asked = |payload: &Payload| request.is_payload(payload.name, payload.namespace);
     let mut features = config.features.iter().copied();
-    features.find(|feature| answers(feature) && feature.is_on(config))
+    features.find(|feature| feature.payloads().iter().any(is_asked) && feature.is_on(config))
 }

@@ -25,10 +25,7 @@ impl Feature for EntityTime {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "time",
-            namespace: NS,
-        }]
+        const { &[Payload::new("time", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

@@ -65,16 +65,7 @@ impl Feature for ExternalServices {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[
-            Payload {
-                name: "services",
-                namespace: NS,
-            },
-            Payload {
-                name: "credentials",
-                namespace: NS,
-            },
-        ]
+        const { &[Payload::new("services", NS), Payload::new("credentials", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -84,11 +75,10 @@ impl Feature for ExternalServices {
         if is_anonymous(context.account) {
             return Err(StanzaError::forbidden());
         }
-        let query = request
-            .payload_element()
-            .ok()
-            .filter(|_| request.kind == Kind::Iq(IqType::Get));
-        let query = query.ok_or_else(StanzaError::bad_request)?;
+        if request.kind != Kind::Iq(IqType::Get) {
+            return Err(StanzaError::bad_request());
+        }
+        let query = request.payload_element().map_err(|_| StanzaError::bad_request())?;
         let answer = match query.name() {
             "services" => services(context, query.attr("type")),
             _ => credentials(context, &query)?,
@@ -112,15 +102,10 @@ fn services(context: &Context<'_>, type_: Option<&str>) -> Element {
 /// §3.3.
 fn credentials(context: &Context<'_>, query: &Element) -> Result<Element, StanzaError> {
     let wanted = query.child("service", NS).ok_or_else(StanzaError::bad_request)?;
-    let (host, type_) = wanted
-        .attr("host")
-        .zip(wanted.attr("type"))
-        .ok_or_else(StanzaError::bad_request)?;
-    let found: Vec<Element> = context
-        .config
-        .external_services
-        .servers
-        .iter()
+    let attribute = |name| wanted.attr(name).ok_or_else(StanzaError::bad_request);
+    let (host, type_) = (attribute("host")?, attribute("type")?);
+    let servers = context.config.external_services.servers.iter();
+    let found: Vec<Element> = servers
         .filter(|server| server.type_ == type_ && server.host.eq_ignore_ascii_case(host))
         .filter(|server| wanted.attr("port").is_none_or(|port| port.parse() == Ok(server.port)))
         .map(|server| server.to_element(context))
@@ -145,14 +130,10 @@ impl Server {
             .rsplit_once(':')
             .filter(|_| !authority.ends_with(']'))
             .unwrap_or((authority, port));
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
         let host = match host.strip_prefix('[') {
             Some(address) => address.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?.to_string(),
-            None if host
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte)) =>
-            {
-                host.to_owned()
-            }
+            None if host.bytes().all(is_plain) => host.to_owned(),
             None => return None,
         };
         let port = port.parse().ok()?;

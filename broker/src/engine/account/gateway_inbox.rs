@@ -38,10 +38,7 @@ impl Feature for GatewayInbox {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "inbox",
-            namespace: NS,
-        }]
+        const { &[Payload::new("inbox", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, _: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

@@ -59,12 +59,8 @@ impl Config {
 impl<H: Hooks> Router<'_, H> {
     /// A restore begins. Gateways can log in again when it is done, and then find the jobs of the backup.
     pub(crate) fn end_gateway_sessions(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
-        if let Some(Ok(account)) = self
-            .engine
-            .config
-            .domains
-            .first()
-            .map(|domain| BareJid::new(Some(SERVICE_ACCOUNT), domain))
+        let domain = self.engine.config.domains.first();
+        if let Some(Ok(account)) = domain.map(|domain| BareJid::new(Some(SERVICE_ACCOUNT), domain))
             && !self.engine.sessions.of_account(account.as_str()).is_empty()
         {
             self.end_all(transaction, &account, StreamError::reset(), "password-changed", io);
@@ -92,10 +88,7 @@ impl Feature for GatewayStore {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "store",
-            namespace: NS,
-        }]
+        const { &[Payload::new("store", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -119,10 +112,8 @@ impl Feature for GatewayStore {
 }
 
 fn get(context: &Context<'_>, key: &[u8]) -> Result<Option<Entry>, StanzaError> {
-    context
-        .row(&row_key(context, key))?
-        .map(|row| entry(key, row))
-        .transpose()
+    let row = context.row(&row_key(context, key))?;
+    row.map(|row| entry(key, row)).transpose()
 }
 
 fn list(context: &Context<'_>, prefix: &[u8], after: &[u8]) -> Result<Page, StanzaError> {
@@ -142,14 +133,12 @@ fn list(context: &Context<'_>, prefix: &[u8], after: &[u8]) -> Result<Page, Stan
 
 fn report_loss(context: &mut Context<'_>, key: Vec<u8>, value: &[u8]) -> Result<Entry, StanzaError> {
     let is_named = |loss: &Loss| key.strip_prefix(LOST) == Some(loss.name().as_bytes());
-    let messages = std::str::from_utf8(value)
-        .ok()
-        .and_then(|text| text.parse::<u32>().ok());
-    let (loss, messages) = Loss::ALL
+    let loss = Loss::ALL
         .into_iter()
         .find(is_named)
-        .zip(messages)
         .ok_or_else(StanzaError::bad_request)?;
+    let text = std::str::from_utf8(value).map_err(|_| StanzaError::bad_request())?;
+    let messages: u32 = text.parse().map_err(|_| StanzaError::bad_request())?;
     context.count_loss(loss, messages.into());
     Ok(Entry {
         key,

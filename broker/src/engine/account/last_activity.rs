@@ -42,10 +42,7 @@ impl Feature for LastActivity {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "query",
-            namespace: NS,
-        }]
+        const { &[Payload::new("query", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

@@ -24,10 +24,7 @@ impl Feature for Ping {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "ping",
-            namespace: NS,
-        }]
+        const { &[Payload::new("ping", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

@@ -32,10 +32,7 @@ impl Feature for PrivateXml {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "query",
-            namespace: NS,
-        }]
+        const { &[Payload::new("query", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -61,11 +58,8 @@ fn set(context: &mut Context<'_>, query: &Element) -> Result<(), StanzaError> {
     }
     let max = context.config.limits.private_elements_max;
     let prefix = account_key(Table::PrivateXml, context.account.as_str(), &[]);
-    let stored: BTreeSet<Key> = context
-        .scan(&prefix, &prefix, max)?
-        .into_iter()
-        .map(|(key, _)| key)
-        .collect();
+    let rows = context.scan(&prefix, &prefix, max)?;
+    let stored: BTreeSet<Key> = rows.into_iter().map(|(key, _)| key).collect();
     let keys: BTreeSet<Key> = elements.iter().map(|element| element_key(context, element)).collect();
     if stored.union(&keys).count() > max {
         return Err(StanzaError::resource_constraint()
@@ -102,9 +96,6 @@ fn reserved(namespace: &str) -> bool {
 }
 
 fn element_key(context: &Context<'_>, element: &Element) -> Key {
-    let mut rest = Vec::with_capacity(element.ns().len() + element.name().len() + 1);
-    rest.extend_from_slice(element.ns().as_bytes());
-    rest.push(0);
-    rest.extend_from_slice(element.name().as_bytes());
+    let rest = [element.ns().as_bytes(), element.name().as_bytes()].join(&0);
     account_key(Table::PrivateXml, context.account.as_str(), &rest)
 }

@@ -26,16 +26,7 @@ impl Feature for SessionEstablishment {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[
-            Payload {
-                name: "session",
-                namespace: NS,
-            },
-            Payload {
-                name: "bind",
-                namespace: stream::BIND,
-            },
-        ]
+        const { &[Payload::new("session", NS), Payload::new("bind", stream::BIND)] }
     }
 
     fn iq(&self, _: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

@@ -34,10 +34,7 @@ impl Feature for StoredRetrieval {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "offline",
-            namespace: NS,
-        }]
+        const { &[Payload::new("offline", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, _: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

@@ -24,10 +24,7 @@ impl Feature for SoftwareVersion {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "query",
-            namespace: NS,
-        }]
+        const { &[Payload::new("query", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

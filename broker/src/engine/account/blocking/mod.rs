@@ -37,10 +37,13 @@ impl Feature for Blocking {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        const fn of(name: &'static str) -> Payload {
-            Payload { name, namespace: NS }
+        const {
+            &[
+                Payload::new(BLOCKLIST, NS),
+                Payload::new(BLOCK, NS),
+                Payload::new(UNBLOCK, NS),
+            ]
         }
-        const { &[of(BLOCKLIST), of(BLOCK), of(UNBLOCK)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {

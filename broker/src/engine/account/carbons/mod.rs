@@ -25,16 +25,7 @@ impl Feature for Carbons {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[
-            Payload {
-                name: "enable",
-                namespace: NS,
-            },
-            Payload {
-                name: "disable",
-                namespace: NS,
-            },
-        ]
+        const { &[Payload::new("enable", NS), Payload::new("disable", NS)] }
     }
 
     /// §4, §5: succeeds also when nothing changes.

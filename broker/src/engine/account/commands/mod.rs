@@ -63,10 +63,7 @@ impl Feature for Commands {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: heronry_xmpp::xep::commands::COMMAND,
-            namespace: NS,
-        }]
+        const { &[Payload::new(heronry_xmpp::xep::commands::COMMAND, NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -162,10 +159,8 @@ fn invite(context: &mut Context<'_>, command: Command, request: &Request) -> Res
         let row = session::find(context, &request.node, id)?;
         context.delete(row);
     }
-    let session = request
-        .session
-        .clone()
-        .unwrap_or_else(|| session::of_one_stage(context));
+    let session = request.session.clone();
+    let session = session.unwrap_or_else(|| session::of_one_stage(context));
     let invitation = match (request.action, &request.form) {
         (Action::Cancel, _) if request.session.is_some() => {
             return Ok(answer(&request.node, &session, Status::Canceled));
@@ -176,10 +171,8 @@ fn invite(context: &mut Context<'_>, command: Command, request: &Request) -> Res
         (_, None) if request.session.is_some() => return Err(refused("bad-payload")),
         (_, None) => {
             let session = session::begin(context, &request.node)?;
-            return Ok(only_stage(
-                answer(&request.node, &session, Status::Executing),
-                &invitations::account_form(),
-            ));
+            let answer = answer(&request.node, &session, Status::Executing);
+            return Ok(only_stage(answer, &invitations::account_form()));
         }
     };
     Ok(answer(&request.node, &session, Status::Completed).with_child(invitation.to_element()))
@@ -263,21 +256,12 @@ pub(crate) fn discovered(
 /// list nor one of them.
 pub(crate) fn described(query: &Element, node: &str, at: &str, commands: &[(String, &'static str)]) -> Option<Element> {
     let answer = Element::new("query", query.ns().to_owned()).with_attr("node", node);
-    let identity = |type_: &'static str, name: &'static str| {
-        Element::new("identity", disco::NS_INFO)
-            .with_attr("category", "automation")
-            .with_attr("type", type_)
-            .with_attr("name", name)
-    };
+    let identity = |type_, name: &'static str| disco::identity("automation", type_).with_attr("name", name);
     let feature = |var: &'static str| Element::new("feature", disco::NS_INFO).with_attr("var", var);
     let is_info = query.ns() == disco::NS_INFO;
     if node == NS {
         if is_info {
-            return Some(
-                answer
-                    .with_child(identity("command-list", "Commands"))
-                    .with_child(feature(NS)),
-            );
+            return Some(answer.with_children([identity("command-list", "Commands"), feature(NS)]));
         }
         let item = |(node, name): &(String, &'static str)| {
             Element::new("item", disco::NS_ITEMS)
@@ -289,10 +273,7 @@ pub(crate) fn described(query: &Element, node: &str, at: &str, commands: &[(Stri
     }
     let (_, name) = commands.iter().find(|(command, _)| command == node)?;
     Some(match is_info {
-        true => answer
-            .with_child(identity("command-node", name))
-            .with_child(feature(NS))
-            .with_child(feature(data_forms::NS)),
+        true => answer.with_children([identity("command-node", name), feature(NS), feature(data_forms::NS)]),
         false => answer,
     })
 }

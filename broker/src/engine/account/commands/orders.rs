@@ -24,7 +24,7 @@ use crate::engine::session::Receipt;
 use crate::engine::{
     Act, Audit, Collector, Effect, Gathering, Hooks, Io, Next, Output, RefusalReason, SessionIndex, Transaction,
 };
-use crate::link::{Forward, FrameId, Origin, SessionId, ShardId};
+use crate::link::{Forward, Origin, SessionId, ShardId};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Condition, IqType, Kind, Stanza, StanzaError};
@@ -91,38 +91,26 @@ impl<H: Hooks> Administration<'_, H> {
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        let mut shards: Vec<ShardId> = match gather.order.subjects.is_empty() {
-            true => (0..self.engine.config.map.shards()).map(ShardId).collect(),
-            false => gather
-                .order
-                .subjects
-                .iter()
-                .map(|jid| self.engine.config.shard_of(jid.bare_str()))
-                .collect(),
+        let (id, account) = (session.frame_id(frame), session.full.bare());
+        let (config, subjects) = (&self.engine.config, &gather.order.subjects);
+        let mut shards: Vec<ShardId> = match subjects.is_empty() {
+            true => (0..config.map.shards()).map(ShardId).collect(),
+            false => subjects.iter().map(|jid| config.shard_of(jid.bare_str())).collect(),
         };
         shards.sort_unstable();
         shards.dedup();
         let is_full = self.engine.gatherings_of("command") >= GATHERINGS_MAX
-            || self.engine.peers.forwards() + shards.len() > self.engine.config.limits.forwards_max;
+            || self.engine.peers.forwards() + shards.len() > config.limits.forwards_max;
         if is_full {
             io.count_refusal(RefusalReason::CommandsFull);
-            return self
-                .engine
-                .bounce(index, frame, request, StanzaError::resource_constraint(), io);
+            let error = StanzaError::resource_constraint();
+            return self.engine.bounce(index, frame, request, error, io);
         }
         // The order is addressed to the domain, so that the shards do not take it for a stanza to an account.
         let Ok(domain) = BareJid::new(None, account.domain()) else {
             return;
         };
-        let forward = Forward {
-            session: id,
-            frame,
-            settled,
-            repeat,
-            stanza: Arc::new(request.clone().with_to(domain)),
-            query: None,
-        };
+        let forward = id.forward(repeat, Arc::new(request.clone().with_to(domain)));
         let answers = Answers {
             gather,
             request: Arc::new(request.clone()),
@@ -148,10 +136,8 @@ impl<H: Hooks> Administration<'_, H> {
         io: &mut Io<'_>,
     ) -> Next {
         for reply in replies {
-            match reply
-                .stanza_error()
-                .filter(|error| error.condition == Condition::Conflict)
-            {
+            let error = reply.stanza_error();
+            match error.filter(|error| error.condition == Condition::Conflict) {
                 Some(error) => answers.conflict = Some(error),
                 None => answers.parts.push(part_of(reply)),
             }
@@ -169,20 +155,14 @@ impl<H: Hooks> Administration<'_, H> {
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
-        let Answers {
-            gather,
-            request,
-            parts,
-            conflict,
-        } = answers;
-        if let Some(conflict) = conflict {
-            return self
-                .engine
-                .settle(index, frame, commands::refusal(&request, &conflict), io);
+        let (id, account) = (session.frame_id(frame), session.full.bare());
+        let (gather, request) = (answers.gather, answers.request);
+        if let Some(conflict) = answers.conflict {
+            let refusal = commands::refusal(&request, &conflict);
+            return self.engine.settle(index, frame, refusal, io);
         }
         self.audit(&gather.order, &session.full.clone().into(), io);
-        let outcome = Outcome::of_all(&gather.order, parts);
+        let outcome = Outcome::of_all(&gather.order, answers.parts);
         if let Task::Stop(stop) = gather.order.task
             && outcome.problems.is_empty()
         {
@@ -193,20 +173,11 @@ impl<H: Hooks> Administration<'_, H> {
         let mut transaction = Transaction::of(&account);
         if let Some(row) = gather.row {
             transaction.delete(row);
-            self.engine.note_executed(
-                &mut transaction,
-                &account,
-                FrameId {
-                    session: id,
-                    frame,
-                    settled,
-                },
-                std::slice::from_ref(&reply),
-                io,
-            );
+            let replies = std::slice::from_ref(&reply);
+            self.engine.note_executed(&mut transaction, &account, id, replies, io);
         }
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
-        transaction.cause(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id.session, frame));
         self.router().finish(transaction, io);
     }
 
@@ -238,9 +209,8 @@ impl<H: Hooks> Administration<'_, H> {
                         ..forward.clone()
                     });
                     let accounts: Vec<&str> = accounts.iter().map(Jid::as_str).collect();
-                    return self
-                        .router()
-                        .end_clients_first(Ending::Order(receipt, order), &accounts, cause, io);
+                    let ending = Ending::Order(receipt, order);
+                    return self.router().end_clients_first(ending, &accounts, cause, io);
                 }
                 Ok(Part::Done(outcome)) => {
                     let replies = vec![Arc::new(forward.stanza.result(Some(&outcome.to_element())))];
@@ -265,11 +235,8 @@ impl<H: Hooks> Administration<'_, H> {
 
     fn outcome(&mut self, task: Option<Task>, forward: &Forward, io: &mut Io<'_>) -> Result<Part, StanzaError> {
         let stanza = &forward.stanza;
-        if !stanza
-            .from
-            .as_ref()
-            .is_some_and(|from| self.engine.config.is_admin(from))
-        {
+        let from = stanza.from.as_ref();
+        if !from.is_some_and(|from| self.engine.config.is_admin(from)) {
             return Err(StanzaError::forbidden());
         }
         let command = stanza.payload_element().map_err(|_| StanzaError::bad_request())?;
@@ -384,14 +351,10 @@ impl<H: Hooks> Administration<'_, H> {
     /// §4.5: ends all sessions of a bare JID, or the one session of a full JID.
     fn end_sessions(&mut self, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
         let account = subject.to_bare();
+        let sessions = &self.engine.sessions;
         let indexes = match subject.resource() {
-            Some(resource) => self
-                .engine
-                .sessions
-                .of_resource(account.as_str(), resource)
-                .into_iter()
-                .collect(),
-            None => self.engine.sessions.of_account(account.as_str()).to_vec(),
+            Some(resource) => sessions.of_resource(account.as_str(), resource).into_iter().collect(),
+            None => sessions.of_account(account.as_str()).to_vec(),
         };
         let has_clients = self.router().clients().end(subject, "ended-by-admin", io);
         if indexes.is_empty() {
@@ -439,8 +402,7 @@ impl<H: Hooks> Administration<'_, H> {
         let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
         outcome.add_field("accountjids", account.as_str());
         outcome.add_field("rostersize", roster.items.to_string());
-        let indexes = self.engine.sessions.of_account(account.as_str()).iter();
-        for session in indexes.filter_map(|index| self.engine.sessions.get(*index)) {
+        for session in self.engine.sessions_of_account(account.as_str()) {
             outcome.add_field("onlineresources", session.full.resource());
         }
     }
@@ -451,32 +413,19 @@ impl<H: Hooks> Administration<'_, H> {
 
     /// The accounts that are online, active or idle.
     fn present(&self, users: Users) -> HashSet<&str> {
-        let sessions = || {
-            self.engine
-                .sessions
-                .iter()
-                .map(|(_, session)| session)
-                .filter(|session| !session.is_domain())
-        };
+        let all = || self.engine.sessions.iter().map(|(_, session)| session);
+        let sessions = || all().filter(|session| !session.is_domain());
+        let online = || sessions().map(|session| session.full.bare_str());
         let clients = || self.hooks.client_index().connected_accounts();
-        let active = || sessions().filter(|session| session.presence.is_some());
-        let active = || {
-            active()
-                .map(|session| session.full.bare_str())
-                .chain(clients())
-                .collect::<HashSet<_>>()
-        };
+        let available = || sessions().filter(|session| session.presence.is_some());
+        let active = || available().map(|session| session.full.bare_str()).chain(clients());
         match users {
-            Users::Active => active(),
+            Users::Active => active().collect(),
             Users::Idle => {
-                let active = active();
-                let online = sessions().map(|session| session.full.bare_str());
-                online.filter(|account| !active.contains(account)).collect()
+                let active: HashSet<_> = active().collect();
+                online().filter(|account| !active.contains(account)).collect()
             }
-            _ => sessions()
-                .map(|session| session.full.bare_str())
-                .chain(clients())
-                .collect(),
+            _ => online().chain(clients()).collect(),
         }
     }
 
@@ -488,17 +437,10 @@ impl<H: Hooks> Administration<'_, H> {
         }
         let mut message = headline(text);
         message.from = from.cloned();
-        let available = self
-            .engine
-            .sessions
-            .iter()
-            .filter(|(_, session)| session.presence.is_some());
-        let available = available.map(|(_, session)| session.id).collect();
-        let announcement = Announcement {
-            message,
-            since,
-            left: available,
-        };
+        let sessions = self.engine.sessions.iter();
+        let available = sessions.filter(|(_, session)| session.presence.is_some());
+        let left = available.map(|(_, session)| session.id).collect();
+        let announcement = Announcement { message, since, left };
         self.engine.commands.announcements.push_back(announcement);
         true
     }
@@ -556,10 +498,8 @@ fn part_of(reply: &Stanza) -> Outcome {
     }
     let mut outcome = Outcome::default();
     let error = reply.stanza_error().unwrap_or_else(StanzaError::undefined_condition);
-    outcome.fails(format!(
-        "a part of the server says {}: try again",
-        error.condition.name()
-    ));
+    let condition = error.condition.name();
+    outcome.fails(format!("a part of the server says {condition}: try again"));
     outcome
 }
 

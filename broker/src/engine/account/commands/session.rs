@@ -24,10 +24,8 @@ pub(super) fn begin(context: &mut Context<'_>, node: &str) -> Result<String, Sta
     let open = context.scan(&prefix, &prefix, 2 * OPEN_MAX)?;
     let too_many = (open.len() + 1).saturating_sub(OPEN_MAX);
     for (position, (key, _)) in open.into_iter().enumerate() {
-        let began = key
-            .get(prefix.len()..)
-            .and_then(|rest| rest.try_into().ok())
-            .map(u64::from_be_bytes);
+        let began = key.get(prefix.len()..).and_then(|rest| rest.try_into().ok());
+        let began = began.map(u64::from_be_bytes);
         if position < too_many || began.is_none_or(|began| is_late(context, began)) {
             context.delete(key);
         }

@@ -37,16 +37,7 @@ impl Feature for Disco {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[
-            Payload {
-                name: "query",
-                namespace: NS_INFO,
-            },
-            Payload {
-                name: "query",
-                namespace: NS_ITEMS,
-            },
-        ]
+        const { &[Payload::new("query", NS_INFO), Payload::new("query", NS_ITEMS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -77,16 +68,14 @@ impl Feature for Disco {
             };
         }
         let host = request.to.as_ref().unwrap_or(context.origin).domain();
-        Ok(Some(if query.ns() == NS_ITEMS {
-            items(context, target, request, node)
-        } else if target == Target::Host {
-            with_node(
-                delegation::nested(context, host, target, host_info(context.config)),
-                node,
-            )
-        } else {
-            with_node(delegation::nested(context, host, target, account_info(context)), node)
-        }))
+        if query.ns() == NS_ITEMS {
+            return Ok(Some(items(context, target, request, node)));
+        }
+        let info = match target {
+            Target::Host => host_info(context.config),
+            Target::Own | Target::Other => account_info(context),
+        };
+        Ok(Some(with_node(delegation::nested(context, host, target, info), node)))
     }
 }
 
@@ -130,10 +119,7 @@ pub(crate) fn host_info(config: &Config) -> Element {
 
 /// The broker with these features.
 fn info(features: impl Iterator<Item = &'static &'static str>) -> Element {
-    let identity = Element::new("identity", NS_INFO)
-        .with_attr("category", "server")
-        .with_attr("type", "im")
-        .with_attr("name", "Heronry");
+    let identity = identity("server", "im").with_attr("name", "Heronry");
     Element::new("query", NS_INFO)
         .with_child(identity)
         .with_children(feature_elements(features))
@@ -147,31 +133,29 @@ fn account_info(context: &Context<'_>) -> Element {
     } else {
         "registered"
     };
-    let identity = Element::new("identity", NS_INFO)
-        .with_attr("category", "account")
-        .with_attr("type", kind);
     let has_nodes = context.feature_level >= crate::levels::PEP && !is_anonymous(context.account);
-    let pubsub = has_nodes.then(|| {
-        Element::new("identity", NS_INFO)
-            .with_attr("category", "pubsub")
-            .with_attr("type", "pep")
-    });
+    let pubsub = has_nodes.then(|| identity("pubsub", "pep"));
     let of_nodes = extensions::node_features().filter(|_| has_nodes);
     let features = specs(context.config, |feature| feature.is_offered(context))
         .flat_map(|spec| spec.account_features)
         .chain(of_nodes);
     Element::new("query", NS_INFO)
-        .with_child(identity)
+        .with_child(identity("account", kind))
         .with_children(pubsub)
         .with_children(feature_elements(features))
 }
 
+/// An identity without a name.
+pub(super) fn identity(category: &'static str, type_: &'static str) -> Element {
+    Element::new("identity", NS_INFO)
+        .with_attr("category", category)
+        .with_attr("type", type_)
+}
+
 /// The specifications that are enabled, without those that concern only streams.
 fn specs(config: &Config, is_offered: impl Fn(&dyn Feature) -> bool) -> impl Iterator<Item = &'static Spec> {
-    let features = config
-        .features
-        .iter()
-        .filter(move |feature| feature.is_on(config) && is_offered(**feature));
+    let features = config.features.iter();
+    let features = features.filter(move |feature| feature.is_on(config) && is_offered(**feature));
     [
         &caps::SPEC,
         &caps::SPEC_2,

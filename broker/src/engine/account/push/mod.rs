@@ -89,16 +89,7 @@ impl Feature for Push {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[
-            Payload {
-                name: "enable",
-                namespace: NS,
-            },
-            Payload {
-                name: "disable",
-                namespace: NS,
-            },
-        ]
+        const { &[Payload::new("enable", NS), Payload::new("disable", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -121,10 +112,8 @@ impl Feature for Push {
         });
         if enables {
             row.all.push(registration(context, requested)?);
-            let surplus = row
-                .all
-                .len()
-                .saturating_sub(context.config.limits.push.registrations_max.max(1));
+            let max = context.config.limits.push.registrations_max.max(1);
+            let surplus = row.all.len().saturating_sub(max);
             row.all.drain(..surplus);
         }
         context.consequences.push(Consequence::UsesPush(!row.all.is_empty()));

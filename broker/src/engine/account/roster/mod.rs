@@ -7,7 +7,6 @@ pub(crate) mod reading;
 pub(crate) mod relation;
 pub(crate) mod row;
 
-use crate::engine::account::subscription::states::State;
 use crate::feature::{Audience, Context, Feature, Payload, Said, Target};
 use crate::rows::unreadable;
 use change::{change, contact};
@@ -43,10 +42,7 @@ impl Feature for Roster {
     }
 
     fn payloads(&self) -> &'static [Payload] {
-        &[Payload {
-            name: "query",
-            namespace: NS,
-        }]
+        const { &[Payload::new("query", NS)] }
     }
 
     fn iq(&self, context: &mut Context<'_>, target: Target, request: &Stanza) -> Result<Option<Element>, StanzaError> {
@@ -149,9 +145,7 @@ fn remove(context: &mut Context<'_>, jid: &Jid) -> Result<(), StanzaError> {
             .with_to(jid.clone());
         context.send(stanza);
     }
-    let mut after = ContactRow::default();
-    after.set_state(State::default());
-    change(context, jid, Some(&before), after)
+    change(context, jid, Some(&before), ContactRow::default())
 }
 
 /// The contact as its owner's clients see it.

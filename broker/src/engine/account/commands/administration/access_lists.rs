@@ -51,11 +51,8 @@ impl AccessList {
 
     /// The entries that the list's form shows.
     pub(super) fn entries(self, config: &Config) -> Vec<String> {
-        let configured = config
-            .admins
-            .iter()
-            .filter(|_| self == Self::Admins)
-            .map(ToString::to_string);
+        let admins = config.admins.iter().filter(|_| self == Self::Admins);
+        let configured = admins.map(ToString::to_string);
         configured.chain(config.access_lists.of(self).entries.clone()).collect()
     }
 
@@ -141,10 +138,7 @@ impl Engine {
         let lists = AccessLists(AccessList::ALL.map(|list| {
             let row = self.overlay.over(io.rows).row(&self.access_list_key(list));
             let row = row.inspect_err(|error| tracing::error!(%error, "an access list cannot be read"));
-            row.ok()
-                .flatten()
-                .and_then(|row| ListRow::decode(row).ok())
-                .unwrap_or_default()
+            ListRow::decode(row.ok().flatten().unwrap_or_default()).unwrap_or_default()
         }));
         if self.config.access_lists != lists {
             Arc::make_mut(&mut self.config).access_lists = lists;
@@ -162,12 +156,8 @@ impl Engine {
     pub(crate) fn dismiss_admin(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
         let admins = self.config.access_lists.of(AccessList::Admins);
         if admins.contains(account.as_str()) {
-            let entries = admins
-                .entries
-                .iter()
-                .filter(|admin| *admin != account.as_str())
-                .cloned()
-                .collect();
+            let mut entries = admins.entries.clone();
+            entries.retain(|admin| admin != account.as_str());
             let edited = self.stamp(io).0;
             self.put_access_list(transaction, AccessList::Admins, ListRow { entries, edited });
         }
