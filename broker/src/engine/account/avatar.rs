@@ -39,12 +39,8 @@ impl Engine {
         let (Kind::Presence(PresenceType::Available), Some(from)) = (stanza.kind, &stanza.from) else {
             return stanza;
         };
-        match self
-            .account(&from.to_bare(), io)
-            .ok()
-            .flatten()
-            .and_then(|row| row.avatar)
-        {
+        let row = self.account(&from.to_bare(), io).ok().flatten();
+        match row.and_then(|row| row.avatar) {
             Some(hash) => with_hash(stanza, &hash),
             None => stanza,
         }
@@ -59,9 +55,8 @@ impl Engine {
         io: &Io<'_>,
     ) {
         let key = management::key(account);
-        let row = self
-            .row_after(transaction, &key, io)
-            .and_then(|row| AccountRow::decode(row).ok());
+        let row = self.row_after(transaction, &key, io);
+        let row = row.and_then(|row| AccountRow::decode(row).ok());
         if let Some(mut row) = row.filter(|row| row.avatar != hash) {
             row.avatar = hash;
             transaction.put(key, &row);

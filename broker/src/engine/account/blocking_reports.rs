@@ -65,11 +65,8 @@ pub(crate) fn forward(context: &mut Context<'_>, command: &Element) {
             if bytes > FORWARDED_BYTES_MAX {
                 return;
             }
-            context.send(
-                message
-                    .with_from(context.account.to_domain())
-                    .with_to(domain_of(&about)),
-            );
+            let server = context.account.to_domain();
+            context.send(message.with_from(server).with_to(domain_of(&about)));
         }
     }
 }

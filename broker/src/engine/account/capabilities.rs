@@ -253,11 +253,8 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.capabilities.began = None;
             let unanswered = self.engine.sessions.iter().filter(|(_, session)| {
                 let interests = session.flags.as_ref().and_then(|flags| flags.interests.as_ref());
-                interests.is_none()
-                    && session
-                        .presence
-                        .as_ref()
-                        .is_some_and(|presence| presence.payload().is_some())
+                let presence = session.presence.as_ref();
+                interests.is_none() && presence.is_some_and(|presence| presence.payload().is_some())
             });
             let unanswered = unanswered.map(|(_, session)| session.id);
             self.engine.capabilities.looked_at_soon.extend(unanswered);

@@ -52,28 +52,26 @@ pub fn message<P: Copy>(
 
 /// Presence without a type or of type unavailable, to the bare JID (§8.5.2.1.2): every available resource.
 pub fn presence<P: Copy>(resources: &[Resource<P>]) -> Vec<P> {
-    resources
-        .iter()
-        .filter(|resource| resource.priority.is_some())
-        .map(|resource| resource.place)
-        .collect()
+    let available = resources.iter().filter(|resource| resource.priority.is_some());
+    available.map(|resource| resource.place).collect()
 }
 
 /// §8.5.2.1.1, option (a): the highest priority that is not negative, the most recently bound among equals.
 pub fn most_available<P: Copy>(resources: &[Resource<P>]) -> Option<P> {
-    let best = resources
-        .iter()
-        .filter(|resource| resource.priority.is_some_and(|priority| priority >= 0));
-    best.max_by_key(|resource| resource.priority)
-        .map(|resource| resource.place)
+    let best = takers(resources).max_by_key(|resource| resource.priority);
+    best.map(|resource| resource.place)
 }
 
 fn all<P: Copy>(resources: &[Resource<P>]) -> Option<Disposition<P>> {
-    let takers = resources
+    let places: Vec<P> = takers(resources).map(|resource| resource.place).collect();
+    (!places.is_empty()).then_some(Disposition::Deliver(places))
+}
+
+/// The resources that take messages to the bare address.
+fn takers<P>(resources: &[Resource<P>]) -> impl Iterator<Item = &Resource<P>> {
+    resources
         .iter()
-        .filter(|resource| resource.priority.is_some_and(|priority| priority >= 0));
-    let takers: Vec<P> = takers.map(|resource| resource.place).collect();
-    (!takers.is_empty()).then_some(Disposition::Deliver(takers))
+        .filter(|resource| matches!(resource.priority, Some(0..)))
 }
 
 #[cfg(test)]

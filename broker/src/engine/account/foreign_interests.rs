@@ -105,10 +105,8 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
         let resources = self.engine.foreign_resources(account, &from.to_bare().into(), io);
-        let before = resources
-            .iter()
-            .find(|(resource, _)| resource == from)
-            .map(|(_, row)| row);
+        let before = resources.iter().find(|(resource, _)| resource == from);
+        let before = before.map(|(_, row)| row);
         if before.is_some_and(|row| !row.asked && row.caps().as_ref() == Some(&caps)) {
             return;
         }
@@ -126,20 +124,14 @@ impl<H: Hooks> Router<'_, H> {
             at: self.engine.stamp(io).0,
             asked: true,
         };
-        if let Some(nodes) = caps
-            .proof
-            .as_ref()
-            .and_then(|proof| self.engine.capabilities.nodes(proof))
-        {
+        let proof = caps.proof.as_ref();
+        if let Some(nodes) = proof.and_then(|proof| self.engine.capabilities.nodes(proof)) {
             return self.put_interests(transaction, account, from, row, &nodes, io);
         }
         transaction.put(key(account, from), &row);
         let query = Stanza::iq(IqType::Get, row.query_id(), Some(&caps.question()));
-        self.engine.durably(
-            transaction,
-            Arc::new(query.with_from(account).with_to(from.clone())),
-            io,
-        );
+        let query = query.with_from(account).with_to(from.clone());
+        self.engine.durably(transaction, Arc::new(query), io);
     }
 
     /// Takes a response to the account itself, if it answers a query for the capabilities of a foreign resource.
@@ -164,9 +156,8 @@ impl<H: Hooks> Router<'_, H> {
         let (interests, proven) = caps.answered(&query);
         let nodes = self.engine.bounded(interests);
         if let Some(proof) = caps.proof.filter(|_| proven) {
-            self.engine
-                .capabilities
-                .learn(proof, Arc::clone(&nodes), self.engine.config.limits.capabilities_max);
+            let max = self.engine.config.limits.capabilities_max;
+            self.engine.capabilities.learn(proof, Arc::clone(&nodes), max);
         }
         self.put_interests(transaction, account, from, row, &nodes, io);
     }
@@ -201,9 +192,8 @@ impl<H: Hooks> Router<'_, H> {
     /// Sends each item in a transaction of its own: together they may exceed one batch.
     fn send_last_items(&mut self, account: &BareJid, resource: &Jid, nodes: &[String], io: &mut Io<'_>) {
         for node in nodes.iter().filter_map(|node| NodeId::new(node)) {
-            let item = self
-                .nodes()
-                .last_item_for(&NodeAddress::new(account.clone(), node), resource, io);
+            let node = NodeAddress::new(account.clone(), node);
+            let item = self.nodes().last_item_for(&node, resource, io);
             if let Some(item) = item {
                 let mut transaction = Transaction::of(account);
                 self.engine.durably(&mut transaction, Arc::new(item), io);

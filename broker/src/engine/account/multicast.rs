@@ -13,7 +13,7 @@ use crate::engine::session::Receipt;
 use crate::engine::{
     Collector, Effect, Event, Gathering, Hooks, Io, Next, Output, RefusalReason, Router, SessionIndex, Transaction,
 };
-use crate::link::{Forward, SessionId};
+use crate::link::{FrameId, SessionId};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::spec::Spec;
@@ -81,7 +81,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(session) = self.engine.sessions.get(sender) else {
             return;
         };
-        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let (id, sent, account) = (session.id, session.frame_id(frame), session.full.bare());
         let is_account = !session.is_domain();
         let copies = match self.multicast_copies(&account, stanza) {
             Ok(copies) if copies.is_empty() => return self.engine.settle(sender, frame, None, io),
@@ -119,14 +119,7 @@ impl<H: Hooks> Router<'_, H> {
             };
             transaction.cause(match admitted {
                 Ok(_) => {
-                    let forward = Forward {
-                        session,
-                        frame,
-                        settled,
-                        repeat,
-                        stanza: Arc::new(copy),
-                        query: None,
-                    };
+                    let forward = FrameId { session, ..sent }.forward(repeat, Arc::new(copy));
                     Effect::Forward(self.engine.config.shard_of_jid(&to), forward)
                 }
                 Err(error) => {
@@ -154,28 +147,20 @@ impl<H: Hooks> Router<'_, H> {
         let recipients = addresses.recipients();
         // §2.2: nothing is relayed for another server.
         let relays = !self.engine.config.is_remote(&sender.into());
-        if let Some(other) = recipients
-            .iter()
-            .find(|to| !(self.engine.config.is_account(to) || (relays && self.engine.reaches(to))))
-        {
+        let is_reachable = |to: &Jid| self.engine.config.is_account(to) || (relays && self.engine.reaches(to));
+        if let Some(other) = recipients.iter().find(|to| !is_reachable(to)) {
             return Err(StanzaError::forbidden().with_text(format!("{other} cannot be reached by multicast")));
         }
         let max = limits.multicast_bytes_max;
         if stanza.size() * recipients.len() > max {
-            return Err(
-                StanzaError::not_acceptable().with_text(format!("all copies together have at most {max} bytes"))
-            );
+            let text = format!("all copies together have at most {max} bytes");
+            return Err(StanzaError::not_acceptable().with_text(text));
         }
         if self.engine.peers.forwards() + recipients.len() > limits.forwards_max {
             return Err(StanzaError::resource_constraint());
         }
         let content = stanza.without(|child| child.is("addresses", NS));
-        let copy = |to: &Jid| {
-            (
-                to.clone(),
-                content.with_appended(&addresses.header_for(to)).with_to(to.clone()),
-            )
-        };
-        Ok(recipients.into_iter().map(copy).collect())
+        let copy = |to: &Jid| content.with_appended(&addresses.header_for(to)).with_to(to.clone());
+        Ok(recipients.into_iter().map(|to| (to.clone(), copy(to))).collect())
     }
 }

@@ -92,10 +92,7 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         for (index, _) in self.shown_by(account) {
-            let flags = self.sessions.get(index).and_then(|session| session.flags.as_ref());
-            if let Some(interests) = flags.and_then(|flags| flags.interests.clone()) {
-                self.request_last_items_from(transaction, index, vec![contact.clone()], &interests.nodes, io);
-            }
+            self.request_last_items_of_recipient(transaction, index, contact.clone(), io);
         }
     }
 
@@ -117,10 +114,8 @@ impl Engine {
         let mut by_shard: BTreeMap<ShardId, Vec<BareJid>> = BTreeMap::new();
         for account in accounts {
             if self.config.is_account(&Jid::from(&account)) {
-                by_shard
-                    .entry(self.config.shard_of(account.as_str()))
-                    .or_default()
-                    .push(account);
+                let shard = self.config.shard_of(account.as_str());
+                by_shard.entry(shard).or_default().push(account);
             }
         }
         for (shard, accounts) in by_shard {

@@ -87,11 +87,8 @@ impl<H: Hooks> Administration<'_, H> {
 
     /// Whether the notice is already set to this text.
     pub(super) fn is_notice(&mut self, notice: Notice, text: &str) -> bool {
-        self.engine
-            .notices
-            .of(notice)
-            .as_ref()
-            .is_some_and(|row| row.text == text)
+        let known = self.engine.notices.of(notice).as_ref();
+        known.is_some_and(|row| row.text == text)
     }
 
     /// Deletes a notice.

@@ -126,13 +126,8 @@ impl Engine {
     pub(crate) fn tokens(&mut self, edge: EdgeId, conn: Conn, request: &TokenRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&request.account);
         let result = self.grant(&mut transaction, edge, conn, request, io);
-        transaction.to_edge(
-            edge,
-            ToEdge::Token {
-                conn,
-                result: result.map(Box::new),
-            },
-        );
+        let result = result.map(Box::new);
+        transaction.to_edge(edge, ToEdge::Token { conn, result });
         self.finish(transaction, io);
     }
 
@@ -268,14 +263,11 @@ impl Engine {
 
     /// Which clients of an account can log in with a token.
     pub(super) fn tokens_held(&self, account: &BareJid, version: u64, io: &Io<'_>) -> Administered {
-        let rows = self.all_tokens(account, io);
-        let held = |rows: Vec<(Key, UserAgent, TokensRow)>| {
-            let tokens = rows
-                .iter()
-                .flat_map(|(_, client, row)| row.held(*client, version, io.now));
-            Administered::Tokens(tokens.collect())
+        let Some(rows) = self.all_tokens(account, io) else {
+            return Administered::Unavailable;
         };
-        rows.map_or(Administered::Unavailable, held)
+        let held = rows.iter().flat_map(|(_, of, row)| row.held(*of, version, io.now));
+        Administered::Tokens(held.collect())
     }
 
     /// Revokes an account's tokens, of one client or of all. Returns those that were valid.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::rules::Rule;
 use crate::engine::account::amp::{self, Action, Fate, Moment, Rules};
 use crate::engine::account::delivery::Disposition;
 use crate::engine::{Engine, Hooks, Io, Router, SessionIndex, Transaction};
@@ -34,11 +35,10 @@ impl Engine {
             Disposition::Bounce(_) | Disposition::Ignore => Fate::Nowhere,
         };
         let rule = rules.met(moment(fate, to, io))?;
-        let reply = amp::reply(stanza, rule).map(Arc::new);
         if rule.action != Action::Notify {
-            return Some(reply.into_iter().collect());
+            return Some(amp::reply(stanza, rule).map(Arc::new).into_iter().collect());
         }
-        self.send_amp_reply(transaction, reply, io);
+        self.apply_rule(transaction, stanza, rule, io);
         None
     }
 
@@ -59,10 +59,7 @@ impl Engine {
             return false;
         };
         let rule = rules.met(moment(Fate::Stored, to, io));
-        rule.is_some_and(|rule| {
-            self.send_amp_reply(transaction, amp::reply(stanza, rule).map(Arc::new), io);
-            rule.action != Action::Notify
-        })
+        rule.is_some_and(|rule| self.apply_rule(transaction, stanza, rule, io))
     }
 
     /// Applies the rules to a message that has waited and is about to be delivered. Returns whether it has expired and
@@ -74,16 +71,16 @@ impl Engine {
         io: &mut Io<'_>,
     ) -> bool {
         let Some(rules) = Rules::of(stanza) else { return false };
-        rules.expired(io.now).is_some_and(|rule| {
-            self.send_amp_reply(transaction, amp::reply(stanza, rule).map(Arc::new), io);
-            rule.action != Action::Notify
-        })
+        let rule = rules.expired(io.now);
+        rule.is_some_and(|rule| self.apply_rule(transaction, stanza, rule, io))
     }
 
-    fn send_amp_reply(&mut self, transaction: &mut Transaction, reply: Option<Arc<Stanza>>, io: &mut Io<'_>) {
-        if let Some(reply) = reply {
-            self.durably(transaction, reply, io);
+    /// Sends the reply to a rule that is met, and returns whether the rule stops the message.
+    fn apply_rule(&mut self, transaction: &mut Transaction, stanza: &Stanza, rule: &Rule, io: &mut Io<'_>) -> bool {
+        if let Some(reply) = amp::reply(stanza, rule) {
+            self.durably(transaction, Arc::new(reply), io);
         }
+        rule.action != Action::Notify
     }
 }
 

@@ -1,7 +1,7 @@
 //! Block list checks (XEP-0191). Most accounts block no address, and then no row is read.
 
 use crate::engine::account::{avatar, blocking};
-use crate::engine::{Engine, Io, SessionIndex};
+use crate::engine::{Engine, Io};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
@@ -29,11 +29,8 @@ impl Engine {
     /// At the start of a term, gives each session what its account's row holds: whether it has a block list, the
     /// features that it uses, and the avatar hash.
     pub(crate) fn read_blocks(&mut self, io: &Io<'_>) {
-        let accounts: Vec<(SessionIndex, BareJid)> = self
-            .sessions
-            .iter()
-            .map(|(index, session)| (index, session.full.bare()))
-            .collect();
+        let sessions = self.sessions.iter();
+        let accounts: Vec<_> = sessions.map(|(index, session)| (index, session.full.bare())).collect();
         for (index, account) in accounts {
             let row = self.account(&account, io).ok().flatten().unwrap_or_default();
             let uses = self.stored_uses(&account, io).unwrap_or_default();
@@ -42,10 +39,8 @@ impl Engine {
                 session.uses = uses;
                 // The edge has attached the presence as the device wrote it.
                 if let Some(hash) = &row.avatar {
-                    session.presence = session
-                        .presence
-                        .take()
-                        .map(|presence| avatar::with_hash(presence, hash));
+                    let presence = session.presence.take();
+                    session.presence = presence.map(|presence| avatar::with_hash(presence, hash));
                 }
             }
         }

@@ -33,15 +33,8 @@ impl Engine {
         if let Some(Disposition::Deliver(indexes)) = own.map(|to| self.dispose(kind, to, &account, io)) {
             excluded.extend(indexes);
         }
-        self.copy(
-            transaction,
-            &account,
-            &excluded,
-            Direction::Sent,
-            Origin::Frame { session, frame },
-            stanza,
-            io,
-        );
+        let origin = Origin::Frame { session, frame };
+        self.copy(transaction, &account, &excluded, Direction::Sent, origin, stanza, io);
     }
 
     /// §7: copies a message that the resources at `indexes` receive to the account's other resources.
@@ -53,19 +46,12 @@ impl Engine {
         forward: &Forward,
         io: &mut Io<'_>,
     ) {
-        let Forward {
-            session, frame, stanza, ..
-        } = forward;
+        let (session, frame, stanza) = (forward.session, forward.frame, &forward.stanza);
         // A message from one of the account's own resources was copied when it was sent.
-        let own = stanza
-            .from
-            .as_ref()
-            .is_some_and(|from| from.bare_str() == account.as_str());
+        let from = stanza.from.as_ref();
+        let own = from.is_some_and(|from| from.bare_str() == account.as_str());
         if !own && self.sessions.of_account(account.as_str()).len() > indexes.len() {
-            let origin = Origin::Frame {
-                session: *session,
-                frame: *frame,
-            };
+            let origin = Origin::Frame { session, frame };
             self.copy(transaction, account, indexes, Direction::Received, origin, stanza, io);
         }
     }

@@ -12,10 +12,8 @@ const SOFTWARE: &str = "urn:heronry";
 pub fn stream_features(config: &Config) -> String {
     let info = disco::host_info(config);
     let mut features = String::new();
-    for feature in [caps::element(SOFTWARE, &info), caps::element_2(&info)]
-        .into_iter()
-        .flatten()
-    {
+    let elements = [caps::element(SOFTWARE, &info), caps::element_2(&info)];
+    for feature in elements.into_iter().flatten() {
         feature.write_str(&mut features, "");
     }
     features

@@ -77,10 +77,8 @@ impl AccountListing {
                 return Ok(false);
             }
             let prefix = [&slot.to_be_bytes()[..], &[self.table as u8]].concat();
-            let from = self
-                .last
-                .as_ref()
-                .map_or_else(|| prefix.clone(), |last| [&last[..], &[0]].concat());
+            let last = self.last.as_ref();
+            let from = last.map_or_else(|| prefix.clone(), |last| [&last[..], &[0]].concat());
             let page = rows.scan(&prefix, &from, left).map_err(unreadable)?;
             let is_last = page.len() < left;
             left = left.saturating_sub(page.len().max(1));
@@ -137,10 +135,7 @@ impl Subject for AccountListing {
     }
 
     fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
-        engine.reply(
-            receipt,
-            Some(request.stanza.result(Some(&self.outcome().to_element()))),
-            io,
-        );
+        let result = request.stanza.result(Some(&self.outcome().to_element()));
+        engine.reply(receipt, Some(result), io);
     }
 }

@@ -21,13 +21,8 @@ impl<H: Hooks> Router<'_, H> {
     /// Removes the account that the transaction belongs to.
     pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
         self.clients().remove(&account.into(), io);
-        self.end_all(
-            transaction,
-            account,
-            StreamError::not_authorized(),
-            "account-removed",
-            io,
-        );
+        let error = StreamError::not_authorized();
+        self.end_all(transaction, account, error, "account-removed", io);
         if self.services().removing_account(transaction, account, io).is_err() {
             return Administered::Unavailable;
         }

@@ -61,10 +61,7 @@ impl AccountRow {
             version,
             keys: keys.collect(),
             created,
-            blocks: false,
-            uses: None,
-            avatar: None,
-            disabled: false,
+            ..Self::default()
         }
     }
 
@@ -133,15 +130,12 @@ impl AccountRow {
         }
         let keys = self.keys.iter().filter_map(KeysRow::keys);
         let fitting = keys.filter(|keys| hash.is_none_or(|hash| keys.hash() == hash));
+        let hashes = self.keys.iter().filter_map(|keys| ScramHash::from_name(&keys.hash));
         match fitting.max_by_key(ScramKeys::hash) {
             Some(keys) => Credentials::Keys {
                 keys,
                 version: self.version,
-                hashes: self
-                    .keys
-                    .iter()
-                    .filter_map(|keys| ScramHash::from_name(&keys.hash))
-                    .collect(),
+                hashes: hashes.collect(),
             },
             None => Credentials::UnknownUser,
         }

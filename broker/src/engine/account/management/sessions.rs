@@ -73,41 +73,24 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32) -> Administered {
         let Some(account) = account else {
             if let Some(skipped) = from.checked_sub(FIRST_CLIENT) {
-                let sessions: Vec<_> = self
-                    .hooks
-                    .client_index()
-                    .listed(skipped as usize)
-                    .take(PAGE as usize)
-                    .collect();
+                let clients = self.hooks.client_index().listed(skipped as usize);
+                let sessions: Vec<_> = clients.take(PAGE as usize).collect();
                 let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
                 return Administered::Sessions { sessions, next };
             }
             let clients = self.hooks.client_index().listed(0).next().map(|_| FIRST_CLIENT);
-            let sessions = self.engine.sessions.numbered(from..from.saturating_add(PAGE));
-            return Administered::Sessions {
-                sessions: sessions.map(SessionInfo::from).collect(),
-                next: self
-                    .engine
-                    .sessions
-                    .is_beyond(from.saturating_add(PAGE))
-                    .then_some(from + PAGE)
-                    .or(clients),
-            };
+            let end = from.saturating_add(PAGE);
+            let numbered = self.engine.sessions.numbered(from..end);
+            let sessions = numbered.map(SessionInfo::from).collect();
+            let next = self.engine.sessions.is_beyond(end).then_some(from + PAGE).or(clients);
+            return Administered::Sessions { sessions, next };
         };
         // The first page has all XMPP sessions, of which an account has few.
-        let indexes = self
-            .engine
-            .sessions
-            .of_account(account.as_str())
-            .iter()
-            .filter(|_| from == 0);
+        let of_xmpp = self.engine.sessions_of_account(account.as_str()).filter(|_| from == 0);
         let clients = self.hooks.client_index().listed_of(account, from as usize);
         let mut sessions: Vec<_> = clients.take(PAGE as usize).collect();
         let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
-        sessions.splice(
-            ..0,
-            indexes.filter_map(|index| self.engine.sessions.get(*index).map(SessionInfo::from)),
-        );
+        sessions.splice(..0, of_xmpp.map(SessionInfo::from));
         Administered::Sessions { sessions, next }
     }
 
@@ -143,10 +126,8 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> Result<Administered, RowsError> {
         let view = self.engine.overlay.over(io.rows);
-        let count = view.row(&stored_count_key(account))?;
-        let count = count
-            .and_then(|row| StoredCountRow::decode(row).ok())
-            .unwrap_or_default();
+        let count = view.row(&stored_count_key(account))?.unwrap_or_default();
+        let count = StoredCountRow::decode(count).unwrap_or_default();
         if !drop {
             return Ok(Administered::Messages {
                 messages: count.messages,

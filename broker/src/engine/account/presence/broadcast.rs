@@ -269,11 +269,8 @@ impl<H: Hooks> Router<'_, H> {
             return Vec::new();
         };
         let own = prober.bare_str() == account.as_str();
-        let sees = own
-            || self
-                .engine
-                .state_between(&account, prober, io)
-                .is_ok_and(|state| state.discloses());
+        let state = || self.engine.state_between(&account, prober, io);
+        let sees = own || state().is_ok_and(|state| state.discloses());
         let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
         let indexes = match self.engine.blocks(&account, prober, io) {
             true => &[][..],
@@ -294,11 +291,8 @@ impl<H: Hooks> Router<'_, H> {
                 .collect()
         };
         if sees && !self.engine.blocks(&account, prober, io) {
-            answers.extend(
-                self.available_clients(to.as_str())
-                    .into_iter()
-                    .map(Arc::unwrap_or_clone),
-            );
+            let clients = self.available_clients(to.as_str());
+            answers.extend(clients.into_iter().map(Arc::unwrap_or_clone));
         }
         let answers = if !answers.is_empty() {
             answers
@@ -357,10 +351,8 @@ impl Engine {
         let Some(session) = self.sessions.get(index) else {
             return false;
         };
-        let directed = session
-            .flags
-            .as_ref()
-            .map_or_else(Vec::new, |flags| flags.directed.clone());
+        let flags = session.flags.as_ref();
+        let directed = flags.map_or_else(Vec::new, |flags| flags.directed.clone());
         if !was_available && directed.is_empty() {
             return false;
         }
@@ -385,21 +377,14 @@ impl Engine {
         directed: Vec<Jid>,
         io: &Io<'_>,
     ) -> Vec<Jid> {
-        let contacts = if was_available {
-            self.contacts_of(account, io)
-        } else {
-            Vec::new()
-        };
-        let mut to = if was_available {
-            self.presence_subscribers(account, &contacts, io)
-        } else {
-            Vec::new()
-        };
-        to.extend(directed.into_iter().filter(|jid| {
-            !contacts
-                .iter()
-                .any(|(contact, row)| row.state().discloses() && contact.as_str() == jid.bare_str())
-        }));
+        if !was_available {
+            return directed;
+        }
+        let contacts = self.contacts_of(account, io);
+        let mut to = self.presence_subscribers(account, &contacts, io);
+        let subscribers = || contacts.iter().filter(|(_, row)| row.state().discloses());
+        let is_subscriber = |jid: &Jid| subscribers().any(|(contact, _)| contact.as_str() == jid.bare_str());
+        to.extend(directed.into_iter().filter(|jid| !is_subscriber(jid)));
         to
     }
 
@@ -465,29 +450,21 @@ impl Engine {
             by_shard.entry(self.config.shard_of_jid(&jid)).or_default().0.push(jid);
         }
         for account in probes.into_iter().filter(|account| is_routable(&Jid::from(account))) {
-            by_shard
-                .entry(self.config.shard_of_jid(&Jid::from(&account)))
-                .or_default()
-                .1
-                .push(account);
+            let shard = self.config.shard_of_jid(&Jid::from(&account));
+            by_shard.entry(shard).or_default().1.push(account);
         }
         let shards = by_shard.len();
         if let Some(pending) = pending.filter(|_| shards > 0) {
             *self.pending_broadcasts.entry(pending.clone()).or_default() += shards;
         }
         for (shard, (to, probes)) in by_shard {
-            let number = self.stamp(io).0;
-            let presence = Arc::clone(&presence);
-            transaction.cause(Effect::PresenceBroadcast(
-                shard,
-                PresenceBroadcast {
-                    number,
-                    presence,
-                    to,
-                    probes,
-                },
-                pending.cloned(),
-            ));
+            let broadcast = PresenceBroadcast {
+                number: self.stamp(io).0,
+                presence: Arc::clone(&presence),
+                to,
+                probes,
+            };
+            transaction.cause(Effect::PresenceBroadcast(shard, broadcast, pending.cloned()));
         }
         shards > 0
     }

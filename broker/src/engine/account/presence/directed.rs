@@ -162,14 +162,10 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
         for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
-            let shown = self
-                .engine
-                .remove_directed(transaction, index, |shown| blocking::covers(contact, shown), io);
-            let is_available = self
-                .engine
-                .sessions
-                .get(index)
-                .is_some_and(|session| session.presence.is_some());
+            let is_over = |shown: &Jid| blocking::covers(contact, shown);
+            let shown = self.engine.remove_directed(transaction, index, is_over, io);
+            let session = self.engine.sessions.get(index);
+            let is_available = session.is_some_and(|session| session.presence.is_some());
             let to = if is_available { vec![contact.clone()] } else { shown };
             self.engine.send_unavailable_to(transaction, index, to, io);
         }

@@ -68,12 +68,9 @@ impl Engine {
         let type_ = ended.map_or(PresenceType::Available, |_| PresenceType::Unavailable);
         let presence = Arc::new(Stanza::presence(type_, []).with_from(full));
         let mut to = self.unavailable_recipients(&account, true, Vec::new(), io);
-        to.extend(
-            self.sessions
-                .of_account(account.as_str())
-                .first()
-                .map(|_| Jid::from(&account)),
-        );
+        if !self.sessions.of_account(account.as_str()).is_empty() {
+            to.push(Jid::from(&account));
+        }
         let noted = ended.filter(|_| !self.alone);
         let pending = noted.map(|id| PendingBroadcast::Unavailable(account.clone(), id));
         if self.send_presence(transaction, presence, to, Vec::new(), pending.as_ref(), io)
@@ -153,14 +150,11 @@ impl<H: Hooks> Router<'_, H> {
             && self.available_clients(full.as_str()).is_empty()
         {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
-            let to = self
-                .engine
-                .unavailable_recipients(account, row.was_available, directed, io);
+            let engine = &mut *self.engine;
+            let to = engine.unavailable_recipients(account, row.was_available, directed, io);
             let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
             let pending = PendingBroadcast::Unavailable(account.clone(), session);
-            is_sent = self
-                .engine
-                .send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&pending), io);
+            is_sent = engine.send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&pending), io);
         }
         if !is_sent {
             transaction.delete(key);

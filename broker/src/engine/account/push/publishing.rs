@@ -68,26 +68,13 @@ impl Pushes<'_> {
             Some(_) if settings.includes(registration, Detail::Count) => settings.placeholder.clone(),
             _ => None,
         };
-        match self.pending_push(transaction, &registration.notification, io) {
-            Some(pending) => transaction.replace(
-                self.pending_push_key(&registration.notification),
-                &PendingRow {
-                    sender,
-                    body,
-                    ..pending
-                },
-            ),
-            None => self.publish_push(
-                transaction,
-                account,
-                registration,
-                PendingRow {
-                    sender,
-                    body,
-                    ..PendingRow::default()
-                },
-                io,
-            ),
+        let known = self.pending_push(transaction, &registration.notification, io);
+        let is_pending = known.is_some();
+        let mut pending = known.unwrap_or_default();
+        (pending.sender, pending.body) = (sender, body);
+        match is_pending {
+            true => transaction.replace(self.pending_push_key(&registration.notification), &pending),
+            false => self.publish_push(transaction, account, registration, pending, io),
         }
     }
 
@@ -102,27 +89,16 @@ impl Pushes<'_> {
         let Some(shard) = self.shard_of_push_answer(stanza) else {
             return false;
         };
-        self.engine.enqueue_durable(
-            transaction,
-            shard,
-            Durable::Stanza(Arc::new(stanza.clone())),
-            stanza.encode(),
-            io,
-        );
+        let (effect, row) = (Durable::Stanza(Arc::new(stanza.clone())), stanza.encode());
+        self.engine.enqueue_durable(transaction, shard, effect, row, io);
         true
     }
 
     /// Repeats or gives up the notifications whose deadline has come.
     pub(crate) fn tick_push(&mut self, io: &mut Io<'_>) {
-        let (prefix, rows) = (
-            shard_key(Table::PushDeadline, self.engine.id.0, &[]),
-            self.engine.overlay.over(io.rows),
-        );
-        for due in self
-            .engine
-            .push_deadlines
-            .due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK)
-        {
+        let prefix = shard_key(Table::PushDeadline, self.engine.id.0, &[]);
+        let (rows, deadlines) = (self.engine.overlay.over(io.rows), &mut self.engine.push_deadlines);
+        for due in deadlines.due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK) {
             let mut transaction = Transaction::of_shard();
             self.end_push_attempt(&mut transaction, &String::from_utf8_lossy(&due.name), Outcome::Late, io);
             if transaction.writes.is_empty() {
@@ -137,11 +113,8 @@ impl Pushes<'_> {
         let (shard, _) = stanza.id.as_deref()?.strip_prefix(ID_PREFIX)?.split_once('.')?;
         let is_answer = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error))
             && self.engine.config.serves(stanza.to.as_ref()?.as_str());
-        shard
-            .parse()
-            .ok()
-            .filter(|shard| is_answer && *shard < self.engine.config.map.shards())
-            .map(ShardId)
+        let shard = shard.parse().ok()?;
+        (is_answer && shard < self.engine.config.map.shards()).then_some(ShardId(shard))
     }
 
     /// Makes the next attempt of a notification. All its attempts have one id.
@@ -153,10 +126,8 @@ impl Pushes<'_> {
         mut pending: PendingRow,
         io: &mut Io<'_>,
     ) {
-        let Some(service) = Jid::parse(&registration.service)
-            .ok()
-            .filter(|service| self.engine.config.push.allows(service.domain()))
-        else {
+        let service = Jid::parse(&registration.service).ok();
+        let Some(service) = service.filter(|service| self.engine.config.push.allows(service.domain())) else {
             return;
         };
         if pending.attempts == 0 {
@@ -166,23 +137,17 @@ impl Pushes<'_> {
         count(if pending.attempts == 0 { "sent" } else { "repeated" }, io);
         let wait =
             Backoff::new(self.engine.config.limits.push.retry_after, Duration::MAX).delay_after(pending.attempts);
-        pending.deadline = io
-            .now
-            .0
-            .saturating_add(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX));
+        let wait_micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
+        pending.deadline = io.now.0.saturating_add(wait_micros);
         pending.attempts += 1;
         let id = &*registration.notification;
         transaction.put(self.pending_push_key(id), &pending);
         transaction.put_bytes(self.push_deadline_key(pending.deadline, id), Value::new());
         self.engine.push_deadlines.note(pending.deadline);
 
+        let has_count = self.engine.config.push.includes(registration, Detail::Count);
         let summary = Summary {
-            count: self
-                .engine
-                .config
-                .push
-                .includes(registration, Detail::Count)
-                .then_some(registration.count),
+            count: has_count.then_some(registration.count),
             sender: pending.sender.as_deref(),
             body: pending.body.as_deref(),
         };
@@ -213,10 +178,8 @@ impl Pushes<'_> {
             return;
         };
         self.change_registrations(transaction, &account, io, |pushes, transaction, registrations, io| {
-            let Some(index) = registrations
-                .iter()
-                .position(|registration| registration.notification == id)
-            else {
+            let is_notified = |registration: &RegistrationRow| registration.notification == id;
+            let Some(index) = registrations.iter().position(is_notified) else {
                 return;
             };
             let (registration, limits) = (&mut registrations[index], &pushes.engine.config.limits.push);
@@ -225,13 +188,8 @@ impl Pushes<'_> {
                     count("accepted", io);
                     registration.failures = 0;
                     if registration.count > pending.count {
-                        pushes.publish_push(
-                            transaction,
-                            &account,
-                            registration,
-                            PendingRow { attempts: 0, ..pending },
-                            io,
-                        );
+                        let next = PendingRow { attempts: 0, ..pending };
+                        pushes.publish_push(transaction, &account, registration, next, io);
                     }
                 }
                 Outcome::Late if pending.attempts < limits.attempts_max => {
@@ -262,24 +220,14 @@ impl<H: Hooks> Router<'_, H> {
             answer.to = answer.to.map(|account| account.to_bare().to_domain().into());
             return self.engine.pushes().route_push_answer(transaction, &answer, io);
         }
-        let Some((_, id)) = self
-            .engine
-            .pushes()
-            .shard_of_push_answer(stanza)
-            .zip(stanza.id.as_deref())
-        else {
+        let mut pushes = self.engine.pushes();
+        let Some((_, id)) = pushes.shard_of_push_answer(stanza).zip(stanza.id.as_deref()) else {
             return false;
         };
         match stanza.stanza_error() {
-            None => self
-                .engine
-                .pushes()
-                .end_push_attempt(transaction, id, Outcome::Accepted, io),
+            None => pushes.end_push_attempt(transaction, id, Outcome::Accepted, io),
             Some(error) if may_pass(&error) => {}
-            Some(_) => self
-                .engine
-                .pushes()
-                .end_push_attempt(transaction, id, Outcome::Refused, io),
+            Some(_) => pushes.end_push_attempt(transaction, id, Outcome::Refused, io),
         }
         true
     }

@@ -47,10 +47,8 @@ impl Reason {
             Kind::Presence(_) => None,
             Kind::Iq(_) => {
                 // Not the requests of the client's own server, such as roster pushes.
-                let is_of_server = stanza
-                    .to
-                    .as_ref()
-                    .is_none_or(|to| [to.bare_str(), to.domain()].contains(&from.as_str()));
+                let to = stanza.to.as_ref();
+                let is_of_server = to.is_none_or(|to| [to.bare_str(), to.domain()].contains(&from.as_str()));
                 (stanza.kind.is_request() && !is_of_server).then(for_program)
             }
         }
@@ -60,15 +58,11 @@ impl Reason {
         if let Some(copy) = message.child("received", carbons::NS) {
             return Self::of_message(copy.child("forwarded", carbons::NS_FORWARD)?.child("message", CLIENT)?);
         }
+        let can_wait = |child: &Element| CAN_WAIT.contains(&child.ns()) || child.ns() == carbons::NS;
         let body = match message.child("body", CLIENT) {
             Some(body) => Some(body.text()),
             None if message.children().any(is_for_person) => Some(String::new()),
-            None if message
-                .children()
-                .all(|child| CAN_WAIT.contains(&child.ns()) || child.ns() == carbons::NS) =>
-            {
-                return None;
-            }
+            None if message.children().all(can_wait) => return None,
             None => None,
         };
         Some(Self {

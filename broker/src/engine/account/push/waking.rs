@@ -93,10 +93,8 @@ impl Pushes<'_> {
         let reason = |(at, stanza): (Timestamp, Arc<Stanza>)| Some((at.0, reason_of(&stanza)?));
         let reasons: Vec<(u64, Reason)> = session.outbound.unconfirmed(&full).filter_map(reason).collect();
         self.change_registrations(transaction, &account, io, |pushes, transaction, registrations, io| {
-            for registration in registrations
-                .iter_mut()
-                .filter(|registration| registration.resource == full.resource())
-            {
+            let is_own = |registration: &&mut RegistrationRow| registration.resource == full.resource();
+            for registration in registrations.iter_mut().filter(is_own) {
                 let news = reasons.iter().filter(|(at, _)| *at > registration.notified_at);
                 let news: Vec<&Reason> = news.map(|(_, reason)| reason).collect();
                 pushes.notify_registration(transaction, &account, registration, &news, io);
@@ -132,10 +130,8 @@ impl Pushes<'_> {
         self.change_registrations(transaction, &account, io, |pushes, _, registrations, _| {
             for registration in registrations {
                 // The device may have come back as another resource.
-                if pushes
-                    .registered_session(&account, registration)
-                    .is_none_or(|session| session.full == full)
-                {
+                let session = pushes.registered_session(&account, registration);
+                if session.is_none_or(|session| session.full == full) {
                     registration.count = 0;
                     registration.notification.clear();
                 }
@@ -178,11 +174,8 @@ impl Pushes<'_> {
     }
 
     fn registered_session(&self, account: &BareJid, registration: &RegistrationRow) -> Option<&Session> {
-        self.engine.sessions.get(
-            self.engine
-                .sessions
-                .of_resource(account.as_str(), &registration.resource)?,
-        )
+        let sessions = &self.engine.sessions;
+        sessions.get(sessions.of_resource(account.as_str(), &registration.resource)?)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::engine::account::management::{AccountRow, key};
 use crate::engine::account::registration;
 use crate::engine::hooks::Clients;
 use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction};
-use crate::link::{Conn, EdgeId, FrameId, ToEdge};
+use crate::link::{Conn, EdgeId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
@@ -87,23 +87,19 @@ impl<H: Hooks> Registrar<'_, H> {
             return;
         };
         let repeat = repeat || session.inbound.is_repeat(frame);
-        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let (id, account) = (session.frame_id(frame), session.full.bare());
         if repeat && self.engine.answer_again(index, frame, &account, io) {
             return;
         }
         let row = match self.engine.account(&account, io) {
-            Ok(Some(row)) if self.engine.config.registration && !keys.is_empty() => row,
-            Ok(Some(_)) => {
-                return self
-                    .engine
-                    .bounce(index, frame, stanza, StanzaError::service_unavailable(), io);
-            }
-            Ok(None) => {
-                return self
-                    .engine
-                    .bounce(index, frame, stanza, StanzaError::registration_required(), io);
-            }
-            Err(error) => return self.engine.bounce(index, frame, stanza, unreadable(error), io),
+            Ok(Some(row)) if self.engine.config.registration && !keys.is_empty() => Ok(row),
+            Ok(Some(_)) => Err(StanzaError::service_unavailable()),
+            Ok(None) => Err(StanzaError::registration_required()),
+            Err(error) => Err(unreadable(error)),
+        };
+        let row = match row {
+            Ok(row) => row,
+            Err(error) => return self.engine.bounce(index, frame, stanza, error, io),
         };
         let at = self.engine.stamp(io);
         let mut transaction = Transaction::of(&account);
@@ -118,19 +114,10 @@ impl<H: Hooks> Registrar<'_, H> {
             }
         }
         let reply = Arc::new(stanza.result(None));
-        self.engine.note_executed(
-            &mut transaction,
-            &account,
-            FrameId {
-                session: id,
-                frame,
-                settled,
-            },
-            std::slice::from_ref(&reply),
-            io,
-        );
+        let replies = std::slice::from_ref(&reply);
+        self.engine.note_executed(&mut transaction, &account, id, replies, io);
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
-        transaction.cause(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id.session, frame));
         io.out.push(Output::Count(Event::Account("password-changed")));
         self.router().finish(transaction, io);
     }

@@ -37,10 +37,8 @@ pub(crate) fn may_invite(config: &Config, inviter: &Jid) -> bool {
 /// §5.1: the result of [`INVITE`].
 pub(crate) fn invite(context: &mut Context<'_>) -> Result<Form, StanzaError> {
     let token = issue(context, None, true)?;
-    Ok(result(
-        context,
-        &format!("{}?roster;preauth={token};ibr=y", uri_path(context.account)),
-    ))
+    let target = format!("{}?roster;preauth={token};ibr=y", uri_path(context.account));
+    Ok(result(context, &target))
 }
 
 /// §5.4: the form of [`CREATE_ACCOUNT`].
@@ -49,12 +47,9 @@ pub(crate) fn account_form() -> Form {
         label: Some(label),
         ..Field::of(type_, var, Vec::new())
     };
+    let label = "Username (empty: the invitee chooses)";
     Form::new(Kind::Form, CREATE_ACCOUNT)
-        .with(field(
-            FieldType::TextSingle,
-            USERNAME,
-            "Username (empty: the invitee chooses)",
-        ))
+        .with(field(FieldType::TextSingle, USERNAME, label))
         .with(field(FieldType::Boolean, ROSTER_SUBSCRIPTION, "Add to my contacts"))
 }
 
@@ -67,10 +62,8 @@ pub(crate) fn create_account(context: &mut Context<'_>, form: &Form) -> Result<F
     let address = address.ok_or_else(|| refused("bad-payload").with_text("this cannot be a username"))?;
     let subscribes = form.value(ROSTER_SUBSCRIPTION).and_then(data_forms::boolean) == Some(true);
     let token = issue(context, username.map(|_| &address), subscribes)?;
-    Ok(result(
-        context,
-        &format!("{}?register;preauth={token}", uri_path(&address)),
-    ))
+    let target = format!("{}?register;preauth={token}", uri_path(&address));
+    Ok(result(context, &target))
 }
 
 /// §5.3.1: uses up the invitation whose token a subscription request presents. Returns whether there was one.
@@ -141,10 +134,8 @@ fn make_room(context: &mut Context<'_>) -> Result<(), StanzaError> {
 
 fn expiry(context: &Context<'_>) -> u64 {
     let lifetime = context.config.registration_keys.invitation_lifetime;
-    context
-        .now
-        .0
-        .saturating_add(u64::try_from(lifetime.as_micros()).unwrap_or(u64::MAX))
+    let lifetime_micros = u64::try_from(lifetime.as_micros()).unwrap_or(u64::MAX);
+    context.now.0.saturating_add(lifetime_micros)
 }
 
 /// `target` is the URI without its scheme.

@@ -117,11 +117,8 @@ impl Subject for RosterListing {
     }
 
     fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
-        engine.reply(
-            receipt,
-            Some(request.stanza.result(Some(&self.outcome().to_element()))),
-            io,
-        );
+        let result = request.stanza.result(Some(&self.outcome().to_element()));
+        engine.reply(receipt, Some(result), io);
     }
 }
 

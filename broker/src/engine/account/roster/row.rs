@@ -124,10 +124,7 @@ pub(crate) fn roster_key(account: &BareJid) -> Key {
 /// The subscription state between an account and a bare JID.
 pub(crate) fn state_of(rows: &dyn Rows, account: &BareJid, contact: &str) -> Result<State, RowsError> {
     let row = rows.row(&contact_key(account, contact))?;
-    row.map_or_else(
-        || Ok(State::default()),
-        |row| decode::<ContactRow>(&row).map(|row| row.state()),
-    )
+    row.map_or_else(|| Ok(State::default()), |row| Ok(decode::<ContactRow>(&row)?.state()))
 }
 
 /// All contacts, in the order of their addresses.
@@ -136,12 +133,8 @@ pub(crate) fn contacts(rows: &dyn Rows, account: &BareJid, max: usize) -> Result
     let contact = |(key, value): (Key, Bytes)| {
         let jid = key.get(prefix.len()..).and_then(|jid| std::str::from_utf8(jid).ok());
         let jid = jid.and_then(|jid| Jid::parse(jid).ok());
-        let jid = jid.ok_or_else(|| {
-            RowsError(format!(
-                "the key of a contact is not one of ours: {}",
-                key.escape_ascii()
-            ))
-        })?;
+        let key = key.escape_ascii();
+        let jid = jid.ok_or_else(|| RowsError(format!("the key of a contact is not one of ours: {key}")))?;
         Ok((jid, decode(&value)?))
     };
     rows.scan(&prefix, &prefix, max)?.into_iter().map(contact).collect()

@@ -8,7 +8,6 @@ use crate::engine::hooks::Nodes;
 use crate::engine::session::Receipt;
 use crate::engine::{Effect, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
 use crate::feature::{Consequence, Context};
-use crate::link::FrameId;
 use crate::rows::EvaluationRows;
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -30,7 +29,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let (id, sent, account) = (session.id, session.frame_id(frame), session.full.bare());
         let mut transaction = Transaction::of(&account);
         let receipt = Receipt {
             shard: self.engine.id,
@@ -56,17 +55,7 @@ impl<H: Hooks> Router<'_, H> {
             Ok((writes, consequences)) => {
                 if !writes.is_empty() {
                     transaction.writes = writes;
-                    self.engine.note_executed(
-                        &mut transaction,
-                        &account,
-                        FrameId {
-                            session: id,
-                            frame,
-                            settled,
-                        },
-                        &[],
-                        io,
-                    );
+                    self.engine.note_executed(&mut transaction, &account, sent, &[], io);
                 }
                 let waits = self.nodes().lose_access(&account, &consequences, io);
                 self.carry_out(&mut transaction, &account, Some(index), consequences, io);

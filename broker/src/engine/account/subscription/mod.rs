@@ -73,18 +73,11 @@ pub(crate) fn received(
     let state = state(row.as_ref());
     // XEP-0379 §3.5: an invitation is a pre-approval, and is answered with a request of the account's own.
     let invited = verb == Verb::Subscribe && invitations::redeem_for_subscription(context, stanza)?;
-    let mut outcome = states::inbound(
-        if invited {
-            State {
-                from: Side::None,
-                approved: true,
-                ..state
-            }
-        } else {
-            state
-        },
-        verb,
-    );
+    let mut before = state;
+    if invited {
+        (before.from, before.approved) = (Side::None, true);
+    }
+    let mut outcome = states::inbound(before, verb);
     let asks_back = invited && !state.receives();
     if invited {
         outcome.next.approved = state.approved;
@@ -110,11 +103,8 @@ pub(crate) fn received(
         context.send(stamped(&reply, context.account, &jid));
     }
     if asks_back {
-        context.send(stamped(
-            &Stanza::presence(PresenceType::Subscribe, []),
-            context.account,
-            &jid,
-        ));
+        let request = Stanza::presence(PresenceType::Subscribe, []);
+        context.send(stamped(&request, context.account, &jid));
     }
     if !state.receives() && outcome.next.receives() {
         context.sees(other.clone());

@@ -160,27 +160,17 @@ impl State {
 
 /// The user sends `verb` to the contact (A.2).
 pub(crate) fn outbound(state: State, verb: Verb) -> Sent {
-    let (next, route) = match (verb, state) {
+    let (next, route) = match (verb, state.to, state.from) {
         // Table 2, table 3: always routed, so that servers whose states differ get a chance to agree again.
-        (Verb::Subscribe, State { to: Side::None, .. }) => (with_to(state, Side::Pending), true),
-        (Verb::Subscribe, _) => (state, true),
-        (Verb::Unsubscribe, _) => (with_to(state, Side::None), true),
+        (Verb::Subscribe, Side::None, _) => (with_to(state, Side::Pending), true),
+        (Verb::Subscribe, ..) => (state, true),
+        (Verb::Unsubscribe, ..) => (with_to(state, Side::None), true),
         // Table 4, §3.4.2.
-        (Verb::Subscribed, State { from: Side::None, .. }) => (with_approval(state, true), false),
-        (
-            Verb::Subscribed,
-            State {
-                from: Side::Pending, ..
-            },
-        ) => (with_from(state, Side::Subscribed), true),
-        (
-            Verb::Subscribed,
-            State {
-                from: Side::Subscribed, ..
-            },
-        ) => (state, false),
+        (Verb::Subscribed, _, Side::None) => (with_approval(state, true), false),
+        (Verb::Subscribed, _, Side::Pending) => (with_from(state, Side::Subscribed), true),
+        (Verb::Subscribed, _, Side::Subscribed) => (state, false),
         // Table 5, §3.2.2: without a subscription or a request there can still be a pre-approval to cancel.
-        (Verb::Unsubscribed, _) => {
+        (Verb::Unsubscribed, ..) => {
             let next = with_approval(with_from(state, Side::None), false);
             (next, state.from != Side::None)
         }
@@ -191,34 +181,22 @@ pub(crate) fn outbound(state: State, verb: Verb) -> Sent {
 /// The contact's `verb` arrives for the user (A.3).
 pub(crate) fn inbound(state: State, verb: Verb) -> Received {
     let unchanged = |reply| (state, false, reply);
-    let (next, deliver, reply) = match (verb, state) {
+    let (next, deliver, reply) = match (verb, state.to, state.from) {
         // Table 6, §3.1.3 and §3.4.2: an approved request is answered and not delivered.
-        (
-            Verb::Subscribe,
-            State {
-                from: Side::Subscribed, ..
-            },
-        ) => unchanged(Some(Verb::Subscribed)),
-        (
-            Verb::Subscribe,
-            State {
-                from: Side::Pending, ..
-            },
-        ) => unchanged(None),
-        (Verb::Subscribe, State { approved: true, .. }) => {
-            (with_from(state, Side::Subscribed), false, Some(Verb::Subscribed))
-        }
-        (Verb::Subscribe, _) => (with_from(state, Side::Pending), true, None),
+        (Verb::Subscribe, _, Side::Subscribed) => unchanged(Some(Verb::Subscribed)),
+        (Verb::Subscribe, _, Side::Pending) => unchanged(None),
+        (Verb::Subscribe, ..) if state.approved => (with_from(state, Side::Subscribed), false, Some(Verb::Subscribed)),
+        (Verb::Subscribe, ..) => (with_from(state, Side::Pending), true, None),
         // Table 7. The answer that its note recommends is left out: the contact's state has changed when the stanza was
         // sent, and an answer would come behind a new request and cancel that.
-        (Verb::Unsubscribe, State { from: Side::None, .. }) => unchanged(None),
-        (Verb::Unsubscribe, _) => (with_from(state, Side::None), true, None),
+        (Verb::Unsubscribe, _, Side::None) => unchanged(None),
+        (Verb::Unsubscribe, ..) => (with_from(state, Side::None), true, None),
         // Table 8.
-        (Verb::Subscribed, State { to: Side::Pending, .. }) => (with_to(state, Side::Subscribed), true, None),
-        (Verb::Subscribed, _) => unchanged(None),
+        (Verb::Subscribed, Side::Pending, _) => (with_to(state, Side::Subscribed), true, None),
+        (Verb::Subscribed, ..) => unchanged(None),
         // Table 9.
-        (Verb::Unsubscribed, State { to: Side::None, .. }) => unchanged(None),
-        (Verb::Unsubscribed, _) => (with_to(state, Side::None), true, None),
+        (Verb::Unsubscribed, Side::None, _) => unchanged(None),
+        (Verb::Unsubscribed, ..) => (with_to(state, Side::None), true, None),
     };
     Received { next, deliver, reply }
 }

@@ -144,14 +144,11 @@ impl<H: Hooks> Registrar<'_, H> {
             || self.engine.account_exists(account, io)
             || (!create.named && self.engine.is_reserved(account, io))
         {
-            return self
-                .engine
-                .enqueue_registration(transaction, reply(Action::Refund(create.id.clone())), io);
+            let refund = reply(Action::Refund(create.id.clone()));
+            return self.engine.enqueue_registration(transaction, refund, io);
         }
-        transaction.put(
-            management::key(account),
-            &create.row.clone().created_at(self.engine.stamp(io).0),
-        );
+        let row = create.row.clone().created_at(self.engine.stamp(io).0);
+        transaction.put(management::key(account), &row);
         transaction.delete(reservation_key(account));
         if create.subscribes {
             self.add_invited_contact(transaction, account, &create.issuer, io);

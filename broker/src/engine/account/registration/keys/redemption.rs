@@ -53,10 +53,8 @@ impl<H: Hooks> Registrar<'_, H> {
             KeyRequest::Redeem(_, account) => {
                 let shard = self.engine.config.shard_of(account.jid.as_str());
                 let answers = (answer(result), answer(Err(StanzaError::recipient_unavailable())));
-                Effect::AfterEffects(
-                    BTreeMap::from([(shard, self.engine.last_durable(shard, io))]),
-                    Box::new(answers),
-                )
+                let awaited = BTreeMap::from([(shard, self.engine.last_durable(shard, io))]);
+                Effect::AfterEffects(awaited, Box::new(answers))
             }
             KeyRequest::Look(_) | KeyRequest::Confirm(_) => answer(result),
         });
