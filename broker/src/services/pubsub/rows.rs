@@ -257,13 +257,8 @@ pub(crate) fn pending_prefix(address: &NodeAddress, incarnation: u64) -> Key {
 
 /// The index key of a pending subscription. After the prefix it equals the subscription's key.
 pub(crate) fn pending_key(address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
-    let rest = [
-        &incarnation.to_be_bytes(),
-        jid.as_str().as_bytes(),
-        &[0],
-        subid.as_bytes(),
-    ]
-    .concat();
+    let jid = jid.as_str();
+    let rest = [&incarnation.to_be_bytes(), jid.as_bytes(), &[0], subid.as_bytes()].concat();
     of_node(Table::PubsubPending, address, &rest)
 }
 
@@ -317,14 +312,9 @@ pub(crate) fn order_value(id: &str, created: Option<u64>) -> Value {
 
 /// Parses an [`order_value`].
 pub(crate) fn read_order(value: &[u8]) -> Option<(String, Option<u64>)> {
-    let (id, created) = match value.iter().position(|byte| *byte == 0) {
-        Some(zero) => (value.get(..zero)?, Some(value.get(zero + 1..)?)),
-        None => (value, None),
-    };
-    let created = created
-        .map(|place| place.try_into().map(u64::from_be_bytes))
-        .transpose()
-        .ok()?;
+    let mut parts = value.splitn(2, |byte| *byte == 0);
+    let (id, place) = (parts.next()?, parts.next());
+    let created = place.map(<[u8; 8]>::try_from).transpose().ok()?.map(u64::from_be_bytes);
     Some((std::str::from_utf8(id).ok()?.to_owned(), created))
 }
 

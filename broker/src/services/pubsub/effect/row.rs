@@ -234,7 +234,12 @@ impl PubsubEffect {
     fn of_row(row: EffectRow) -> Option<Self> {
         let address = NodeAddress::of_entity(&row.entity)?;
         let (incarnation, subid) = (row.incarnation, row.subid);
-        let finding = match row.kind {
+        let jid = || Jid::parse(&row.jid).ok();
+        let roster_relation = RosterRelation {
+            subscribed: row.subscribed,
+            groups: row.groups,
+        };
+        Some(match row.kind {
             NOTIFY | NOTIFY_CONTACTS => {
                 let notify = Notify {
                     address,
@@ -247,75 +252,59 @@ impl PubsubEffect {
                     way: row.way.as_ref().map(Way::of_row).unwrap_or_default(),
                     stanza: Arc::new(Stanza::decode(row.stanza).ok()?),
                 };
-                return Some(if row.kind == NOTIFY {
-                    Self::Notify(notify)
-                } else {
-                    Self::NotifyContacts {
+                match row.kind {
+                    NOTIFY => Self::Notify(notify),
+                    _ => Self::NotifyContacts {
                         notify,
                         contacts: row.contacts.iter().filter_map(|jid| Jid::parse(jid).ok()).collect(),
                         has_followers: row.has_followers,
-                    }
-                });
+                    },
+                }
             }
-            FOLLOW => {
-                return Some(Self::Follow {
-                    address,
-                    incarnation,
-                    jid: Jid::parse(&row.jid).ok()?,
-                    subid,
-                    row: row.follower?,
-                });
-            }
-            UNFOLLOW => {
-                return Some(Self::Unfollow {
-                    address,
-                    incarnation,
-                    jid: Jid::parse(&row.jid).ok()?,
-                    subid,
-                });
-            }
-            GRANT | RELATION_CHANGED => {
-                let contact = BareJid::parse(&row.jid).ok()?;
-                let roster_relation = RosterRelation {
-                    subscribed: row.subscribed,
-                    groups: row.groups,
-                };
-                return Some(if row.kind == GRANT {
-                    Self::Grant {
-                        address,
-                        incarnation,
-                        owner: BareJid::parse(&row.owner).ok()?,
-                        contact,
-                        roster_relation,
-                    }
-                } else {
-                    Self::RelationChanged {
-                        address,
-                        incarnation,
-                        contact,
-                        roster_relation,
-                    }
-                });
-            }
-            ATTACHED => {
-                let attached = row.attached?;
-                return Some(Self::Attached { address, attached });
-            }
-            ROOTED => return Some(Self::Rooted { address, incarnation }),
-            COLLECTION_NOTICE => {
-                return CollectionNotice::of_row(address, incarnation, row.kin?).map(Self::CollectionNotice);
-            }
-            UNDELIVERABLE => Finding::Undeliverable,
-            UNAVAILABLE => Finding::Unavailable,
-            AVAILABLE => Finding::Available { since: row.number },
-            _ => return None,
-        };
-        Some(Self::Report {
-            address,
-            incarnation,
-            jid: Jid::parse(&row.jid).ok()?,
-            subid,
-            finding,
+            FOLLOW => Self::Follow {
+                address,
+                incarnation,
+                jid: jid()?,
+                subid,
+                row: row.follower?,
+            },
+            UNFOLLOW => Self::Unfollow {
+                address,
+                incarnation,
+                jid: jid()?,
+                subid,
+            },
+            GRANT => Self::Grant {
+                address,
+                incarnation,
+                owner: BareJid::parse(&row.owner).ok()?,
+                contact: BareJid::parse(&row.jid).ok()?,
+                roster_relation,
+            },
+            RELATION_CHANGED => Self::RelationChanged {
+                address,
+                incarnation,
+                contact: BareJid::parse(&row.jid).ok()?,
+                roster_relation,
+            },
+            ATTACHED => Self::Attached {
+                address,
+                attached: row.attached?,
+            },
+            ROOTED => Self::Rooted { address, incarnation },
+            COLLECTION_NOTICE => Self::CollectionNotice(CollectionNotice::of_row(address, incarnation, row.kin?)?),
+            kind => Self::Report {
+                address,
+                incarnation,
+                jid: jid()?,
+                subid,
+                finding: match kind {
+                    UNDELIVERABLE => Finding::Undeliverable,
+                    UNAVAILABLE => Finding::Unavailable,
+                    AVAILABLE => Finding::Available { since: row.number },
+                    _ => return None,
+                },
+            },
         })
     }
 }
