@@ -3,8 +3,6 @@
 //! The PEP nodes are the source. A vCard gets its photo from them when it is read (§5.2), and publishes its photo there
 //! when it is set (§3.2). The account's row has the hash, which presence carries (§4).
 
-use std::collections::HashMap;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
@@ -203,17 +201,10 @@ impl PubsubService<'_> {
         let open =
             Form::new(data_forms::Kind::Submit, OPTIONS_FORM_TYPE).with(Field::new("pubsub#access_model", "open"));
         let mut transaction = Transaction::of(account);
-        let published = self.at_node(
-            &mut transaction,
-            &address,
-            &account.into(),
-            &HashMap::new(),
-            io,
-            |evaluation| {
-                let is_new = evaluation.node_if_any()?.is_none();
-                evaluation.publish(&[item], is_new.then_some(&open))
-            },
-        );
+        let published = self.at_node(&mut transaction, &address, &account.into(), io, |evaluation| {
+            let is_new = evaluation.node_if_any()?.is_none();
+            evaluation.publish(&[item], is_new.then_some(&open))
+        });
         self.engine.finish(transaction, io);
         published
             .map(drop)

@@ -1,9 +1,7 @@
 //! Blocking and unblocking of subscribers to an account's nodes.
 
-use std::collections::HashMap;
-
 use crate::engine::{Io, Transaction};
-use crate::pubsub::{NodeAddress, NodeId, PubsubService, entity_prefix, node_count_key, node_of_entity, nodes_prefix};
+use crate::pubsub::{NodeAddress, NodeId, PubsubService, entity_prefix, node_of_entity, nodes_prefix};
 use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 
@@ -20,10 +18,7 @@ impl PubsubService<'_> {
         blocked: bool,
         io: &mut Io<'_>,
     ) {
-        let rows = self.engine.rows(io);
-        // Most accounts have published nothing.
-        let has_nodes = matches!(rows.row(&node_count_key(self.engine.id(), account)), Ok(Some(_)));
-        if self.engine.feature_level() < crate::levels::PEP || !has_nodes {
+        if self.engine.feature_level() < crate::levels::PEP || !self.has_published(account, io) {
             return;
         }
         let has_localpart = address.local().is_some();
@@ -32,7 +27,7 @@ impl PubsubService<'_> {
         } else {
             nodes_prefix(self.engine.id(), account)
         };
-        let Ok(found) = rows.scan(&prefix, &prefix, NODES) else {
+        let Ok(found) = self.engine.rows(io).scan(&prefix, &prefix, NODES) else {
             return tracing::error!("the nodes of an account cannot be read");
         };
         for (key, _) in found {
@@ -42,21 +37,11 @@ impl PubsubService<'_> {
                 false => std::str::from_utf8(rest).ok().and_then(NodeId::new),
             };
             let Some(node) = node else { continue };
-            let node = NodeAddress::new(account.clone(), node);
-            let outcome = self.at_node(
-                transaction,
-                &node,
-                &Jid::from(account),
-                &HashMap::new(),
-                io,
-                |evaluation| {
-                    evaluation.take_block(address, blocked)?;
-                    Ok(None)
-                },
-            );
-            if let Err(refusal) = outcome {
-                tracing::error!(?refusal, "a pubsub node cannot take that somebody is blocked");
-            }
+            let at = NodeAddress::new(account.clone(), node);
+            let failure = "a pubsub node cannot take that somebody is blocked";
+            self.change_node(transaction, &at, &Jid::from(account), failure, io, |node| {
+                node.take_block(address, blocked)
+            });
         }
     }
 }

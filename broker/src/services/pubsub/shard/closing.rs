@@ -14,12 +14,10 @@ use super::relations::Known;
 use crate::engine::session::Receipt;
 use crate::engine::{Io, RefusalReason, Transaction};
 use crate::link::Forward;
+use crate::pubsub::topic::rows::for_each;
 use crate::pubsub::{LeftoverRow, NodeAddress, PubsubService, leftovers_prefix};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
-
-/// Leftover rows that a new leader reads at once.
-const ROWS: usize = 256;
 
 /// A node whose subscriptions have not all been checked.
 #[derive(Debug, Default)]
@@ -28,12 +26,6 @@ pub(super) struct Closing {
     left: BTreeSet<Key>,
     answers: Vec<(Receipt, Vec<Arc<Stanza>>)>,
     requests: VecDeque<(Receipt, Forward, Known)>,
-}
-
-impl super::Pubsub {
-    fn waiting_for_closing(&self) -> usize {
-        self.closing.values().map(|closing| closing.requests.len()).sum()
-    }
 }
 
 impl PubsubService<'_> {
@@ -69,7 +61,8 @@ impl PubsubService<'_> {
         if !self.pubsub.closing.contains_key(address) {
             return Some(request);
         }
-        if self.pubsub.waiting_for_closing() >= self.engine.config().limits.forwards_max {
+        let waiting: usize = self.pubsub.closing.values().map(|closing| closing.requests.len()).sum();
+        if waiting >= self.engine.config().limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
             let (receipt, forward, _) = request;
             let error = forward.stanza.error(&StanzaError::resource_constraint());
@@ -95,13 +88,10 @@ impl PubsubService<'_> {
             None
         });
         let leftover = row.and_then(|row| LeftoverRow::decode(row).ok());
-        match leftover.filter(|leftover| leftover.recheck.is_some()) {
-            Some(leftover) => self.remove_slice(&key, leftover, io),
-            None => {
-                if let Some(closing) = self.pubsub.closing.get_mut(address) {
-                    closing.left.remove(&key);
-                }
-            }
+        if let Some(leftover) = leftover.filter(|leftover| leftover.recheck.is_some()) {
+            self.remove_slice(&key, leftover, io);
+        } else if let Some(closing) = self.pubsub.closing.get_mut(address) {
+            closing.left.remove(&key);
         }
         let mut transaction = Transaction::of_node(address);
         transaction.cause(PubsubTask::GoOnClosing(address.clone()));
@@ -125,27 +115,18 @@ impl PubsubService<'_> {
     /// Resumes the closing of nodes at the start of a term.
     pub(super) fn load_closing(&mut self, io: &mut Io<'_>) {
         let prefix = leftovers_prefix(self.engine.id());
-        let mut from = prefix.clone();
-        loop {
-            let page = match io.rows.scan(&prefix, &from, ROWS) {
-                Ok(page) => page,
-                Err(error) => {
-                    return tracing::error!(%error, "what remains to be done about pubsub nodes cannot be read");
-                }
-            };
-            for (key, row) in &page {
-                let leftover = LeftoverRow::decode(row.clone()).ok();
-                let closes = leftover.filter(|leftover| leftover.recheck.is_some());
-                if let Some(address) = closes.and_then(|leftover| NodeAddress::of_entity(&leftover.entity)) {
-                    let mut transaction = Transaction::of_node(&address);
-                    self.begin_closing(&mut transaction, &address, key.clone());
-                    self.engine.finish(transaction, io);
-                }
+        let read = for_each(io.rows, &prefix, |key, row| {
+            let leftover = LeftoverRow::decode(row).ok();
+            let closes = leftover.filter(|leftover| leftover.recheck.is_some());
+            if let Some(address) = closes.and_then(|leftover| NodeAddress::of_entity(&leftover.entity)) {
+                let mut transaction = Transaction::of_node(&address);
+                self.begin_closing(&mut transaction, &address, key.clone());
+                self.engine.finish(transaction, io);
             }
-            match page.last() {
-                Some((key, _)) if page.len() == ROWS => from = [&key[..], &[0]].concat().into(),
-                _ => return,
-            }
+            Some(())
+        });
+        if let Err(error) = read {
+            tracing::error!(%error, "what remains to be done about pubsub nodes cannot be read");
         }
     }
 }

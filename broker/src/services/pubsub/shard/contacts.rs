@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use super::directed_presence::DIRECTED_PRESENCE;
 use super::fanout::Page;
 use crate::engine::foreign::Outgoing;
 use crate::engine::{Effect, Io, Transaction};
 use crate::link::{Durable, LastItemsRequest, ShardId, ToPeer};
-use crate::pubsub::effect::{Notify, PubsubEffect};
+use crate::pubsub::effect::{Finding, Notify, PubsubEffect};
 use crate::pubsub::{Evaluation, NodeAddress, NodeEffect, NodeId, PubsubService, node_count_key, subscriber_key};
 use heronry_rows::Rows;
-use heronry_xmpp::jid::Jid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
 impl PubsubService<'_> {
@@ -34,10 +35,8 @@ impl PubsubService<'_> {
         }
         for contact in contacts {
             if !self.engine.blocks(account, &contact, io) {
-                by_shard
-                    .entry(self.engine.config().shard_of_jid(&contact))
-                    .or_default()
-                    .push(contact);
+                let shard = self.engine.config().shard_of_jid(&contact);
+                by_shard.entry(shard).or_default().push(contact);
             }
         }
         let event = (by_shard.len() > 1).then(|| self.put_event(transaction, notify, io));
@@ -51,13 +50,8 @@ impl PubsubService<'_> {
                 Some(stamp) => effect.encode_with_event(stamp),
                 None => effect.encode(),
             };
-            self.engine.enqueue_durable(
-                transaction,
-                shard,
-                Durable::Pubsub(Arc::new(effect)),
-                Durable::pubsub_bytes(&row),
-                io,
-            );
+            let (effect, row) = (Durable::Pubsub(Arc::new(effect)), Durable::pubsub_bytes(&row));
+            self.engine.enqueue_durable(transaction, shard, effect, row, io);
         }
     }
 
@@ -82,17 +76,16 @@ impl PubsubService<'_> {
             }
             let account = contact.to_bare();
             let mut transaction = Transaction::of(&account);
-            if contact
-                .resource()
-                .is_some_and(|name| self.engine.sessions().of_resource(account.as_str(), name).is_none())
-            {
-                self.directed_presence_is_gone(&mut transaction, &notify.address, contact, io);
+            let is_gone = |name| self.engine.sessions().of_resource(account.as_str(), name).is_none();
+            if contact.resource().is_some_and(is_gone) {
+                // The node's shard learns that a device with directed presence no longer exists.
+                let (address, device, gone) = (notify.address.clone(), contact.clone(), Finding::Unavailable);
+                self.report(&mut transaction, address, 0, device, DIRECTED_PRESENCE, gone, io);
                 self.finish_within(&mut page, transaction, io);
                 continue;
             }
-            let mut interested = self
-                .engine
-                .interested(account.as_str(), notify.address.node.as_str(), stamp);
+            let node = notify.address.node.as_str();
+            let mut interested = self.engine.interested(account.as_str(), node, stamp);
             interested.retain(|(_, full)| contact.is_bare() || full == contact);
             if interested.is_empty() || self.engine.blocks(&account, &service, io) {
                 continue;
@@ -123,17 +116,14 @@ impl PubsubService<'_> {
         // The rows that are read may be in an uncommitted batch of any of the accounts.
         let mut transaction = Transaction::of_shard();
         for account in &request.accounts {
-            let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
-            // Most accounts have published nothing.
-            if !matches!(nodes, Ok(Some(_))) || self.engine.blocks(account, &resource, io) {
+            if !self.has_published(account, io) || self.engine.blocks(account, &resource, io) {
                 continue;
             }
             for node in request.nodes.iter().filter_map(|node| NodeId::new(node)) {
                 let address = NodeAddress::new(account.clone(), node);
-                let item = self.last_item(&address, &resource, io);
-                transaction
-                    .effects
-                    .extend(item.map(|item| Effect::Peer(from, ToPeer::LastItem(Arc::new(item)))));
+                if let Some(item) = self.last_item(&address, &resource, io) {
+                    transaction.cause(Effect::Peer(from, ToPeer::LastItem(Arc::new(item))));
+                }
             }
         }
         if from != self.engine.id() {
@@ -141,6 +131,12 @@ impl PubsubService<'_> {
             transaction.cause(Effect::Peer(from, message));
         }
         self.engine.finish(transaction, io);
+    }
+
+    /// Whether an account has nodes. Most accounts have published nothing.
+    pub(super) fn has_published(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
+        matches!(nodes, Ok(Some(_)))
     }
 
     /// The message with the last item of a node, if this resource gets one.

@@ -1,7 +1,5 @@
 //! Removal of deleted accounts from pubsub nodes.
 
-use std::collections::HashMap;
-
 use crate::engine::{Io, Transaction};
 use crate::pubsub::{
     NodeAddress, PubsubService, entity_at_accounts_prefix, entity_prefix, node_of_account_of_entity, node_of_entity,
@@ -40,13 +38,10 @@ impl PubsubService<'_> {
         if let Some((address, incarnation)) = node {
             transaction = Transaction::of_node(&address);
             let origin = Jid::from(account);
-            let forgotten = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                evaluation.depart(incarnation, account)?;
-                Ok(None)
+            let failure = "a pubsub node cannot forget an account that is gone";
+            self.change_node(&mut transaction, &address, &origin, failure, io, |node| {
+                node.depart(incarnation, account)
             });
-            if let Err(refusal) = forgotten {
-                tracing::error!(?refusal, "a pubsub node cannot forget an account that is gone");
-            }
         }
         transaction.delete(key);
         self.engine.finish(transaction, io);

@@ -73,20 +73,13 @@ pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
 impl PubsubService<'_> {
     /// Restores a digest row from a backup, under a key of this shard.
     pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
-        let key = shard_key(
-            Table::PubsubDigest,
-            self.engine.id().0,
-            key.get(KEY_BEGINS..).unwrap_or_default(),
-        );
-        transaction.put_bytes(key, value.clone());
+        let rest = key.get(KEY_BEGINS..).unwrap_or_default();
+        transaction.put_bytes(shard_key(Table::PubsubDigest, self.engine.id().0, rest), value.clone());
     }
 
     fn digest_key(&self, part: Part, rest: &[&[u8]]) -> Key {
-        shard_key(
-            Table::PubsubDigest,
-            self.engine.id().0,
-            &[&[part as u8], rest.concat().as_slice()].concat(),
-        )
+        let rest = [&[part as u8], rest.concat().as_slice()].concat();
+        shard_key(Table::PubsubDigest, self.engine.id().0, &rest)
     }
 
     /// The digest of a subscriber, without the changes of the current transaction.
@@ -172,10 +165,9 @@ impl PubsubService<'_> {
         let Some(stanza) = self.take_digest(transaction, name, false, io) else {
             return;
         };
+        let stanza = Arc::new(stanza.with_to(jid.clone()));
         if self.engine.config().is_foreign(jid) {
-            return self
-                .engine
-                .durably(transaction, Arc::new(stanza.with_to(jid.clone())), io);
+            return self.engine.durably(transaction, stanza, io);
         }
         let subscriber = shard_key(Table::PubsubSubscriber, self.engine.id().0, name);
         let subscriber = self.engine.rows(io).row(&subscriber).ok().flatten();
@@ -183,20 +175,15 @@ impl PubsubService<'_> {
         let Some(options) = subscriber.and_then(|row| row.options) else {
             return;
         };
-        let stanza = Arc::new(stanza.with_to(jid.clone()));
+        let engine = &mut *self.engine;
         if !only_available && !options.asks_for_presence() {
-            if !self
-                .engine
-                .deliver_from_service::<AccountArchives>(transaction, jid, &stanza, io)
-            {
+            if !engine.deliver_from_service::<AccountArchives>(transaction, jid, &stanza, io) {
                 self.undeliverable(transaction, jid, &stanza, io);
             }
             return;
         }
-        let blocked = stanza
-            .from
-            .as_ref()
-            .is_some_and(|from| self.engine.blocks(&jid.to_bare(), from, io));
+        let blocks = |from: &Jid| engine.blocks(&jid.to_bare(), from, io);
+        let blocked = stanza.from.as_ref().is_some_and(blocks);
         for index in self.shown_as(jid, &options).into_iter().filter(|_| !blocked) {
             self.engine.enqueue_durably(transaction, index, Arc::clone(&stanza), io);
         }
@@ -208,11 +195,8 @@ impl PubsubService<'_> {
         let digest = self.digest(name, io).filter(|digest| digest.due > 0)?;
         let limits = &self.engine.config().limits.pubsub;
         let waiting = usize::try_from(digest.notifications).unwrap_or(usize::MAX);
-        let most = if all {
-            waiting
-        } else {
-            waiting.min(limits.page_entries_max.max(1))
-        };
+        let page = limits.page_entries_max.max(1);
+        let most = if all { waiting } else { waiting.min(page) };
         let prefix = self.digest_key(Part::Notification, &[name, &[0]]);
         let rows = self.engine.rows(io).scan(&prefix, &prefix, most).ok()?;
         let (mut stanzas, mut bytes) = (Vec::with_capacity(rows.len()), 0);
@@ -225,12 +209,9 @@ impl PubsubService<'_> {
             transaction.delete(key);
         }
         let left = digest.notifications.saturating_sub(stanzas.len() as u64);
+        let goes_on = left > 0 && !stanzas.is_empty();
         let rest = DigestRow {
-            due: if left > 0 && !stanzas.is_empty() {
-                digest.due + 1
-            } else {
-                0
-            },
+            due: if goes_on { digest.due + 1 } else { 0 },
             notifications: left,
             bytes: digest.bytes.saturating_sub(bytes as u64),
             ..digest

@@ -7,10 +7,9 @@
 use std::collections::BTreeMap;
 
 use crate::engine::{Io, Transaction};
-use crate::pubsub::effect::Finding;
-use crate::pubsub::{NodeAddress, PubsubService, node_count_key};
+use crate::pubsub::PubsubService;
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Key, Rows, Value};
+use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::PresenceType;
 
@@ -48,20 +47,12 @@ impl PubsubService<'_> {
 
     /// Whether an account has nodes, and notifies a device of them for no other reason.
     fn needs_directed_presence(&self, account: &BareJid, device: &Jid, io: &Io<'_>) -> bool {
-        let has_nodes = || {
-            let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
-            matches!(nodes, Ok(Some(_)))
-        };
-        let sees = || {
-            self.engine
-                .state_between(account, device, io)
-                .is_ok_and(|state| state.discloses())
-        };
+        let state = || self.engine.state_between(account, device, io);
         self.engine.feature_level() >= crate::levels::DIRECTED_PRESENCE
             && !device.is_bare()
             && device.bare_str() != account.as_str()
-            && has_nodes()
-            && !sees()
+            && self.has_published(account, io)
+            && !state().is_ok_and(|state| state.discloses())
     }
 
     /// Forgets a device's directed presence to an account.
@@ -69,16 +60,12 @@ impl PubsubService<'_> {
         let Some(known) = self.pubsub.directed_presence.get_mut(account) else {
             return;
         };
-        if known.remove(device) {
-            transaction.delete(self.directed_presence_key(account, device.as_str()));
-        }
-        if self
-            .pubsub
-            .directed_presence
-            .get(account)
-            .is_some_and(|known| known.is_empty())
-        {
+        let was_known = known.remove(device);
+        if known.is_empty() {
             self.pubsub.directed_presence.remove(account);
+        }
+        if was_known {
+            transaction.delete(self.directed_presence_key(account, device.as_str()));
         }
     }
 
@@ -87,25 +74,6 @@ impl PubsubService<'_> {
         for device in self.pubsub.directed_presence.remove(account).into_iter().flatten() {
             transaction.delete(self.directed_presence_key(account, device.as_str()));
         }
-    }
-
-    /// Reports to the node's shard that a device with directed presence no longer exists.
-    pub(super) fn directed_presence_is_gone(
-        &mut self,
-        transaction: &mut Transaction,
-        address: &NodeAddress,
-        device: &Jid,
-        io: &mut Io<'_>,
-    ) {
-        self.report(
-            transaction,
-            address.clone(),
-            0,
-            device.clone(),
-            DIRECTED_PRESENCE,
-            Finding::Unavailable,
-            io,
-        );
     }
 
     fn directed_presence_key(&self, account: &BareJid, device: &str) -> Key {

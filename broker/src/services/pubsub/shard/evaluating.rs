@@ -21,7 +21,7 @@ use crate::pubsub::{
     Action, Evaluation, Listing, Merging, NodeAddress, NodeEffect, PubsubService, Question, Refusal, Verdict, chaining,
     event_key, is_get_pending, leftover_key, pending_asked, subscriber_key,
 };
-use heronry_rows::{Rows, Value, Write};
+use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
@@ -42,9 +42,7 @@ impl PubsubService<'_> {
             Err(error) => self.engine.refused(&forward.stanza, &error, io),
         };
         // The reply may depend on an uncommitted batch of any node.
-        let mut transaction = Transaction::of_shard();
-        transaction.reply(receipt, reply);
-        self.engine.finish(transaction, io);
+        self.engine.reply(receipt, reply, io);
     }
 
     /// Starts the scan for a request to all nodes: this shard's part of a service, or all nodes of an account.
@@ -125,21 +123,15 @@ impl PubsubService<'_> {
         }
         let stanza = Arc::clone(&forward.stanza);
         let (mut replies, mut has_surplus) = (Vec::new(), false);
-        let answer = self.at_node(
-            &mut transaction,
-            &address,
-            &origin,
-            &known.relations,
-            io,
-            |evaluation| {
-                evaluation.relatives = known.relatives.clone();
-                evaluation.order = known.order.clone();
-                let answer = evaluate(evaluation, &stanza, forward.query.as_deref());
-                replies = std::mem::take(&mut evaluation.replies);
-                has_surplus = evaluation.has_surplus;
-                answer
-            },
-        );
+        let request = |evaluation: &mut Evaluation<'_>| {
+            evaluation.relatives = known.relatives.clone();
+            evaluation.order = known.order.clone();
+            let answer = evaluate(evaluation, &stanza, forward.query.as_deref());
+            replies = std::mem::take(&mut evaluation.replies);
+            has_surplus = evaluation.has_surplus;
+            answer
+        };
+        let answer = self.at_node_knowing(&mut transaction, &address, &origin, &known.relations, io, request);
         let reply = match answer {
             Err(Refusal::Ask(account)) => {
                 return self.query_relation(receipt, forward, address, known, Whom::Account(account), io);
@@ -147,16 +139,9 @@ impl PubsubService<'_> {
             Err(Refusal::AskNode(node, role)) => {
                 return self.query_relation(receipt, forward, address, known, Whom::Node(node, role), io);
             }
-            Err(Refusal::ReadOrder(order)) => {
-                return self.engine.scan(
-                    receipt,
-                    forward,
-                    Box::new(ItemOrder {
-                        address,
-                        reading: order,
-                    }),
-                    io,
-                );
+            Err(Refusal::ReadOrder(reading)) => {
+                let order = Box::new(ItemOrder { address, reading });
+                return self.engine.scan(receipt, forward, order, io);
             }
             Ok(content) if stanza.kind.is_request() => Some(stanza.result(content.as_ref())),
             Ok(_) => None,
@@ -165,7 +150,13 @@ impl PubsubService<'_> {
         };
         let replies: Vec<Arc<Stanza>> = replies.into_iter().chain(reply).map(Arc::new).collect();
         if has_surplus {
-            return self.begin_evicting(transaction, Evicting::new(receipt, forward, address, replies), io);
+            let evicting = Evicting {
+                receipt,
+                request: forward,
+                address,
+                replies,
+            };
+            return self.begin_evicting(transaction, Box::new(evicting), io);
         }
         if !transaction.writes.is_empty() {
             self.engine
@@ -175,16 +166,44 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
+    /// Runs an evaluation that no requester waits for. A refusal is logged as `failure`, and gives `None`.
+    pub(super) fn change_node<T, E: Into<Refusal>>(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        origin: &Jid,
+        failure: &str,
+        io: &mut Io<'_>,
+        change: impl FnOnce(&mut Evaluation<'_>) -> Result<T, E>,
+    ) -> Option<T> {
+        let outcome = self.at_node(transaction, address, origin, io, |node| change(node).map_err(E::into));
+        outcome
+            .inspect_err(|refusal| tracing::error!(?refusal, "{failure}"))
+            .ok()
+    }
+
     /// Runs an evaluation at a node, and adds its writes and effects to the transaction.
-    pub(crate) fn at_node(
+    pub(crate) fn at_node<T>(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        origin: &Jid,
+        io: &mut Io<'_>,
+        evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        self.at_node_knowing(transaction, address, origin, &HashMap::new(), io, evaluate)
+    }
+
+    /// As [`Self::at_node`], with the relations of `origin` in the rosters that have been queried.
+    fn at_node_knowing<T>(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
         origin: &Jid,
         relations: &HashMap<BareJid, RosterRelation>,
         io: &mut Io<'_>,
-        evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<Option<Element>, Refusal>,
-    ) -> Result<Option<Element>, Refusal> {
+        evaluate: impl FnOnce(&mut Evaluation<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
         let now = self.engine.stamp(io);
         let config = Arc::clone(self.engine.config());
         let rows = self.engine.rows(io);
@@ -207,16 +226,10 @@ impl PubsubService<'_> {
             self.engine
                 .note_avatar(transaction, &address.service, evaluation.avatar_hash(), io);
         }
-        let Evaluation {
-            rows,
-            effects,
-            is_closing,
-            deadline,
-            ..
-        } = evaluation;
+        let Evaluation { rows, effects, .. } = evaluation;
         transaction.writes.extend(rows.into_writes());
-        self.pubsub.deadlines.note(deadline);
-        if is_closing {
+        self.pubsub.deadlines.note(evaluation.deadline);
+        if evaluation.is_closing {
             self.begin_closing(transaction, address, leftover_key(self.engine.id(), now.0));
         }
         for effect in effects {
@@ -243,13 +256,8 @@ impl PubsubService<'_> {
                 let row = Durable::pubsub_bytes(&effect.encode_with_event(stamp));
                 let effect = Arc::new(effect);
                 for shard in shards {
-                    self.engine.enqueue_durable(
-                        transaction,
-                        shard,
-                        Durable::Pubsub(Arc::clone(&effect)),
-                        row.clone(),
-                        io,
-                    );
+                    let effect = Durable::Pubsub(Arc::clone(&effect));
+                    self.engine.enqueue_durable(transaction, shard, effect, row.clone(), io);
                 }
             }
             NodeEffect::NotifyContacts(notify, contacts, has_followers) => {
@@ -261,8 +269,7 @@ impl PubsubService<'_> {
     /// Writes the message of a notification to one row for all outboxes, and returns its stamp.
     pub(super) fn put_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
         let stamp = self.engine.stamp(io).0;
-        let row = Write::Put(event_key(self.engine.id(), stamp), notify.stanza.encode());
-        transaction.writes.push(row);
+        transaction.put_bytes(event_key(self.engine.id(), stamp), notify.stanza.encode());
         stamp
     }
 
@@ -278,16 +285,20 @@ impl PubsubService<'_> {
         self.engine.enqueue_effect(transaction, shard, effect, io);
     }
 
+    /// Enqueues a durable effect for the shard of the node that it is about.
+    pub(super) fn enqueue_for_node(&mut self, transaction: &mut Transaction, effect: PubsubEffect, io: &mut Io<'_>) {
+        let shard = self.engine.config().map.shard_of(effect.address().slot());
+        self.enqueue_pubsub_effect(transaction, shard, effect, io);
+    }
+
     /// The effect that an outbox row holds or refers to.
     pub(crate) fn pubsub_effect_in_row(&self, row: &Value, io: &Io<'_>) -> Option<Durable> {
         if let Some(effect) = Durable::mqtt_in(row) {
             return self.with_publication(effect, io);
         }
         let effect = Durable::pubsub_in(row)?;
-        let event = |stamp| {
-            let row = self.engine.rows(io).row(&event_key(self.engine.id(), stamp));
-            row.ok().flatten()
-        };
+        let rows = self.engine.rows(io);
+        let event = |stamp| rows.row(&event_key(self.engine.id(), stamp)).ok().flatten();
         let effect = PubsubEffect::decode_with_event(effect, event)?;
         Some(Durable::Pubsub(Arc::new(effect)))
     }
@@ -340,44 +351,27 @@ impl PubsubService<'_> {
                 contact,
                 roster_relation,
             } => {
-                let origin = Jid::from(contact);
-                let outcome = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.relation_changed(*incarnation, contact, roster_relation)?;
-                    Ok(None)
+                let failure = "a pubsub node cannot take what a roster says";
+                self.change_node(transaction, address, &Jid::from(contact), failure, io, |node| {
+                    node.relation_changed(*incarnation, contact, roster_relation)
                 });
-                if let Err(refusal) = outcome {
-                    tracing::error!(?refusal, "a pubsub node cannot take what a roster says");
-                }
             }
             PubsubEffect::Attached { address, attached } => {
                 let origin = Jid::from(&address.service);
-                let outcome = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
-                    evaluation.take_attached(attached)?;
-                    Ok(None)
+                let failure = "a pubsub node cannot take what is attached";
+                self.change_node(transaction, address, &origin, failure, io, |node| {
+                    node.take_attached(attached)
                 });
-                if let Err(refusal) = outcome {
-                    tracing::error!(?refusal, "a pubsub node cannot take what is attached");
-                }
             }
             PubsubEffect::Rooted { address, incarnation } => {
                 self.set_rooted(transaction, &address.service, *incarnation);
             }
             PubsubEffect::CollectionNotice(notice) => {
                 let origin = Jid::from(&notice.address.service);
-                let outcome = self.at_node(
-                    transaction,
-                    &notice.address,
-                    &origin,
-                    &HashMap::new(),
-                    io,
-                    |evaluation| {
-                        evaluation.take_collection_notice(notice)?;
-                        Ok(None)
-                    },
-                );
-                if let Err(refusal) = outcome {
-                    tracing::error!(?refusal, "a pubsub node cannot take what a relative tells it");
-                }
+                let failure = "a pubsub node cannot take what a relative tells it";
+                self.change_node(transaction, &notice.address, &origin, failure, io, |node| {
+                    node.take_collection_notice(notice)
+                });
             }
             PubsubEffect::Report {
                 address, jid, subid, ..
@@ -389,13 +383,10 @@ impl PubsubService<'_> {
                 subid,
                 finding,
             } => {
-                let outcome = self.at_node(transaction, address, jid, &HashMap::new(), io, |evaluation| {
-                    evaluation.hear(*incarnation, jid, subid, *finding)?;
-                    Ok(None)
+                let failure = "a pubsub node cannot take what is reported to it";
+                self.change_node(transaction, address, jid, failure, io, |node| {
+                    node.hear(*incarnation, jid, subid, *finding)
                 });
-                if let Err(refusal) = outcome {
-                    tracing::error!(?refusal, "a pubsub node cannot take what is reported to it");
-                }
             }
         }
     }

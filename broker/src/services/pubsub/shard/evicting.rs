@@ -1,7 +1,6 @@
 //! Eviction of the surplus items of a node whose limit has been lowered. They are removed a slice at a time. The answer
 //! waits for the last slice, so no evicted item can be retrieved after it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::PubsubTask;
@@ -15,26 +14,10 @@ use heronry_xmpp::stanza::Stanza;
 /// A request that is answered when its node has no more items than it may.
 #[derive(Debug)]
 pub(crate) struct Evicting {
-    receipt: Receipt,
-    request: Forward,
-    address: NodeAddress,
-    replies: Vec<Arc<Stanza>>,
-}
-
-impl Evicting {
-    pub(super) fn new(
-        receipt: Receipt,
-        request: Forward,
-        address: NodeAddress,
-        replies: Vec<Arc<Stanza>>,
-    ) -> Box<Self> {
-        Box::new(Self {
-            receipt,
-            request,
-            address,
-            replies,
-        })
-    }
+    pub(super) receipt: Receipt,
+    pub(super) request: Forward,
+    pub(super) address: NodeAddress,
+    pub(super) replies: Vec<Arc<Stanza>>,
 }
 
 impl PubsubService<'_> {
@@ -50,25 +33,17 @@ impl PubsubService<'_> {
         let address = &evicting.address;
         let mut transaction = Transaction::of_node(address);
         let (origin, mut has_surplus) = (Jid::from(&address.service), false);
-        let evicted = self.at_node(&mut transaction, address, &origin, &HashMap::new(), io, |evaluation| {
-            has_surplus = evaluation.evict_surplus()?;
-            Ok(None)
+        let failure = "a pubsub node cannot remove items";
+        self.change_node(&mut transaction, address, &origin, failure, io, |node| {
+            node.evict_surplus().map(|is_left| has_surplus = is_left)
         });
-        if let Err(refusal) = evicted {
-            tracing::error!(?refusal, "a pubsub node cannot remove items");
-        }
         if has_surplus {
             return self.begin_evicting(transaction, evicting, io);
         }
-        let Evicting {
-            receipt,
-            request,
-            address,
-            replies,
-        } = *evicting;
+        let frame = evicting.request.id();
         self.engine
-            .note_executed(&mut transaction, address.evaluator(), request.id(), &replies, io);
-        self.answer_of_node(&mut transaction, &address, receipt, replies);
+            .note_executed(&mut transaction, address.evaluator(), frame, &evicting.replies, io);
+        self.answer_of_node(&mut transaction, address, evicting.receipt, evicting.replies);
         self.engine.finish(transaction, io);
     }
 }

@@ -180,11 +180,10 @@ impl PubsubService<'_> {
         }
         if is_foreign {
             match own {
-                Some(own) => self.engine.send_foreign(
-                    &mut transaction,
-                    Outgoing::replayed(own.with_to(jid.clone()), page.stamp),
-                    io,
-                ),
+                Some(own) => {
+                    let own = Outgoing::replayed(own.with_to(jid.clone()), page.stamp);
+                    self.engine.send_foreign(&mut transaction, own, io);
+                }
                 None => page.foreign.push(jid.clone()),
             }
         } else if anyway {
@@ -227,10 +226,8 @@ impl PubsubService<'_> {
     /// The available resources of a subscriber whose `<show/>` matches the subscription's options.
     pub(super) fn shown_as(&self, jid: &Jid, options: &Options) -> Vec<SessionIndex> {
         let wanted = |index: &SessionIndex| {
-            let presence = self
-                .engine
-                .session(*index)
-                .and_then(|session| session.presence.as_ref());
+            let session = self.engine.session(*index);
+            let presence = session.and_then(|session| session.presence.as_ref());
             presence.is_some_and(|presence| options.takes(show_of(presence).as_deref()))
         };
         self.engine.shown_to(jid).into_iter().filter(wanted).collect()
@@ -261,10 +258,8 @@ impl PubsubService<'_> {
             }
             Disposition::Store if is_storable(stanza) => {
                 let stanza = stanza.clone().with_to(jid.clone());
-                if !self
-                    .engine
-                    .store(transaction, &account, &stanza, Timestamp(page.stamp_for(jid)), io)
-                {
+                let at = Timestamp(page.stamp_for(jid));
+                if !self.engine.store(transaction, &account, &stanza, at, io) {
                     self.engine.count_lost_stanza(&account, &stanza, io);
                 }
                 self.engine.pushes().wake_for_stored(transaction, &account, &stanza, io);
@@ -292,9 +287,8 @@ impl PubsubService<'_> {
         let stanza = Arc::new(own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone()));
         if replay == Replay::BeforeQueue {
             let at = Timestamp(page.stamp_for(jid));
-            return self
-                .engine
-                .wait_in_row(transaction, index, &Item { origin, at, stanza }, None, io);
+            let item = Item { origin, at, stanza };
+            return self.engine.wait_in_row(transaction, index, &item, None, io);
         }
         self.enqueue_notification(transaction, index, page.notify, origin, stanza, io);
     }
@@ -330,10 +324,7 @@ impl PubsubService<'_> {
 /// Returns where the next page begins.
 fn leave_for_next(subscribers: &mut Vec<Subscriber>) -> Option<Key> {
     let last = subscribers.last()?;
-    let whole = subscribers
-        .iter()
-        .take_while(|subscriber| subscriber.jid != last.jid)
-        .count();
+    let whole = subscribers.iter().take_while(|other| other.jid != last.jid).count();
     if whole == 0 {
         return Some([&last.key[..], &[0]].concat().into());
     }

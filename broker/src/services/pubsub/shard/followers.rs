@@ -72,11 +72,8 @@ impl PubsubService<'_> {
     }
 
     fn followed_prefix(&self, account: &str) -> Key {
-        shard_key(
-            Table::PubsubFollowed,
-            self.engine.id().0,
-            &[account.as_bytes(), &[0]].concat(),
-        )
+        let rest = [account.as_bytes(), &[0]].concat();
+        shard_key(Table::PubsubFollowed, self.engine.id().0, &rest)
     }
 
     fn followed_key(&self, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
@@ -151,7 +148,6 @@ impl PubsubService<'_> {
         finding: Finding,
         io: &mut Io<'_>,
     ) {
-        let shard = self.engine.config().map.shard_of(address.slot());
         let effect = PubsubEffect::Report {
             address,
             incarnation,
@@ -159,7 +155,7 @@ impl PubsubService<'_> {
             subid: subid.to_owned(),
             finding,
         };
-        self.enqueue_pubsub_effect(transaction, shard, effect, io);
+        self.enqueue_for_node(transaction, effect, io);
     }
 }
 

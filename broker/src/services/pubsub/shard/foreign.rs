@@ -1,6 +1,5 @@
 //! Foreign senders at a pubsub service: their presence, and their responses to the service's requests.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{PubsubService, partner_search};
@@ -41,9 +40,7 @@ impl PubsubService<'_> {
             return self.partner_answered(response);
         };
         // A node that has no such chain ignores it.
-        let _ = self.at_node(transaction, &node, from, &HashMap::new(), io, |node| {
-            node.chain_refused(response)
-        });
+        let _ = self.at_node(transaction, &node, from, io, |node| node.chain_refused(response));
     }
 }
 

@@ -85,13 +85,15 @@ impl PubsubService<'_> {
             io.count_refusal(RefusalReason::ForwardsFull);
             return Err(StanzaError::resource_constraint());
         }
-        let forward = |stanza| Forward {
-            stanza: Arc::new(stanza),
-            ..request.clone()
-        };
-        Ok(missing
-            .into_iter()
-            .map(|(shard, stanza)| (shard, forward(stanza)))
-            .collect())
+        let forward = |(shard, stanza)| (shard, with_stanza(request, stanza));
+        Ok(missing.into_iter().map(forward).collect())
+    }
+}
+
+/// A copy of a request that asks a shard for something else.
+pub(super) fn with_stanza(request: &Forward, stanza: Stanza) -> Forward {
+    Forward {
+        stanza: Arc::new(stanza),
+        ..request.clone()
     }
 }

@@ -4,8 +4,6 @@
 //! The owner's account keeps a row for each contact and node. The row of a subscription that has ended otherwise stays
 //! until the roster changes; the node then finds nothing to end.
 
-use std::collections::HashMap;
-
 use prost::Message;
 
 use crate::engine::account::roster::relation::RosterRelation;
@@ -41,7 +39,8 @@ impl PubsubService<'_> {
         let roster_relation = self.relation_in_rows(owner, contact, io);
         if roster_relation != *granted_by {
             // The relation has changed since the node queried it.
-            self.send_relation_to_node(transaction, address.clone(), incarnation, contact, &roster_relation, io);
+            let changed = relation_changed(address.clone(), incarnation, contact, &roster_relation);
+            self.enqueue_for_node(transaction, changed, io);
         }
         if roster_relation.subscribed {
             transaction.put_bytes(key.into(), bytes::Bytes::new());
@@ -58,23 +57,16 @@ impl PubsubService<'_> {
         io: &mut Io<'_>,
     ) {
         if self.relation_in_rows(account, contact, io).loses(roster_relation) {
-            for shard in self
-                .engine
-                .shards_that_queried(account, contact, self.has_nodes(account, io), io)
-            {
+            for shard in self.shards_that_queried(account, contact, io) {
                 // No node has this id. Once the shard has done this effect, it has no admission by the old relation
                 // under way.
                 let address = NodeAddress::new(account.clone(), NodeId::unused());
-                self.send_relation_to_shard(shard, transaction, address, 0, contact, roster_relation, io);
+                let changed = relation_changed(address, 0, contact, roster_relation);
+                self.enqueue_pubsub_effect(transaction, shard, changed, io);
             }
         }
-        self.send_relation_to_grants(
-            transaction,
-            &grants_prefix(account, contact),
-            account,
-            roster_relation,
-            io,
-        );
+        let prefix = grants_prefix(account, contact);
+        self.send_relation_to_grants(transaction, &prefix, account, roster_relation, io);
         self.apply_relation_to_own_nodes(transaction, account, contact, roster_relation, io);
     }
 
@@ -87,10 +79,7 @@ impl PubsubService<'_> {
                 let prefix = grants_prefix(account, contact);
                 let granted = self.engine.rows(io).scan(&prefix, &prefix, 1);
                 granted.is_ok_and(|granted| !granted.is_empty())
-                    || !self
-                        .engine
-                        .shards_that_queried(account, contact, self.has_nodes(account, io), io)
-                        .is_empty()
+                    || !self.shards_that_queried(account, contact, io).is_empty()
             }
             _ => false,
         })
@@ -119,14 +108,10 @@ impl PubsubService<'_> {
         let node = |key: &Key| NodeId::new(std::str::from_utf8(key.get(prefix.len()..)?).ok()?);
         for node in rows.iter().filter_map(|(key, _)| node(key)) {
             let address = NodeAddress::new(account.clone(), node);
-            let origin = Jid::from(account);
-            let outcome = self.at_node(transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                evaluation.take_groups(contact, &before, roster_relation)?;
-                Ok(None)
+            let failure = "a pubsub node cannot take what a roster says";
+            self.change_node(transaction, &address, &Jid::from(account), failure, io, |node| {
+                node.take_groups(contact, &before, roster_relation)
             });
-            if let Err(refusal) = outcome {
-                tracing::error!(?refusal, "a pubsub node cannot take what a roster says");
-            }
         }
     }
 
@@ -136,12 +121,11 @@ impl PubsubService<'_> {
         row.map_or_else(RosterRelation::default, RosterRelation::of)
     }
 
-    /// Whether an account may have nodes of its own.
-    fn has_nodes(&self, account: &BareJid, io: &Io<'_>) -> bool {
-        !matches!(
-            self.engine.rows(io).row(&node_count_key(self.engine.id(), account)),
-            Ok(None)
-        )
+    /// The shards whose nodes may have admitted a contact by its relation in an account's roster.
+    fn shards_that_queried(&self, account: &BareJid, contact: &BareJid, io: &Io<'_>) -> Vec<ShardId> {
+        let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
+        let may_have_nodes = !matches!(nodes, Ok(None));
+        self.engine.shards_that_queried(account, contact, may_have_nodes, io)
     }
 
     /// Revokes all grants of a removed account.
@@ -165,54 +149,29 @@ impl PubsubService<'_> {
             let Some((contact, address, incarnation)) = grant_of(&key, account) else {
                 continue;
             };
-            self.send_relation_to_node(transaction, address, incarnation, &contact, roster_relation, io);
+            let changed = relation_changed(address, incarnation, &contact, roster_relation);
+            self.enqueue_for_node(transaction, changed, io);
             if !roster_relation.subscribed {
                 transaction.delete(key);
             }
         }
     }
+}
 
-    fn send_relation_to_node(
-        &mut self,
-        transaction: &mut Transaction,
-        address: NodeAddress,
-        incarnation: u64,
-        contact: &BareJid,
-        roster_relation: &RosterRelation,
-        io: &mut Io<'_>,
-    ) {
-        let shard = self.engine.config().map.shard_of(address.slot());
-        self.send_relation_to_shard(shard, transaction, address, incarnation, contact, roster_relation, io);
-    }
-
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    fn send_relation_to_shard(
-        &mut self,
-        shard: ShardId,
-        transaction: &mut Transaction,
-        address: NodeAddress,
-        incarnation: u64,
-        contact: &BareJid,
-        roster_relation: &RosterRelation,
-        io: &mut Io<'_>,
-    ) {
-        let effect = PubsubEffect::RelationChanged {
-            address,
-            incarnation,
-            contact: contact.clone(),
-            roster_relation: roster_relation.clone(),
-        };
-        self.enqueue_pubsub_effect(transaction, shard, effect, io);
+/// The effect that tells a node a contact's new relation.
+fn relation_changed(address: NodeAddress, incarnation: u64, contact: &BareJid, to: &RosterRelation) -> PubsubEffect {
+    PubsubEffect::RelationChanged {
+        address,
+        incarnation,
+        contact: contact.clone(),
+        roster_relation: to.clone(),
     }
 }
 
 /// The key prefix of an account's grants to a contact.
 fn grants_prefix(account: &BareJid, contact: &BareJid) -> Key {
-    account_key(
-        Table::PubsubGrant,
-        account.as_str(),
-        &[contact.as_str().as_bytes(), &[0]].concat(),
-    )
+    let rest = [contact.as_str().as_bytes(), &[0]].concat();
+    account_key(Table::PubsubGrant, account.as_str(), &rest)
 }
 
 /// Reads a key: the contact, the node and its incarnation.

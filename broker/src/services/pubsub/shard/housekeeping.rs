@@ -1,6 +1,5 @@
 //! Housekeeping of pubsub nodes: deadlines are met, and the leftovers of nodes are removed in slices.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use prost::Message;
@@ -16,7 +15,7 @@ use crate::pubsub::{
 };
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value};
-use heronry_xmpp::jid::Jid;
+use heronry_xmpp::jid::{BareJid, Jid};
 
 /// Deadlines that are handled in one tick.
 const DEADLINES: usize = 64;
@@ -58,13 +57,10 @@ impl PubsubService<'_> {
             };
             let mut transaction = Transaction::of_node(&address);
             let origin = Jid::from(&address.service);
-            let met = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                evaluation.due(due.at)?;
-                Ok(None)
+            let failure = "a pubsub node cannot end what is over";
+            self.change_node(&mut transaction, &address, &origin, failure, io, |node| {
+                node.due(due.at)
             });
-            if let Err(refusal) = met {
-                tracing::error!(?refusal, "a pubsub node cannot end what is over");
-            }
             self.engine.finish(transaction, io);
         }
     }
@@ -90,12 +86,12 @@ impl PubsubService<'_> {
         };
         let mut transaction = Transaction::of_node(&address);
         let origin = Jid::from(&address.service);
-        let looked = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-            evaluation.look_at_slice(&mut leftover)?;
-            Ok(None)
+        let failure = "the subscriptions of a pubsub node cannot be looked at";
+        let looked = self.change_node(&mut transaction, &address, &origin, failure, io, |node| {
+            node.look_at_slice(&mut leftover)
         });
-        if let Err(refusal) = looked {
-            return tracing::error!(?refusal, "the subscriptions of a pubsub node cannot be looked at");
+        if looked.is_none() {
+            return;
         }
         let slice = self.engine.config().limits.pubsub.leftover_rows;
         while let Some(prefix) = leftover.prefixes.first().cloned() {
@@ -104,15 +100,10 @@ impl PubsubService<'_> {
             };
             let all = rows.len() < slice;
             for (row, value) in rows {
-                if row.get(2) == Some(&(Table::PubsubChild as u8)) {
-                    self.disown_child(
-                        &mut transaction,
-                        &address,
-                        leftover.incarnation,
-                        (&row, prefix.len()),
-                        value,
-                        io,
-                    );
+                if row.get(2) == Some(&(Table::PubsubChild as u8))
+                    && let Some(notice) = disowned(&address, leftover.incarnation, row.get(prefix.len()..), value)
+                {
+                    self.enqueue_for_node(&mut transaction, PubsubEffect::CollectionNotice(notice), io);
                 }
                 if let Some(entity) = entity_of(&row, prefix.len()) {
                     transaction.delete(entity_key(self.engine.id(), &address, leftover.incarnation, &entity));
@@ -135,42 +126,11 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Sends a child the notice that its deleted collection no longer contains it (XEP-0248 §8.2).
-    fn disown_child(
-        &mut self,
-        transaction: &mut Transaction,
-        collection: &NodeAddress,
-        incarnation: u64,
-        (key, prefix): (&Key, usize),
-        value: Value,
-        io: &mut Io<'_>,
-    ) {
-        let child = key.get(prefix..).and_then(child_of);
-        let Some((child, row)) = child.zip(ChildRow::decode(value).ok()) else {
-            return;
-        };
-        let address = NodeAddress::new(collection.service.clone(), child);
-        let shard = self.engine.config().map.shard_of(address.slot());
-        let notice = CollectionNotice {
-            address,
-            incarnation: row.incarnation,
-            from: Source {
-                node: collection.node.clone(),
-                incarnation,
-            },
-            news: News::Disowned,
-        };
-        self.enqueue_pubsub_effect(transaction, shard, PubsubEffect::CollectionNotice(notice), io);
-    }
-
     /// Removes messages that no outbox refers to any more.
     fn forget_events(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
         let prefix = events_prefix(self.engine.id());
-        let Ok(events) = self
-            .engine
-            .rows(io)
-            .scan(&prefix, &self.pubsub.last_removed_event, EVENTS)
-        else {
+        let from = &self.pubsub.last_removed_event;
+        let Ok(events) = self.engine.rows(io).scan(&prefix, from, EVENTS) else {
             return;
         };
         if events.is_empty() {
@@ -198,15 +158,24 @@ impl PubsubService<'_> {
     }
 }
 
+/// The notice to a child that its deleted collection no longer contains it (XEP-0248 §8.2). `child` is its id in the
+/// key of `row`.
+fn disowned(collection: &NodeAddress, incarnation: u64, child: Option<&[u8]>, row: Value) -> Option<CollectionNotice> {
+    let node = collection.node.clone();
+    Some(CollectionNotice {
+        address: NodeAddress::new(collection.service.clone(), child_of(child?)?),
+        incarnation: ChildRow::decode(row).ok()?.incarnation,
+        from: Source { node, incarnation },
+        news: News::Disowned,
+    })
+}
+
 /// The entity in the key of an affiliation or subscription row.
-fn entity_of(key: &Key, prefix: usize) -> Option<heronry_xmpp::jid::BareJid> {
+fn entity_of(key: &Key, prefix: usize) -> Option<BareJid> {
     let rest = key.get(prefix..)?;
-    let table = key.get(2).copied()?;
-    if table == Table::PubsubAffiliation as u8 {
-        return heronry_xmpp::jid::BareJid::parse(std::str::from_utf8(rest).ok()?).ok();
+    match Table::of_key(key)? {
+        Table::PubsubAffiliation => BareJid::parse(std::str::from_utf8(rest).ok()?).ok(),
+        Table::PubsubSubscription => subscriber_of(rest).map(|(jid, _)| jid.to_bare()),
+        _ => None,
     }
-    (table == Table::PubsubSubscription as u8)
-        .then(|| subscriber_of(rest))
-        .flatten()
-        .map(|(jid, _)| jid.to_bare())
 }

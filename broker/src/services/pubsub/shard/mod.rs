@@ -124,21 +124,25 @@ impl PubsubService<'_> {
         match self.destination_of(&mut forward) {
             Err(error) => self.engine.bounce(sender, frame, &stanza, error, io),
             Ok(Asked::Nothing) => self.engine.settle(sender, frame, None, io),
-            Ok(Asked::Service(content)) => self
-                .engine
-                .settle(sender, frame, Some(stanza.result(content.as_ref())), io),
+            Ok(Asked::Service(content)) => {
+                let result = stanza.result(content.as_ref());
+                self.engine.settle(sender, frame, Some(result), io);
+            }
             Ok(Asked::Node(address)) => {
                 let shard = self.engine.config().map.shard_of(address.slot());
-                if self.has_room_for(sender, &forward, std::slice::from_ref(&shard), io) {
-                    self.send_to_nodes(forward, &[shard], io);
+                if self.has_room_for(sender, &forward, &[shard], io)
+                    && let Some(from) = &stanza.from
+                {
+                    let mut transaction = Transaction::of(&from.to_bare());
+                    transaction.cause(Effect::Forward(shard, forward));
+                    self.engine.finish(transaction, io);
                 }
             }
             Ok(Asked::All(question)) => {
                 if self.engine.gatherings_of(gathering::KIND) >= self.engine.config().limits.pubsub.gatherings_max {
                     io.count_refusal(RefusalReason::GatheringsFull);
-                    return self
-                        .engine
-                        .bounce(sender, frame, &stanza, StanzaError::resource_constraint(), io);
+                    let error = StanzaError::resource_constraint();
+                    return self.engine.bounce(sender, frame, &stanza, error, io);
                 }
                 let shards: Vec<ShardId> = (0..self.engine.config().map.shards()).map(ShardId).collect();
                 if !self.has_room_for(sender, &forward, &shards, io) {
@@ -146,32 +150,19 @@ impl PubsubService<'_> {
                 }
                 forward.query = None;
                 let merging = Merging::new(question, shards.len(), self.engine.config());
-                match merging.share_of(&stanza) {
-                    Ok(share) => {
-                        let share = Forward {
-                            stanza: Arc::new(share),
-                            ..forward.clone()
-                        };
-                        let Some(account) = stanza.from.as_ref().map(Jid::to_bare) else {
-                            return;
-                        };
-                        let answers = Answers::Shards {
-                            request: forward,
-                            merging: Ok(merging),
-                        };
-                        let gathering = Gathering {
-                            kind: gathering::KIND,
-                            account,
-                            collector: Box::new(answers).into(),
-                        };
-                        self.engine.gather(
-                            gathering,
-                            shards.into_iter().map(|shard| (shard, share.clone())).collect(),
-                            io,
-                        );
-                    }
-                    Err(error) => self.engine.bounce(sender, frame, &stanza, error, io),
-                }
+                let share = match merging.share_of(&stanza) {
+                    Ok(share) => gathering::with_stanza(&forward, share),
+                    Err(error) => return self.engine.bounce(sender, frame, &stanza, error, io),
+                };
+                let Some(from) = &stanza.from else { return };
+                let (request, merging) = (forward, Ok(merging));
+                let gathering = Gathering {
+                    kind: gathering::KIND,
+                    account: from.to_bare(),
+                    collector: Box::new(Answers::Shards { request, merging }).into(),
+                };
+                let requests = shards.into_iter().map(|shard| (shard, share.clone()));
+                self.engine.gather(gathering, requests.collect(), io);
             }
         }
     }
@@ -186,17 +177,5 @@ impl PubsubService<'_> {
             self.engine.bounce(sender, forward.frame, &forward.stanza, error, io);
         }
         room
-    }
-
-    /// Gives a request to these shards.
-    fn send_to_nodes(&mut self, forward: Forward, shards: &[ShardId], io: &mut Io<'_>) {
-        let Some(account) = forward.stanza.from.as_ref().map(Jid::to_bare) else {
-            return;
-        };
-        let mut transaction = Transaction::of(&account);
-        for shard in shards {
-            transaction.cause(Effect::Forward(*shard, forward.clone()));
-        }
-        self.engine.finish(transaction, io);
     }
 }

@@ -65,16 +65,12 @@ impl PubsubService<'_> {
                 let number = recipients.iter().fold(stamp, |number, jid| {
                     hash(&number.to_be_bytes(), jid.as_str().as_bytes())
                 });
-                self.engine.send_foreign_now(
-                    Outgoing::replayed(addressed(&notify.stanza, recipients).with_to(&domain), number),
-                    io,
-                );
+                let stanza = addressed(&notify.stanza, recipients).with_to(&domain);
+                self.engine.send_foreign_now(Outgoing::replayed(stanza, number), io);
             }
             for subscriber in alone {
-                self.engine.send_foreign_now(
-                    Outgoing::replayed(Stanza::clone(&notify.stanza).with_to(subscriber), stamp),
-                    io,
-                );
+                let stanza = Stanza::clone(&notify.stanza).with_to(subscriber);
+                self.engine.send_foreign_now(Outgoing::replayed(stanza, stamp), io);
             }
         }
     }
@@ -108,10 +104,8 @@ impl PubsubService<'_> {
         }
         let has_feature = |info: Element| info.children().any(|feature| feature.attr("var") == Some(NS));
         let offers = is_answer && stanza.payload_element().is_ok_and(has_feature);
-        if let Some(row) = self
-            .multicast_row(domain, io)
-            .filter(|row| row.since.is_some() != offers)
-        {
+        let row = self.multicast_row(domain, io);
+        if let Some(row) = row.filter(|row| row.since.is_some() != offers) {
             let since = offers.then(|| self.engine.stamp(io).0);
             let mut transaction = Transaction::of(domain);
             transaction.put(key(domain), &MulticastRow { since, ..row });
@@ -127,10 +121,8 @@ impl PubsubService<'_> {
 /// The notification with blind copies for its recipients, after the addresses that a chain has given it.
 fn addressed(notification: &Stanza, recipients: &[Jid]) -> Stanza {
     let is_header = |child: &Element| child.is("addresses", NS);
-    let header = notification
-        .root_element()
-        .ok()
-        .and_then(|root| root.into_children().find(is_header));
+    let root = notification.root_element().ok();
+    let header = root.and_then(|root| root.into_children().find(is_header));
     let copy = |jid: &Jid| {
         Element::new("address", NS)
             .with_attr("type", "bcc")

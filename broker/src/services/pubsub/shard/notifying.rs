@@ -12,15 +12,13 @@ use super::turns::{Slice, Turns};
 use crate::engine::{Event, Io, Output, Read, Reader, Transaction};
 use crate::link::Serial;
 use crate::pubsub::effect::{Notify, PubsubEffect};
+use crate::pubsub::topic::rows::for_each;
 use crate::pubsub::{NodeAddress, Pubsub, PubsubService, notifying_key, notifyings_prefix, subscribers_prefix};
-use heronry_rows::{Key, Rows as _, Value, Write};
+use heronry_rows::{Key, Rows as _, Value};
 
 /// How long a notification is kept after its last page. A link that loses a delivery is known to have done so by then,
 /// and that begins another round of the term.
 const KEEP: Duration = Duration::from_secs(10);
-
-/// Rows that are read at once.
-const ROWS: usize = 256;
 
 /// Notifications whose few subscribers are read on the shard's own thread, before it yields to other work.
 const AT_ONCE_MAX: usize = 64;
@@ -107,11 +105,9 @@ impl PubsubService<'_> {
         notification: &PubsubEffect,
         io: &Io<'_>,
     ) {
-        let row = Write::Put(notifying_key(self.engine.id(), stamp), notification.encode());
-        transaction.writes.push(row);
-        self.pubsub
-            .notifying
-            .note_delivered(stamp, notification.serial(), io.elapsed);
+        transaction.put_bytes(notifying_key(self.engine.id(), stamp), notification.encode());
+        let notifying = &mut self.pubsub.notifying;
+        notifying.note_delivered(stamp, notification.serial(), io.elapsed);
     }
 
     /// Deletes the rows of a node's earlier notifications once every subscriber has a later one that has no row.
@@ -154,27 +150,18 @@ impl PubsubService<'_> {
         self.load_rooted(io);
         self.load_directed_presence(io);
         let prefix = notifyings_prefix(self.engine.id());
-        let mut from = prefix.clone();
-        loop {
-            let page = match io.rows.scan(&prefix, &from, ROWS) {
-                Ok(page) => page,
-                Err(error) => return tracing::error!(%error, "notifications cannot be read"),
-            };
-            for (key, row) in &page {
-                let stamp = key.last_chunk::<8>().map_or(0, |stamp| u64::from_be_bytes(*stamp));
-                self.pubsub.notifying.inherited = stamp;
-                match PubsubEffect::decode(row.clone()) {
-                    Some(effect) => {
-                        let (address, deadline) = (effect.address().clone(), effect.terms().deadline());
-                        self.pubsub.notifying.turns.add(address, stamp, deadline, io.now.0);
-                    }
-                    None => tracing::error!(stamp, "a notification cannot be read"),
-                }
+        let Notifying { turns, inherited, .. } = &mut self.pubsub.notifying;
+        let read = for_each(io.rows, &prefix, |key, row| {
+            let stamp = key.last_chunk::<8>().map_or(0, |stamp| u64::from_be_bytes(*stamp));
+            *inherited = stamp;
+            match PubsubEffect::decode(Value::copy_from_slice(row)) {
+                Some(effect) => turns.add(effect.address().clone(), stamp, effect.terms().deadline(), io.now.0),
+                None => tracing::error!(stamp, "a notification cannot be read"),
             }
-            match page.last() {
-                Some((key, _)) if page.len() == ROWS => from = [&key[..], &[0]].concat().into(),
-                _ => break,
-            }
+            Some(())
+        });
+        if let Err(error) = read {
+            return tracing::error!(%error, "notifications cannot be read");
         }
         if self.is_replaying() {
             self.engine.pause_queues();

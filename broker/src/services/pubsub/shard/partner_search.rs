@@ -45,10 +45,8 @@ pub(super) struct PartnerSearch {
 pub(super) fn waiting_shard(config: &Config, response: &Stanza) -> Option<ShardId> {
     let (shard, _) = response.id.as_deref()?.strip_prefix(PREFIX)?.split_once('-')?;
     let shard = shard.parse().ok().filter(|shard| *shard < config.map.shards())?;
-    config
-        .pubsub_partners
-        .contains(response.from.as_ref()?)
-        .then_some(ShardId(shard))
+    let is_partner = config.pubsub_partners.contains(response.from.as_ref()?);
+    is_partner.then_some(ShardId(shard))
 }
 
 /// The query for partners, if an account asks for them on a first page. It lacks the partners field, so it goes no
@@ -71,13 +69,9 @@ fn query_for_partners(config: &Config, request: &Stanza) -> Option<Element> {
 impl PubsubService<'_> {
     /// The service has its own result for a request. Returns the reply, unless partners are asked first.
     pub(super) fn reply_or_ask_partners(&mut self, request: Forward, own: Element, io: &mut Io<'_>) -> Option<Stanza> {
-        let partners = self
-            .engine
-            .config()
-            .pubsub_partners
-            .iter()
-            .filter(|partner| self.engine.reaches(partner));
-        let waiting: BTreeSet<Jid> = partners.cloned().collect();
+        let partners = self.engine.config().pubsub_partners.iter();
+        let reached = partners.filter(|partner| self.engine.reaches(partner));
+        let waiting: BTreeSet<Jid> = reached.cloned().collect();
         let query = query_for_partners(self.engine.config(), &request.stanza).filter(|_| !waiting.is_empty());
         let Some((query, service)) = query.zip(request.stanza.to.as_ref().map(Jid::to_bare)) else {
             return Some(request.stanza.result(Some(&own)));
@@ -104,10 +98,8 @@ impl PubsubService<'_> {
 
     /// A partner has answered, or cannot be reached. The search ends with the next tick if it was the last.
     pub(super) fn partner_answered(&mut self, response: &Arc<Stanza>) {
-        if let Some(search) = response
-            .id
-            .as_deref()
-            .and_then(|id| self.pubsub.partner_searches.get_mut(id))
+        if let Some(id) = response.id.as_deref()
+            && let Some(search) = self.pubsub.partner_searches.get_mut(id)
             && let Some(partner) = response.from.as_ref().and_then(|from| search.waiting.take(from))
         {
             search.responses.insert(partner, Arc::clone(response));
@@ -142,11 +134,9 @@ impl PartnerSearch {
                 .with_attr("reason", reason)
         };
         let mut notes: Vec<Element> = self.own.child("set", rsm::NS).cloned().into_iter().collect();
-        notes.extend(
-            self.waiting
-                .iter()
-                .map(|partner| incomplete(partner, "remote-server-timeout")),
-        );
+        for partner in &self.waiting {
+            notes.push(incomplete(partner, "remote-server-timeout"));
+        }
         let share = bytes_max.saturating_sub(self.own.to_bytes().len()) / self.responses.len().max(1);
         let mut items: Vec<Element> =
             found_at(self.request.stanza.to.as_ref().map_or("", Jid::bare_str), self.own).collect();
@@ -162,9 +152,8 @@ impl PartnerSearch {
                 notes.extend((is_cut || bytes > share).then(|| incomplete(partner, "more")));
             }
         }
-        self.request.stanza.result(Some(
-            &node_search::results_with(&[("jid", "Its service")], items).with_children(notes),
-        ))
+        let results = node_search::results_with(&[("jid", "Its service")], items);
+        self.request.stanza.result(Some(&results.with_children(notes)))
     }
 }
 

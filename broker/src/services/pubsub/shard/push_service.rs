@@ -1,8 +1,6 @@
 //! A pubsub service of this cluster as the push service of an account (XEP-0357 §3): its app server is a subscriber of
 //! the node.
 
-use std::collections::HashMap;
-
 use super::evaluating::evaluate;
 use crate::engine::{Io, Transaction};
 use crate::pubsub::{PubsubService, Refusal, payload};
@@ -17,19 +15,14 @@ impl PubsubService<'_> {
         publish: &Stanza,
         io: &mut Io<'_>,
     ) -> Option<Stanza> {
-        let (account, request) = (
-            publish.from.as_ref()?,
-            publish.payload_keeping(payload::keeps_payload).ok()?,
-        );
-        let node = self
-            .engine
-            .config()
-            .own_node(publish.to.as_ref()?, payload::node_of(&request))?;
+        let (account, service) = (publish.from.as_ref()?, publish.to.as_ref()?);
+        let request = publish.payload_keeping(payload::keeps_payload).ok()?;
+        let node = self.engine.config().own_node(service, payload::node_of(&request))?;
         if self.pubsub.closing.contains_key(&node) || self.engine.is_departing(account.bare_str()) {
             return publish.error(&StanzaError::resource_constraint());
         }
         self.engine.will_write(node.evaluator());
-        match self.at_node(transaction, &node, account, &HashMap::new(), io, |evaluation| {
+        match self.at_node(transaction, &node, account, io, |evaluation| {
             evaluate(evaluation, publish, Some(&request))
         }) {
             Ok(_) => Some(publish.result(None)),

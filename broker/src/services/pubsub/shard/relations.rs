@@ -68,20 +68,13 @@ impl PubsubService<'_> {
             return self.engine.finish(transaction, io);
         };
         let number = self.engine.stamp(io).0;
+        let config = self.engine.config();
         let (shard, account, relation) = match &target {
-            Whom::Account(account) => (
-                self.engine.config().shard_of(account.as_str()),
-                account.clone(),
-                Value::new(),
-            ),
+            Whom::Account(account) => (config.shard_of(account.as_str()), account.clone(), Value::new()),
             Whom::Node(node, role) => {
                 let node = NodeAddress::new(address.service.clone(), node.clone());
                 let question = Question::new(&node, *role).encode_to_vec();
-                (
-                    self.engine.config().map.shard_of(node.slot()),
-                    node.service,
-                    question.into(),
-                )
+                (config.map.shard_of(node.slot()), node.service, question.into())
             }
         };
         let query = RelationQuery {
@@ -104,36 +97,25 @@ impl PubsubService<'_> {
 
     /// Answers a relation query to an account or a node of this shard.
     pub(crate) fn answer_relation_query(&mut self, from: ShardId, query: &RelationQuery, io: &mut Io<'_>) {
-        let reply = |roster_relation, relative: Vec<u8>| {
-            Effect::Peer(
-                from,
-                ToPeer::RelationReply {
-                    number: query.number,
-                    roster_relation,
-                    relative: relative.into(),
-                },
-            )
+        let reply = |roster_relation, relative: Vec<u8>| ToPeer::RelationReply {
+            number: query.number,
+            roster_relation,
+            relative: relative.into(),
         };
         if let Some((address, role)) = Question::read(query.relation.clone()).filter(|_| !query.relation.is_empty()) {
             let mut transaction = Transaction::of_node(&address);
             let origin = Jid::from(&query.about);
-            let mut relative = Relative::default();
-            let answered = self.at_node(&mut transaction, &address, &origin, &HashMap::new(), io, |evaluation| {
-                relative = evaluation.answer_relative(role)?;
-                Ok(None)
+            let failure = "a pubsub node cannot answer a relative";
+            let relative = self.change_node(&mut transaction, &address, &origin, failure, io, |node| {
+                node.answer_relative(role)
             });
-            if let Err(refusal) = answered {
-                return tracing::error!(?refusal, "a pubsub node cannot answer a relative");
-            }
-            let effect = reply(RosterRelation::default(), relative.encode_to_vec());
-            transaction.cause(effect);
+            let Some(relative) = relative else { return };
+            let reply = reply(RosterRelation::default(), relative.encode_to_vec());
+            transaction.cause(Effect::Peer(from, reply));
             return self.engine.finish(transaction, io);
         }
-        let row = self
-            .engine
-            .rows(io)
-            .row(&contact_key(&query.account, query.about.as_str()));
-        let row = row.unwrap_or_else(|error| {
+        let key = contact_key(&query.account, query.about.as_str());
+        let row = self.engine.rows(io).row(&key).unwrap_or_else(|error| {
             tracing::error!(%error, "a roster cannot be read");
             None
         });
@@ -143,7 +125,7 @@ impl PubsubService<'_> {
             self.engine.note_query(&query.account, &query.about, from, io);
         }
         let mut transaction = Transaction::of(&query.account);
-        transaction.cause(reply(roster_relation, Vec::new()));
+        transaction.cause(Effect::Peer(from, reply(roster_relation, Vec::new())));
         self.engine.finish(transaction, io);
     }
 
@@ -159,19 +141,13 @@ impl PubsubService<'_> {
         let Some(parked) = self.pubsub.parked.remove(&number) else {
             return;
         };
-        let Parked {
-            receipt,
-            forward,
-            address,
-            mut known,
-            target,
-        } = parked;
-        match target {
+        let mut known = parked.known;
+        match parked.target {
             Whom::Account(account) => {
                 known.relations.insert(account, roster_relation);
             }
             Whom::Node(node, role) => known.relatives.add(node, role, Relative::read(relative)),
         }
-        self.node_asked(receipt, forward, address, known, io);
+        self.node_asked(parked.receipt, parked.forward, parked.address, known, io);
     }
 }

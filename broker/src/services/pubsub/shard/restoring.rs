@@ -195,11 +195,7 @@ impl PubsubService<'_> {
                 let key = node_count_key(self.engine.id(), &address.service);
                 let count = match restored.counts.get(&address.service) {
                     Some((_, count)) => *count,
-                    None => {
-                        let row = self.engine.rows(io).row(&key)?;
-                        row.and_then(|row| NodeCountRow::decode(row).ok())
-                            .map_or(0, |row| row.nodes)
-                    }
+                    None => self.decoded::<NodeCountRow>(&key, io)?.map_or(0, |row| row.nodes),
                 };
                 restored.counts.insert(address.service.clone(), (key, count + 1));
             }
@@ -221,10 +217,7 @@ impl PubsubService<'_> {
     ) -> Result<Option<NodeRow>, RowsError> {
         let row = match restored.nodes.get(address) {
             Some(row) => Some(row.clone()),
-            None => {
-                let row = self.engine.rows(io).row(&node_key(address))?;
-                row.and_then(|row| NodeRow::decode(row).ok())
-            }
+            None => self.decoded(&node_key(address), io)?,
         };
         Ok(row.filter(|row| row.moved.is_none()))
     }
@@ -238,8 +231,12 @@ impl PubsubService<'_> {
         if let Some(state) = restored.states.get(address) {
             return Ok(state.clone());
         }
-        let row = self.engine.rows(io).row(&state_key(address))?;
-        Ok(row.and_then(|row| StateRow::decode(row).ok()).unwrap_or_default())
+        Ok(self.decoded(&state_key(address), io)?.unwrap_or_default())
+    }
+
+    /// A decoded row. A damaged one counts as missing.
+    fn decoded<M: Message + Default>(&self, key: &Key, io: &Io<'_>) -> Result<Option<M>, RowsError> {
+        Ok(self.engine.rows(io).row(key)?.and_then(|row| M::decode(row).ok()))
     }
 }
 

@@ -39,12 +39,8 @@ impl Slowest {
         }
         let mut notifications = 1;
         if self.0.len() >= SLOWEST_MAX {
-            let least = self
-                .0
-                .iter()
-                .enumerate()
-                .min_by_key(|(_, (slow, _))| slow.notifications);
-            if let Some(position) = least.map(|(position, _)| position) {
+            let count = |position: &usize| self.0[*position].0.notifications;
+            if let Some(position) = (0..self.0.len()).min_by_key(count) {
                 notifications += self.0.swap_remove(position).0.notifications;
             }
         }

@@ -122,12 +122,8 @@ impl Evaluation<'_> {
     fn all_affiliated(&self, node: &Node) -> Result<Vec<(String, Affiliation)>, StanzaError> {
         let count = usize::try_from(node.state.affiliations).unwrap_or(usize::MAX);
         if count == node.row.owners.len() {
-            return Ok(node
-                .row
-                .owners
-                .iter()
-                .map(|owner| (owner.clone(), Affiliation::Owner))
-                .collect());
+            let owners = node.row.owners.iter();
+            return Ok(owners.map(|owner| (owner.clone(), Affiliation::Owner)).collect());
         }
         let prefix = affiliations_prefix(self.address, node.incarnation());
         let affiliated = self.rows.scan(&prefix, &prefix, count)?.into_iter().map(|(key, row)| {

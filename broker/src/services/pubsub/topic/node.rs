@@ -224,10 +224,8 @@ impl Evaluation<'_> {
         if self.topic.messages.is_empty() {
             return Ok(outcome);
         }
-        let cached = self
-            .topic
-            .topics
-            .and_then(|topics| topics.cache.access(self.address.entity()));
+        let cache = self.topic.topics.map(|topics| &topics.cache);
+        let cached = cache.and_then(|cache| cache.access(self.address.entity()));
         let access = match cached.filter(|_| !changes_access) {
             Some(access) => access,
             None => Arc::new(self.topic_access(&self.node()?)?),
@@ -258,11 +256,8 @@ impl PubsubService<'_> {
             cache.take_unstored(address.entity());
         }
         if let Some((publication, access)) = outcome.routed {
-            cache.add(
-                address.entity(),
-                &access,
-                self.engine.config().limits.mqtt.topic_cache_bytes,
-            );
+            let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
+            cache.add(address.entity(), &access, bytes_max);
             self.route_publication(transaction, &publication, &access, io);
         }
     }

@@ -166,12 +166,8 @@ pub(crate) struct Deliver {
 
 impl Deliver {
     fn carried(&self) -> Option<(&str, &str, &Message)> {
-        let publication = &self.publication;
-        Some((
-            &publication.publisher,
-            &publication.topic,
-            publication.messages.first()?,
-        ))
+        let (publication, message) = (&self.publication, self.publication.messages.first()?);
+        Some((&publication.publisher, &publication.topic, message))
     }
 
     /// The service, which is the entity whose batches keep deliveries in order.

@@ -61,12 +61,8 @@ impl PubsubService<'_> {
         if !self.pubsub.topics.parked.contains_key(&parked.publish.topic) && self.try_to_publish(&parked, io) {
             return;
         }
-        let waiting = self
-            .pubsub
-            .topics
-            .parked
-            .entry(parked.publish.topic.clone())
-            .or_default();
+        let topic = parked.publish.topic.clone();
+        let waiting = self.pubsub.topics.parked.entry(topic).or_default();
         if call == 0 && waiting.len() >= UNANSWERED_MAX {
             return io.count_refusal(RefusalReason::OutboxFull);
         }
@@ -75,12 +71,7 @@ impl PubsubService<'_> {
 
     /// The rights at the topic, if the message needs no evaluation by its node.
     fn volatile_access(&mut self, publish: &Publish, io: &Io<'_>) -> Option<Arc<Access>> {
-        let Publish {
-            topic,
-            publisher,
-            message,
-            ..
-        } = publish;
+        let (topic, publisher, message) = (&publish.topic, &publish.publisher, &publish.message);
         if let Some(access) = self.pubsub.topics.cached_access(self.engine, topic, publisher, message) {
             return Some(access);
         }
@@ -91,16 +82,12 @@ impl PubsubService<'_> {
             return None;
         }
         let access = self.look_at_topic(topic, account, io, |evaluation| {
-            let node = evaluation
-                .node()
-                .ok()
-                .filter(|_| !attachments::is_reserved(&evaluation.address.node))?;
+            let is_reserved = attachments::is_reserved(&evaluation.address.node);
+            let node = evaluation.node().ok().filter(|_| !is_reserved)?;
             evaluation.topic_access(&node).ok().map(Arc::new)
         })?;
-        self.pubsub
-            .topics
-            .cache
-            .add(topic, &access, self.engine.config().limits.mqtt.topic_cache_bytes);
+        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
+        self.pubsub.topics.cache.add(topic, &access, bytes_max);
         self.pubsub.topics.cached_access(self.engine, topic, publisher, message)
     }
 
@@ -112,12 +99,8 @@ impl PubsubService<'_> {
         io: &Io<'_>,
         look: impl FnOnce(&Evaluation<'_>) -> Option<T>,
     ) -> Option<T> {
-        let (address, origin, relations) = (
-            NodeAddress::of_entity(topic)?,
-            Jid::parse(account).ok()?,
-            HashMap::new(),
-        );
-        let rows = self.engine.rows(io);
+        let (address, origin) = (NodeAddress::of_entity(topic)?, Jid::parse(account).ok()?);
+        let (relations, rows) = (HashMap::new(), self.engine.rows(io));
         let mut evaluation = Evaluation::new(&origin, &address, io.now, self.engine.config(), &relations, &rows);
         evaluation.feature_level = self.engine.feature_level();
         look(&evaluation)
@@ -149,10 +132,8 @@ impl PubsubService<'_> {
             ..publish
         };
         let at = self.engine.stamp(io);
-        self.pubsub
-            .topics
-            .cache
-            .set_unstored(publish, at, self.engine.config().limits.mqtt.topic_cache_bytes);
+        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
+        self.pubsub.topics.cache.set_unstored(publish, at, bytes_max);
     }
 
     /// Precedes a request to a node: if its last message had QoS 0, that becomes an item first, so that a read sees the
@@ -167,12 +148,7 @@ impl PubsubService<'_> {
 
     /// Returns whether the publish is answered; otherwise it has to wait.
     fn try_to_publish(&mut self, parked: &Parked, io: &mut Io<'_>) -> bool {
-        let Parked {
-            from,
-            call,
-            ref publish,
-            ..
-        } = *parked;
+        let (from, call, publish) = (parked.from, parked.call, &parked.publish);
         let Some(address) = NodeAddress::of_entity(&publish.topic) else {
             return true;
         };
@@ -183,11 +159,8 @@ impl PubsubService<'_> {
         let (session, frame) = (session_id(from, publish.connection), publish.frame);
         let mut reason = Reason::SUCCESS;
         if !publish.repeat || self.engine.executed(&publish.topic, session, frame, io).is_none() {
-            let mode = if publish.message.qos == 2 {
-                Mode::Trial
-            } else {
-                Mode::Normal
-            };
+            let is_trial = publish.message.qos == 2;
+            let mode = if is_trial { Mode::Trial } else { Mode::Normal };
             reason = self.evaluate_message(&mut transaction, &address, publish, mode, io);
         }
         if reason == Reason::SERVER_BUSY {
@@ -196,17 +169,12 @@ impl PubsubService<'_> {
         // A lone node has no failover that a connection survives.
         if !transaction.writes.is_empty() && !self.engine.is_alone() && !publish.message.is_volatile() {
             let settled = frame.saturating_sub(FRAMES_MAX as u64);
-            self.engine.note_executed(
-                &mut transaction,
-                &publish.topic,
-                FrameId {
-                    session,
-                    frame,
-                    settled,
-                },
-                &[],
-                io,
-            );
+            let id = FrameId {
+                session,
+                frame,
+                settled,
+            };
+            self.engine.note_executed(&mut transaction, &publish.topic, id, &[], io);
         }
         reply(&mut transaction, from, call, reason);
         self.engine.finish(transaction, io);
@@ -218,12 +186,8 @@ impl PubsubService<'_> {
         let Some(address) = NodeAddress::of_entity(&publish.topic) else {
             return;
         };
-        if let Some(waiting) = self
-            .pubsub
-            .topics
-            .parked
-            .get_mut(&publish.topic)
-            .filter(|_| publish.is_will())
+        if publish.is_will()
+            && let Some(waiting) = self.pubsub.topics.parked.get_mut(&publish.topic)
         {
             // They are of the connection that has ended, were never acknowledged, and would follow its will.
             waiting.retain(|parked| parked.publish.publisher != publish.publisher);
@@ -252,7 +216,7 @@ impl PubsubService<'_> {
             payload: Some(Verbatim::known(&publish.message.to_xml())),
         };
         let mut verdict = None;
-        let answer = self.at_node(transaction, address, &origin, &HashMap::new(), io, |evaluation| {
+        let answer = self.at_node(transaction, address, &origin, io, |evaluation| {
             evaluation.topic.source = Some(publish.message.clone());
             match mode {
                 Mode::Accepted(waiver) => (evaluation.pressure, evaluation.waiver) = (&|_| Pressure::default(), waiver),

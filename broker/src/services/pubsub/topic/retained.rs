@@ -43,13 +43,11 @@ impl PubsubService<'_> {
             reply.next = Some(read.from.clone());
         } else if is_wild(&read.filter) {
             reply.next = self.search_retained(read, &mut reply.retained, io);
-        } else if let Some(row) = self
-            .engine
-            .row_or_log(&retained_key(self.engine.id(), &read.filter), io)
-        {
-            reply
-                .retained
-                .extend(self.retained_for(&read.account, &read.filter, &row, io));
+        } else {
+            let key = retained_key(self.engine.id(), &read.filter);
+            let row = self.engine.row_or_log(&key, io);
+            let message = row.and_then(|row| self.retained_for(&read.account, &read.filter, &row, io));
+            reply.retained.extend(message);
         }
         // A value may be in a batch of any node.
         let mut transaction = Transaction::of_shard();

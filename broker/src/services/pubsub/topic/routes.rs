@@ -39,30 +39,22 @@ impl Routes {
     }
 
     pub(crate) fn set(&mut self, key: &str, row: Option<RouteRow>) {
-        self.plain
-            .set(key, row.filter(|row| row.shared.is_none()).as_ref().map(shard_of));
-        self.shared.set(
-            key,
-            row.filter(|row| row.shared.is_some()).map(|row| (row, Cell::new(0))),
-        );
+        let plain = row.filter(|row| row.shared.is_none());
+        let shared = row.filter(|row| row.shared.is_some());
+        self.plain.set(key, plain.as_ref().map(shard_of));
+        self.shared.set(key, shared.map(|row| (row, Cell::new(0))));
     }
 
     /// The members of the shared subscriptions that match a topic, by filter, group and client.
     pub(crate) fn members(&self, topic: &str) -> impl Iterator<Item = (&str, RouteRow)> + use<'_> {
-        self.shared
-            .matching(topic)
-            .into_iter()
-            .map(|(key, (row, _))| (key, *row))
+        let members = self.shared.matching(topic).into_iter();
+        members.map(|(key, (row, _))| (key, *row))
     }
 
     /// The shards that may get a topic's messages, perhaps repeated.
     pub(super) fn shards(&self, topic: &str) -> Vec<ShardId> {
         let plain = self.plain.matching(topic).into_iter().map(|(_, shard)| *shard);
-        let shared = self
-            .shared
-            .matching(topic)
-            .into_iter()
-            .map(|(_, (row, _))| shard_of(row));
+        let shared = self.members(topic).map(|(_, row)| shard_of(&row));
         plain.chain(shared).collect()
     }
 }
@@ -110,18 +102,15 @@ impl PubsubService<'_> {
     ) {
         let (mut members, left_out) = self.next_members(&publication.topic, access, io);
         let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
-        self.engine.count_loss(
-            Loss::MqttSharedGroups,
-            &publication.topic,
-            (left_out * acknowledged) as u64,
-            io,
-        );
+        let lost = (left_out * acknowledged) as u64;
+        self.engine
+            .count_loss(Loss::MqttSharedGroups, &publication.topic, lost, io);
         let plain = self.pubsub.topics.routes.plain.matching(&publication.topic).into_iter();
         let mut shards: Vec<ShardId> = plain.map(|(_, shard)| *shard).collect();
         shards.extend(members.iter().map(|(shard, _)| *shard));
         shards.sort_unstable();
         shards.dedup();
-        let is_durable = publication.messages.iter().any(|message| message.qos > 0);
+        let is_durable = acknowledged > 0;
         let is_large = is_durable && shards.len() > 1 && shards.len() * publication.encoded_len() > COPIES_BYTES_MAX;
         let event = is_large.then(|| self.engine.stamp(io).0);
         if let Some(stamp) = event {
@@ -169,14 +158,11 @@ impl PubsubService<'_> {
     /// connected ones are preferred. Also returns how many subscriptions are left out.
     fn next_members(&self, topic: &str, access: &Access, io: &mut Io<'_>) -> (Vec<(ShardId, Member)>, usize) {
         let routes = self.pubsub.topics.routes.shared.matching(topic);
+        let config = self.engine.config();
         let (mut chosen, mut bytes, mut left_out) = (Vec::new(), 0, 0);
         for group in routes.chunk_by(|(one, _), (other, _)| split(one).0 == split(other).0) {
             let mut able: Vec<(&str, &RouteRow)> = group.iter().map(|(key, (row, _))| (split(key).1, row)).collect();
-            able.retain(|(client, row)| {
-                access
-                    .readers_in(shard_of(row))
-                    .contains(account_of(client), self.engine.config())
-            });
+            able.retain(|(client, row)| access.readers_in(shard_of(row)).contains(account_of(client), config));
             if able.iter().any(|(_, row)| row.connected) {
                 able.retain(|(_, row)| row.connected);
             }
