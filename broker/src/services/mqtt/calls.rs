@@ -39,6 +39,17 @@ pub(super) struct Call {
     pub(super) part: u32,
 }
 
+impl Call {
+    pub(super) fn new(to: ShardId, query: Option<PeerBody>, frame_ref: FrameRef, part: u32) -> Self {
+        Self {
+            to,
+            query,
+            frame_ref,
+            part,
+        }
+    }
+}
+
 impl Calls {
     /// Whether a call waits for routes to be installed.
     pub(super) fn holds_any(&self) -> bool {

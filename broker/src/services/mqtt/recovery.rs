@@ -37,11 +37,8 @@ impl MqttService<'_> {
         }
         for_each(rows, &prefix(Table::MqttSubscription), |key, value| {
             let (name, filter) = split_key(key)?;
-            self.load_subscription(
-                name,
-                std::str::from_utf8(filter).ok()?,
-                SubscriptionRow::decode(value).ok()?,
-            );
+            let filter = std::str::from_utf8(filter).ok()?;
+            self.load_subscription(name, filter, SubscriptionRow::decode(value).ok()?);
             Some(())
         })?;
         let queues = prefix(Table::MqttQueue);

@@ -91,23 +91,15 @@ impl MqttService<'_> {
             !(options.no_local && *client == publication.publisher)
                 && deliver.readers.contains(account_of(client), self.engine.config())
         }));
-        recipients.extend(
-            deliver
-                .members
-                .iter()
-                .map(|member| (&*member.client, Recipient::of(member.options))),
-        );
+        let members = deliver.members.iter();
+        recipients.extend(members.map(|member| (&*member.client, Recipient::of(member.options))));
         recipients.retain(|(client, _)| !is_client_barred(self.engine.config(), client));
         recipients
     }
 
     /// A message with QoS 0 does not overtake those whose rows are being committed.
     pub(in crate::services::mqtt) fn volatile_delivery_arrives(&mut self, deliver: Deliver, io: &mut Io<'_>) {
-        if self
-            .engine
-            .pipeline()
-            .is_committed(self.engine.pipeline().waits_for(Some(deliver.service())))
-        {
+        if self.engine.is_settled(deliver.service()) {
             return self.deliver_at_most_once(&deliver, io);
         }
         let mut transaction = deliver.transaction();
@@ -138,10 +130,8 @@ impl MqttService<'_> {
                 continue;
             };
             for message in messages {
-                let (delivery, conns) = (
-                    recipient.gets(message).into(),
-                    alike.iter().map(|(_, conn)| conn.0).collect(),
-                );
+                let delivery = recipient.gets(message).into();
+                let conns = alike.iter().map(|(_, conn)| conn.0).collect();
                 self.fan_out_to_edge(*edge, Fanout { delivery, conns }, io);
             }
         }
@@ -184,10 +174,7 @@ impl MqttService<'_> {
         let (mut part, mut bytes, mut is_split) = (Transaction::of_shard(), 0, done.is_some());
         for (client, values) in rows_by_client {
             for (rows, value) in (1..).zip(values) {
-                if done
-                    .as_ref()
-                    .is_some_and(|done| (&client, rows) <= (&done.client, done.rows))
-                {
+                if matches!(&done, Some(done) if (&client, rows) <= (&done.client, done.rows)) {
                     continue;
                 }
                 bytes += self.queue_for_client(&mut part, &client, value, io);
@@ -242,14 +229,10 @@ impl MqttService<'_> {
         if row.message.as_ref().is_some_and(|message| message.qos > 0) {
             return self.queue_for_client(transaction, name, row.encode_to_vec().into(), io) > 0;
         }
-        let client = self
-            .mqtt
-            .sessions
-            .clients
-            .get(name)
-            .filter(|client| client.state == State::Connected);
-        self.engine
-            .defer_all(client.map(|client| client.notice(Notice::Deliver(row.into()))));
-        client.is_some()
+        let Some(client) = self.mqtt.sessions.connected(name) else {
+            return false;
+        };
+        self.engine.defer(client.notice(Notice::Deliver(row.into())));
+        true
     }
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::lifecycle::Ending;
 use super::subscribing::Granted;
-use super::{FrameRef, notice_to, transaction_of};
+use super::{Client, FrameRef, notice_to, transaction_of};
 use crate::engine::Io;
 use crate::link::mqtt::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
 use crate::link::{Conn, EdgeId, ShardId};
@@ -114,23 +114,12 @@ impl MqttService<'_> {
             action,
         } = request;
         let Some(action) = action else { return };
-        let client = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(&*name)
-            .filter(|client| client.is_at(edge, conn));
-        match (action, client) {
+        let client = self.mqtt.sessions.clients.get_mut(&*name);
+        match (action, client.filter(|client| client.is_at(edge, conn))) {
             (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
             (Action::Resume(_) | Action::Disconnect(_), None) => {
                 // A former leader has ended the connection, and the edge has missed the notice.
-                let is_taken = self
-                    .mqtt
-                    .sessions
-                    .clients
-                    .get(&*name)
-                    .is_some_and(|client| client.has_connection());
-                let reason = if is_taken {
+                let reason = if self.mqtt.sessions.is(&name, Client::has_connection) {
                     Reason::SESSION_TAKEN_OVER
                 } else {
                     Reason::SERVER_BUSY
@@ -154,11 +143,8 @@ impl MqttService<'_> {
             (action, Some(client)) => {
                 let frames = client.frames.get_or_insert_default();
                 if frames.waiting.len() + frames.running.len() >= WAITING_MAX {
-                    return self.disconnect_client(
-                        &name,
-                        Ending::forced(Reason::QUOTA_EXCEEDED, "frames-out-of-order"),
-                        io,
-                    );
+                    let ending = Ending::forced(Reason::QUOTA_EXCEEDED, "frames-out-of-order");
+                    return self.disconnect_client(&name, ending, io);
                 }
                 frames.waiting.push_back(Waiting { frame, repeat, action });
                 self.advance_frames(&name, io);
@@ -175,23 +161,11 @@ impl MqttService<'_> {
             steps: shards.len(),
             ..Running::of(Ok(()))
         };
-        client
-            .frames
-            .get_or_insert_default()
-            .running
-            .push_back((0, Lane::Last, running));
+        let frames = client.frames.get_or_insert_default();
+        frames.running.push_back((0, Lane::Last, running));
         let frame_ref = client.frame_ref(name, 0);
         for to in shards {
-            let (query, frame_ref, part) = (None, frame_ref.clone(), 0);
-            self.call_topic_after_routes(
-                Call {
-                    to,
-                    query,
-                    frame_ref,
-                    part,
-                },
-                io,
-            );
+            self.call_topic_after_routes(Call::new(to, None, frame_ref.clone(), 0), io);
         }
     }
 
@@ -203,11 +177,8 @@ impl MqttService<'_> {
         reason: Reason,
         io: &mut Io<'_>,
     ) {
-        let frames = self
-            .mqtt
-            .sessions
-            .holder(frame_ref)
-            .and_then(|client| client.frames.as_mut());
+        let client = self.mqtt.sessions.holder(frame_ref);
+        let frames = client.and_then(|client| client.frames.as_mut());
         let mut running = frames.into_iter().flat_map(|frames| &mut frames.running);
         let Some((.., running)) = running.find(|(frame, _, running)| *frame == frame_ref.frame && running.steps > 0)
         else {
@@ -260,11 +231,8 @@ impl MqttService<'_> {
         if frame != 0
             && let Some(client) = self.mqtt.sessions.clients.get_mut(name)
         {
-            client
-                .frames
-                .get_or_insert_default()
-                .running
-                .push_back((frame, lane, running));
+            let frames = client.frames.get_or_insert_default();
+            frames.running.push_back((frame, lane, running));
         }
     }
 }

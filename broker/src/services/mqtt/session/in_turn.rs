@@ -33,11 +33,8 @@ impl MqttService<'_> {
     pub(crate) fn end_clients_before(&mut self, request: Ending, accounts: &[&str], cause: Cause) {
         let clients = accounts.iter().flat_map(|account| self.clients_to_end(account, cause));
         let mut endings: Vec<_> = clients.map(|name| ending(name, cause)).collect();
-        endings.extend(
-            accounts
-                .iter()
-                .map(|account| (Subject::Account((*account).into()), Ending::Admit)),
-        );
+        let admit = |account: &&str| (Subject::Account((*account).into()), Ending::Admit);
+        endings.extend(accounts.iter().map(admit));
         if let Some((_, last)) = endings.last_mut() {
             *last = request;
         }
@@ -54,8 +51,7 @@ impl MqttService<'_> {
     pub(in crate::services::mqtt) fn end_client(&mut self, name: &str, cause: Cause, io: &mut Io<'_>) {
         match cause {
             Cause::Lost(connection) => {
-                let client = self.mqtt.sessions.clients.get(name);
-                if client.is_some_and(|client| client.connection == connection) {
+                if self.mqtt.sessions.is(name, |client| client.connection == connection) {
                     self.disconnect_client(name, How::forced(Reason::SERVER_BUSY, "edge-lost").in_outage(true), io);
                 }
             }
@@ -76,8 +72,6 @@ impl MqttService<'_> {
 
 fn ending(client: &str, cause: Cause) -> (Subject, Ending) {
     let name = Arc::<str>::from(client);
-    (
-        Subject::Client(Arc::clone(&name)),
-        Ending::Service(ServiceTask::Mqtt(Task::End(name, cause))),
-    )
+    let subject = Subject::Client(Arc::clone(&name));
+    (subject, Ending::Service(ServiceTask::Mqtt(Task::End(name, cause))))
 }

@@ -48,12 +48,7 @@ impl MqttService<'_> {
     /// CONNECT (§3.1.4).
     pub(super) fn connect_client(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) {
         let mut transaction = transaction_of(name);
-        let is_repeat = self
-            .mqtt
-            .sessions
-            .clients
-            .get(name)
-            .is_some_and(|client| client.is_at(edge, conn));
+        let is_repeat = self.mqtt.sessions.is(name, |client| client.is_at(edge, conn));
         if !is_repeat && self.yield_connect((edge, conn), name, &connect, io) {
             return;
         }
@@ -125,12 +120,7 @@ impl MqttService<'_> {
 
     /// Ends the former connection, and the former session unless it continues. Returns the row for the new connection.
     fn open_session(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) -> SessionRow {
-        let is_silent = self
-            .mqtt
-            .sessions
-            .clients
-            .get(name)
-            .is_some_and(|client| client.is_silent);
+        let is_silent = self.mqtt.sessions.is(name, |client| client.is_silent);
         let ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
         self.disconnect_client(name, ending.in_outage(is_silent), io);
         let (mut former, now) = (self.take_disconnected(name, io), self.engine.stamp(io).0);
@@ -167,11 +157,9 @@ impl MqttService<'_> {
 
     /// The row of a session without a connection; its deadline is cancelled.
     fn take_disconnected(&mut self, name: &str, io: &Io<'_>) -> Option<SessionRow> {
-        self.mqtt
-            .sessions
-            .clients
-            .get(name)
-            .filter(|client| !client.has_connection())?;
+        if !self.mqtt.sessions.is(name, |client| !client.has_connection()) {
+            return None;
+        }
         let mut row: SessionRow = self.engine.row_or_log(&session_key(name), io)?;
         self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
         self.extend_grace(&mut row);
@@ -184,11 +172,8 @@ impl MqttService<'_> {
         connected: Connected,
         io: &mut Io<'_>,
     ) {
-        if let Some(client) = self
-            .mqtt
-            .sessions
-            .holder(frame_ref)
-            .filter(|client| client.state == State::Connecting)
+        if let Some(client) = self.mqtt.sessions.holder(frame_ref)
+            && client.state == State::Connecting
         {
             client.state = State::Connected;
             self.engine.defer(client.notice(Notice::Connected(connected)));
@@ -199,21 +184,12 @@ impl MqttService<'_> {
 
     /// A former leader's connection continues; it has had the queue up to `received`.
     pub(super) fn resume_client(&mut self, name: &str, received: u64, io: &mut Io<'_>) {
-        let has_queue = self
-            .mqtt
-            .sessions
-            .clients
-            .get(name)
-            .is_some_and(|client| client.queue.is_some());
+        let has_queue = self.mqtt.sessions.is(name, |client| client.queue.is_some());
         let row = has_queue
             .then(|| self.engine.row_or_log::<SessionRow>(&session_key(name), io))
             .flatten();
-        if let Some(client) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .filter(|client| client.state == State::Inherited)
+        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+            && client.state == State::Inherited
         {
             client.state = State::Connected;
             client.rewind(received.max(row.map_or(0, |row| row.sent)));
@@ -226,21 +202,13 @@ impl MqttService<'_> {
     /// Ends a client's connection, if it has one.
     pub(super) fn disconnect_client(&mut self, name: &str, ending: Ending, io: &mut Io<'_>) {
         let now = self.engine.stamp(io).0;
-        let Some(client) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .filter(|client| client.has_connection())
-        else {
+        let client = self.mqtt.sessions.clients.get_mut(name);
+        let Some(client) = client.filter(|client| client.has_connection()) else {
             return;
         };
         // Its DISCONNECT may be waiting behind other frames.
-        let wish = client
-            .frames
-            .take()
-            .and_then(|frames| frames.disconnect())
-            .unwrap_or(ending.wish);
+        let waiting = client.frames.take().and_then(|frames| frames.disconnect());
+        let wish = waiting.unwrap_or(ending.wish);
         let sent = if client.state == State::Inherited {
             now
         } else {
@@ -352,18 +320,9 @@ impl MqttService<'_> {
     pub(crate) fn end_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
         let is_any = self.disconnect_clients(jid, why, io);
         for name in self.clients_at(jid) {
-            if let Some(row) = self.take_disconnected(&name, io) {
-                let (expiry, will_grace) = (0, 0);
-                self.settle_session(
-                    &name,
-                    SessionRow {
-                        expiry,
-                        will_grace,
-                        ..row
-                    },
-                    transaction_of(&name),
-                    io,
-                );
+            if let Some(mut row) = self.take_disconnected(&name, io) {
+                (row.expiry, row.will_grace) = (0, 0);
+                self.settle_session(&name, row, transaction_of(&name), io);
             }
         }
         is_any
@@ -380,11 +339,8 @@ impl MqttService<'_> {
         if self.mqtt.sessions.count_of(account.as_str()) == 0 {
             return;
         }
-        if transaction
-            .effects
-            .iter()
-            .any(|effect| matches!(effect, Effect::Durable { .. }))
-        {
+        let is_durable = |effect: &Effect| matches!(effect, Effect::Durable { .. });
+        if transaction.effects.iter().any(is_durable) {
             // Durable effects are committed in the order of their numbers, so no other batch may come before this one.
             transaction.cause(Task::Expel(account.clone(), why));
         } else {

@@ -9,7 +9,7 @@ use super::FrameRef;
 use super::delivering::{BATCH_BYTES, Recipient, merged};
 use crate::engine::{Collector, Effect, Gathering, Io, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
-use crate::link::{Forward, ShardId};
+use crate::link::{Forward, FrameId, ShardId};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::session_id;
 use crate::services::ServiceCollector;
@@ -81,15 +81,13 @@ impl MqttService<'_> {
         if stanza.size() > bytes_max || self.engine.peers().forwards() >= limits.forwards_max {
             return Err(Reason::QUOTA_EXCEEDED);
         }
-        let forward = Forward {
+        let id = FrameId {
             session: session_id(self.engine.id(), stamp),
             frame: 1,
             settled: 0,
-            repeat: false,
-            stanza: Arc::new(stanza.with_from(from).with_to(to).with_id(format!("{stamp:x}"))),
-            query: None,
         };
-        Ok((shard, forward))
+        let stanza = stanza.with_from(from).with_to(to).with_id(format!("{stamp:x}"));
+        Ok((shard, id.forward(false, Arc::new(stanza))))
     }
 
     /// A client publishes to a JID. A numbered frame waits until the recipient's shard has accepted the message.

@@ -140,6 +140,17 @@ impl Sessions {
         self.clients.contains_key(name)
     }
 
+    /// Whether the client exists and passes the test.
+    fn is(&self, name: &str, test: impl FnOnce(&Client) -> bool) -> bool {
+        self.clients.get(name).is_some_and(|client| test(client))
+    }
+
+    /// The client, if it is [`State::Connected`].
+    fn connected(&mut self, name: &str) -> Option<&mut Client> {
+        let client = self.clients.get_mut(name)?;
+        (client.state == State::Connected).then_some(client)
+    }
+
     /// Takes a session from its row, in a new term or from a backup.
     pub(super) fn load(&mut self, name: &str, row: &SessionRow) {
         let state = if row.left_at == 0 {

@@ -64,15 +64,7 @@ impl MqttService<'_> {
             repeat,
         });
         match awaited {
-            Some(frame_ref) => self.call_topic(
-                Call {
-                    to,
-                    query: Some(query),
-                    frame_ref,
-                    part: id,
-                },
-                io,
-            ),
+            Some(frame_ref) => self.call_topic(Call::new(to, Some(query), frame_ref, id), io),
             None => self.engine.defer(query.to(to, 0)),
         }
         Ok(())
@@ -143,10 +135,8 @@ impl MqttService<'_> {
 pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Result<Target, Reason> {
     let topic = &message.topic;
     let item = engine.config().limits.pubsub.payload_bound(engine.feature_level());
-    if message
-        .exceeds(engine.config().limits.mqtt.payload_bytes_max, item)
-        .is_some()
-    {
+    let bytes_max = engine.config().limits.mqtt.payload_bytes_max;
+    if message.exceeds(bytes_max, item).is_some() {
         return Err(Reason::QUOTA_EXCEEDED);
     }
     if let Some(to) = topic.strip_prefix(TO_JID) {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use prost::Message;
 
-use super::{Client, Sessions, State, transaction_of};
+use super::{Client, Sessions, transaction_of};
 use crate::engine::{Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
@@ -106,13 +106,9 @@ impl Sessions {
         let Some(client) = self.clients.get_mut(name) else {
             return;
         };
-        let cursor = client
-            .queue
-            .as_ref()
-            .map_or(position, |queue| queue.cursor)
-            .min(before(position));
+        let cursor = client.queue.as_ref().map_or(position, |queue| queue.cursor);
         let queue = client.queue.get_or_insert_default();
-        (queue.cursor, queue.last) = (cursor, queue.last.max(position));
+        (queue.cursor, queue.last) = (cursor.min(before(position)), queue.last.max(position));
         queue.committed = queue.last.seq;
         client.last_id = queue.last.id;
     }
@@ -179,13 +175,8 @@ impl MqttService<'_> {
             position,
             value,
         } = queued;
-        let Some(queue) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(&*client)
-            .and_then(|client| client.queue.as_mut())
-        else {
+        let receiver = self.mqtt.sessions.clients.get_mut(&*client);
+        let Some(queue) = receiver.and_then(|client| client.queue.as_mut()) else {
             return;
         };
         queue.committed = queue.committed.max(position.seq);
@@ -197,23 +188,15 @@ impl MqttService<'_> {
 
     /// Sends waiting rows, as far as the client's window allows.
     pub(in crate::services::mqtt) fn send_queue(&mut self, name: &str, io: &mut Io<'_>) {
-        while let Some(client) = self
-            .mqtt
-            .sessions
-            .clients
-            .get(name)
-            .filter(|client| client.state == State::Connected)
+        while let Some(client) = self.mqtt.sessions.connected(name)
             && let Some(queue) = client.queue.as_ref().filter(|queue| queue.cursor.seq < queue.committed)
             && let room @ 1.. = queue.room(client.window)
         {
             let prefix = client_key(Table::MqttQueue, name, &[]);
             let from = client_key(Table::MqttQueue, name, &(queue.cursor.seq + 1).to_be_bytes());
             let rows = self.engine.scan_or_log(&prefix, &from, room.min(ROWS), io).into_iter();
-            if !self.send_rows(
-                name,
-                rows.filter_map(|(key, value)| Some((Position::of_key(&key)?, value))),
-                io,
-            ) {
+            let rows = rows.filter_map(|(key, value)| Some((Position::of_key(&key)?, value)));
+            if !self.send_rows(name, rows, io) {
                 return;
             }
         }
@@ -222,13 +205,7 @@ impl MqttService<'_> {
     /// Sends the next rows, and returns whether to continue at once. Expired ones are deleted, and sending then
     /// continues after that commit.
     fn send_rows(&mut self, name: &str, rows: impl IntoIterator<Item = (Position, Value)>, io: &mut Io<'_>) -> bool {
-        let Some(client) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .filter(|client| client.state == State::Connected)
-        else {
+        let Some(client) = self.mqtt.sessions.connected(name) else {
             return false;
         };
         let Some(mut queue) = client.queue.take() else {
@@ -243,12 +220,8 @@ impl MqttService<'_> {
             let (bytes, dup) = (value.len(), position.seq <= queue.sent_before);
             let mut row = QueueRow::decode(value).unwrap_or_default();
             // §4.3.3: a message whose delivery has begun does not expire.
-            if row
-                .message
-                .as_mut()
-                .is_some_and(|message| !message.age(position.seq, io.now))
-                && !dup
-            {
+            let message = row.message.as_mut();
+            if message.is_some_and(|message| !message.age(position.seq, io.now)) && !dup {
                 expired.push(Write::Delete(position.key(name)));
                 continue;
             }
@@ -313,10 +286,7 @@ impl MqttService<'_> {
             }
         }
         client.queue.take_if(|queue| queue.is_empty());
-        let awaits_queue = client
-            .retrieval
-            .as_ref()
-            .is_some_and(|retrieval| retrieval.awaits_queue);
+        let awaits_queue = matches!(&client.retrieval, Some(retrieval) if retrieval.awaits_queue);
         self.engine.finish(transaction, io);
         self.send_queue(name, io);
         if awaits_queue {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::delivering::Recipient;
 use super::subscribing::Scope;
-use super::{FrameRef, State, transaction_of};
+use super::{FrameRef, transaction_of};
 use crate::engine::Io;
 use crate::link::ShardId;
 use crate::link::mqtt::{Notice, Options, RETAINED_PAGES as PAGES};
@@ -46,22 +46,16 @@ impl MqttService<'_> {
         {
             let retrieval = client.retrieval.get_or_insert_default();
             retrieval.cancel(&scope.filter);
-            retrieval
-                .pages
-                .extend(scope.shards().map(|shard| (shard, scope.read_by(name))));
+            let pages = scope.shards().map(|shard| (shard, scope.read_by(name)));
+            retrieval.pages.extend(pages);
             retrieval.filters.insert(scope.filter, options);
         }
     }
 
     /// Another connection or another leader begins the unfinished filters anew.
     pub(super) fn restart_retrieval(&mut self, name: &str, io: &mut Io<'_>) {
-        if let Some(former) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .and_then(|client| client.retrieval.take())
-        {
+        let client = self.mqtt.sessions.clients.get_mut(name);
+        if let Some(former) = client.and_then(|client| client.retrieval.take()) {
             for (filter, options) in former.filters {
                 self.request_retained(name, unqualified(&filter), options);
             }
@@ -85,23 +79,13 @@ impl MqttService<'_> {
 
     /// Asks for the pages that this round has room for, or notes that there are no more.
     pub(super) fn retrieve(&mut self, name: &str, io: &mut Io<'_>) {
-        let Some(client) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .filter(|client| client.state == State::Connected)
-        else {
+        let Some(client) = self.mqtt.sessions.connected(name) else {
             return;
         };
-        if let Some(done) = client
-            .retrieval
-            .take_if(|retrieval| retrieval.open == 0 && retrieval.pages.is_empty())
-        {
-            return done
-                .filters
-                .keys()
-                .for_each(|filter| self.note_retrieved(name, unqualified(filter), io));
+        let is_done = |retrieval: &mut Box<Retrieval>| retrieval.open == 0 && retrieval.pages.is_empty();
+        if let Some(done) = client.retrieval.take_if(is_done) {
+            let filters = done.filters.keys();
+            return filters.for_each(|filter| self.note_retrieved(name, unqualified(filter), io));
         }
         let frame_ref = client.frame_ref(name, 0);
         let Some(retrieval) = &mut client.retrieval else { return };
@@ -113,15 +97,7 @@ impl MqttService<'_> {
         }
         for (to, read) in retrieval.pages.drain(..count).collect::<Vec<_>>() {
             let query = Some(PeerBody::Retained(read));
-            self.call_topic(
-                Call {
-                    to,
-                    query,
-                    frame_ref: frame_ref.clone(),
-                    part: 0,
-                },
-                io,
-            );
+            self.call_topic(Call::new(to, query, frame_ref.clone(), 0), io);
         }
     }
 
@@ -144,12 +120,8 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let name = &frame_ref.client;
-        let Some(retrieval) = self
-            .mqtt
-            .sessions
-            .holder(frame_ref)
-            .and_then(|client| client.retrieval.as_mut())
-        else {
+        let client = self.mqtt.sessions.holder(frame_ref);
+        let Some(retrieval) = client.and_then(|client| client.retrieval.as_mut()) else {
             return;
         };
         retrieval.open = retrieval.open.saturating_sub(1);

@@ -19,6 +19,7 @@ use crate::pubsub::topic::index::{is_private, is_system, is_wild};
 use crate::pubsub::topic::peer::{EffectBody, PeerBody, Read, Route, account_of};
 use crate::pubsub::topic::rows::RouteRow;
 use heronry_mqtt::{Reason, topic};
+use heronry_rows::{Key, Value};
 
 /// A subscription whose SUBACK is not sent yet.
 #[derive(Debug)]
@@ -109,14 +110,7 @@ impl MqttService<'_> {
         }
         let scope = Scope::of(self.engine.config(), name, filter)?;
         let is_new = !self.is_subscribed(name, filter, io);
-        if is_new
-            && self
-                .mqtt
-                .sessions
-                .clients
-                .get(name)
-                .is_none_or(|client| client.subscriptions >= max)
-        {
+        if is_new && !self.mqtt.sessions.is(name, |client| client.subscriptions < max) {
             return Err(Reason::QUOTA_EXCEEDED);
         }
         let wants_retained = options.retain_handling == 0 || (options.retain_handling == 1 && is_new);
@@ -139,13 +133,7 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> usize {
         for to in scope.shards() {
-            let call = Call {
-                to,
-                query: query.cloned(),
-                frame_ref: frame_ref.clone(),
-                part: part as u32,
-            };
-            self.call_topic_after_routes(call, io);
+            self.call_topic_after_routes(Call::new(to, query.cloned(), frame_ref.clone(), part as u32), io);
         }
         scope.shards.len()
     }
@@ -200,15 +188,11 @@ impl MqttService<'_> {
     }
 
     fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
-        self.mqtt
-            .sessions
-            .clients
-            .get(name)
-            .is_some_and(|client| client.subscriptions > 0)
-            && self
-                .engine
+        let row = || {
+            self.engine
                 .row_or_log::<SubscriptionRow>(&subscription_key(name, filter), io)
-                .is_some()
+        };
+        self.mqtt.sessions.is(name, |client| client.subscriptions > 0) && row().is_some()
     }
 
     /// Adds, changes or removes a subscription with its routes. Returns whether there was one.
@@ -220,13 +204,8 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> bool {
         let existed = self.is_subscribed(name, filter, io);
-        let Some(client) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .filter(|_| existed || row.is_some())
-        else {
+        let client = self.mqtt.sessions.clients.get_mut(name);
+        let Some(client) = client.filter(|_| existed || row.is_some()) else {
             return false;
         };
         client.subscriptions = client.subscriptions + u32::from(row.is_some()) - u32::from(existed);
@@ -299,18 +278,14 @@ impl MqttService<'_> {
             connected: connected && scope.group.is_some(),
         });
         for to in scope.shards() {
-            self.engine.enqueue_effect(
-                transaction,
-                to,
-                EffectBody::Route(Route { key: key.clone(), row }).into(),
-                io,
-            );
+            let route = EffectBody::Route(Route { key: key.clone(), row });
+            self.engine.enqueue_effect(transaction, to, route.into(), io);
         }
     }
 
     /// Records in the routes of a client's shared subscriptions whether it is connected.
     pub(super) fn update_shared_routes(&mut self, name: &str, connected: bool, io: &mut Io<'_>) {
-        if !self.mqtt.sessions.clients.get(name).is_some_and(|client| client.shares) {
+        if !self.mqtt.sessions.is(name, |client| client.shares) {
             return;
         }
         for (filter, row) in self.subscriptions_of_client(name, "$share/", io) {
@@ -339,14 +314,11 @@ impl MqttService<'_> {
             return Vec::new();
         };
         let prefix = subscription_key(name, start);
-        let rows = self
-            .engine
-            .scan_or_log(&prefix, &prefix, count as usize, io)
-            .into_iter();
-        rows.filter_map(|(key, row)| {
+        let rows = self.engine.scan_or_log(&prefix, &prefix, count as usize, io);
+        let decoded = |(key, row): (Key, Value)| {
             let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;
             Some((filter.to_owned(), SubscriptionRow::decode(row).ok()?))
-        })
-        .collect()
+        };
+        rows.into_iter().filter_map(decoded).collect()
     }
 }

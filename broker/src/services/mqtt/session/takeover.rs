@@ -68,11 +68,8 @@ impl MqttService<'_> {
     pub(super) fn expire_checks(&mut self, io: &Io<'_>) {
         let checks = self.mqtt.sessions.checks.iter();
         let late = checks.filter(|(_, check)| check.deadline <= io.elapsed);
-        for name in late
-            .map(|(name, _)| name.clone())
-            .take(super::TICK_MAX)
-            .collect::<Vec<_>>()
-        {
+        let late: Vec<_> = late.map(|(name, _)| name.clone()).take(super::TICK_MAX).collect();
+        for name in late {
             self.end_check(&name, true);
         }
     }

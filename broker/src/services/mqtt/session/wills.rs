@@ -116,10 +116,9 @@ impl MqttService<'_> {
                 }
             }
             Ok(Target::Jid(to)) => {
-                let forward = self.message_to_jid(name, to, &message, io);
-                transaction
-                    .effects
-                    .extend(forward.map(|(shard, forward)| Effect::Forward(shard, forward)));
+                if let Ok((shard, forward)) = self.message_to_jid(name, to, &message, io) {
+                    transaction.cause(Effect::Forward(shard, forward));
+                }
             }
             Err(_) => io.count_refusal(RefusalReason::MqttPublish),
         }
@@ -133,10 +132,7 @@ impl MqttService<'_> {
         let recent = wills
             .term_began
             .saturating_sub(micros(self.engine.config().limits.asking_timeout));
-        let is_recent = sessions
-            .clients
-            .get(name)
-            .is_some_and(|client| client.connection > recent);
+        let is_recent = sessions.is(name, |client| client.connection > recent);
         let inherited = wills.inherited.iter().filter(|_| is_recent);
         let effects = inherited.chain(wills.under_way.get(name));
         let shards = effects.filter(|(to, number)| !self.engine.has_done(*to, *number));
