@@ -42,8 +42,6 @@ pub(super) fn stanza(
         // The error is from the server.
         stanza.to = config.responder.domains.first().map(Jid::from);
     }
-    Ok((
-        without_forged_by(domain, stanza, &config.responder.domains),
-        error.map(Finding::Refused),
-    ))
+    let stanza = without_forged_by(domain, stanza, &config.responder.domains);
+    Ok((stanza, error.map(Finding::Refused)))
 }

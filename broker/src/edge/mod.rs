@@ -71,6 +71,13 @@ impl Io<'_> {
     fn put_out(&self) -> u64 {
         self.taken + self.bytes.len() as u64
     }
+
+    /// Sends a message to the leader of a shard, if it has one.
+    fn send(&mut self, to: ShardId, message: ToShard) {
+        if let Some(term) = self.shards.leading(to) {
+            self.out.push(Output::Shard { to, term, message });
+        }
+    }
 }
 
 /// What a connection wants done.
@@ -277,7 +284,7 @@ impl Connection {
     pub fn fail(&mut self, error: StreamError, io: &mut Io<'_>) {
         match &mut self.state {
             State::Negotiating(_) => {
-                self.negotiate(|negotiating, io| negotiating.responder.error(error, io.random), io);
+                self.respond(|responder, random| responder.error(error, random), io);
             }
             State::Bound(_) => self.end(End::Error(error), io),
             State::Mqtt(client) => client.fail(&error, io),
@@ -298,10 +305,9 @@ impl Connection {
     pub fn password_done(&mut self, done: PasswordDone, io: &mut Io<'_>) {
         match (&mut self.state, done) {
             (_, PasswordDone::Completed(account, version, keys)) => add_keys(account, version, keys, io),
-            (State::Negotiating(_), PasswordDone::Verified(verdict)) => self.negotiate(
-                |negotiating, io| negotiating.responder.password_verified(verdict, io.random),
-                io,
-            ),
+            (State::Negotiating(_), PasswordDone::Verified(verdict)) => {
+                self.respond(|responder, random| responder.password_verified(verdict, random), io)
+            }
             (State::Negotiating(negotiating), PasswordDone::Derived(keys)) => negotiating.register(self.conn, keys, io),
             (State::Mqtt(client), PasswordDone::Verified(verdict)) => client.password_verified(verdict, io),
             (State::Bound(bound), PasswordDone::Derived(keys)) => {
@@ -501,10 +507,8 @@ impl Connection {
                 }
             }
             State::Detaching { bound, clean } => {
-                if bound
-                    .given_up_at(*clean, &self.config.limits)
-                    .is_some_and(|at| io.elapsed >= at)
-                {
+                let given_up_at = bound.given_up_at(*clean, &self.config.limits);
+                if given_up_at.is_some_and(|at| io.elapsed >= at) {
                     self.forget(io);
                 }
             }
@@ -581,13 +585,7 @@ fn say_end(error: Option<&StreamError>, io: &mut Io<'_>) {
 /// Gives an account keys that it lacks, if its shard has a leader: otherwise it still lacks them at the next login.
 fn add_keys(account: BareJid, version: u64, keys: Box<[ScramKeys]>, io: &mut Io<'_>) {
     let shard = io.shards.shard_of(account.as_str());
-    if let Some(term) = io.shards.leading(shard) {
-        io.out.push(Output::Shard {
-            to: shard,
-            term,
-            message: ToShard::AddKeys { account, version, keys },
-        });
-    }
+    io.send(shard, ToShard::AddKeys { account, version, keys });
 }
 
 /// How a bound stream ends on its own.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::bound::{Bound, enabled};
 use super::redemption::Redemption;
-use super::{Connection, EdgeLimits, Io, Output, Patience, State, add_keys};
+use super::{Connection, EdgeLimits, Io, Output, Patience, Random, State, add_keys};
 use crate::link::{Binding, Conn, ResumeRefused, ShardId, ToEdge, ToShard};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Condition, Credentials, DeriveKeys, MissingKeys, PasswordJob, ScramKeys};
@@ -75,14 +75,8 @@ impl Negotiating {
 
     /// Asks again what is not answered.
     pub(super) fn ask_again(&mut self, shard: ShardId, io: &mut Io<'_>) {
-        if let Some(asked) = self.asked.as_ref().filter(|asked| asked.shard == shard)
-            && let Some(term) = io.shards.leading(shard)
-        {
-            io.out.push(Output::Shard {
-                to: shard,
-                term,
-                message: asked.request.clone(),
-            });
+        if let Some(asked) = self.asked.as_ref().filter(|asked| asked.shard == shard) {
+            io.send(shard, asked.request.clone());
         }
     }
 
@@ -311,6 +305,15 @@ impl Connection {
         }
     }
 
+    /// As [`Self::negotiate`], for a step that concerns only the responder.
+    pub(super) fn respond(
+        &mut self,
+        step: impl FnOnce(&mut Responder, &mut dyn Random) -> Vec<stream::Output>,
+        io: &mut Io<'_>,
+    ) {
+        self.negotiate(|negotiating, io| step(&mut negotiating.responder, io.random), io);
+    }
+
     /// The socket is gone, or will be: only a session that may have been bound keeps the connection.
     pub(super) fn leave(&mut self, negotiating: Box<Negotiating>, io: &mut Io<'_>) {
         if negotiating.asks_for_a_session() {
@@ -351,14 +354,11 @@ impl Connection {
         let Some(asked) = negotiating.asked.take() else { return };
         match (asked.request, message) {
             (ToShard::Credentials { .. }, ToEdge::Credentials { credentials, .. }) => {
-                self.negotiate(
-                    |negotiating, io| negotiating.responder.credentials(*credentials, io.random),
-                    io,
-                );
+                self.respond(|responder, random| responder.credentials(*credentials, random), io);
             }
             (ToShard::Token { .. }, ToEdge::Token { result, .. }) => {
                 let result = result.map(|granted| *granted);
-                self.negotiate(|negotiating, io| negotiating.responder.token(result, io.random), io);
+                self.respond(|responder, random| responder.token(result, random), io);
             }
             (ToShard::Redeem { request, .. }, ToEdge::Redeemed { conn, result }) => {
                 self.negotiate(
@@ -367,43 +367,19 @@ impl Connection {
                 );
             }
             (ToShard::Register { .. }, ToEdge::Registered { result, .. }) => {
-                self.negotiate(
-                    |negotiating, io| negotiating.responder.registered(result, io.random),
+                self.respond(|responder, random| responder.registered(result, random), io);
+            }
+            (ToShard::Bind { .. }, ToEdge::Bound { result, .. }) => match result {
+                Ok(binding) => self.begin(*binding, asked.shard, false, io),
+                Err(error) => self.respond(|responder, random| responder.bind_refused(&error, random), io),
+            },
+            (ToShard::Resume { .. }, ToEdge::Resumed { result, .. }) => match result {
+                Ok(binding) => self.begin(*binding, asked.shard, true, io),
+                Err(refused) => self.respond(
+                    |responder, random| responder.resume_refused(failed(&refused), random),
                     io,
-                );
-            }
-            (
-                ToShard::Bind { .. },
-                ToEdge::Bound {
-                    result: Ok(binding), ..
-                },
-            ) => self.begin(*binding, asked.shard, false, io),
-            (ToShard::Bind { .. }, ToEdge::Bound { result: Err(error), .. }) => {
-                self.negotiate(
-                    |negotiating, io| negotiating.responder.bind_refused(&error, io.random),
-                    io,
-                );
-            }
-            (
-                ToShard::Resume { .. },
-                ToEdge::Resumed {
-                    result: Ok(binding), ..
-                },
-            ) => {
-                self.begin(*binding, asked.shard, true, io);
-            }
-            (
-                ToShard::Resume { .. },
-                ToEdge::Resumed {
-                    result: Err(refused), ..
-                },
-            ) => {
-                let failed = failed(&refused);
-                self.negotiate(
-                    |negotiating, io| negotiating.responder.resume_refused(failed, io.random),
-                    io,
-                );
-            }
+                ),
+            },
             // Not the answer to what is asked: it is still awaited.
             (request, _) => negotiating.asked = Some(Asked { request, ..asked }),
         }

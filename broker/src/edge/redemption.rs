@@ -55,11 +55,8 @@ impl Negotiating {
                 self.hash_password(KeyAddress::of_token(&token, account.domain()), account, job, io);
             }
             Some(Authorization::Signature(signature)) => {
-                self.request_key(
-                    conn,
-                    KeyRequest::Look(KeyAddress::of_operator(&signature.consumer_key)),
-                    io,
-                );
+                let key = KeyAddress::of_operator(&signature.consumer_key);
+                self.request_key(conn, KeyRequest::Look(key), io);
                 self.redemption = Some(Box::new(Redemption::Verifying(signature, account, job)));
             }
             None => {}

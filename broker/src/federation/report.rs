@@ -115,14 +115,10 @@ impl Failure {
     /// A failure that may pass. The reason is shortened and loses its control characters.
     pub fn temporary(step: Step, reason: impl fmt::Display) -> Self {
         let printable = |char: char| if char.is_control() { ' ' } else { char };
+        let reason = reason.to_string();
         Self {
             step,
-            reason: reason
-                .to_string()
-                .chars()
-                .take(REASON_CHARS_MAX)
-                .map(printable)
-                .collect(),
+            reason: reason.chars().take(REASON_CHARS_MAX).map(printable).collect(),
             permanent: false,
         }
     }

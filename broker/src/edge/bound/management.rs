@@ -39,18 +39,14 @@ impl Bound {
 
     pub(super) fn enable(&mut self, conn: Conn, io: &mut Io<'_>) {
         let Some(enable) = self.pending.enabling else { return };
-        let base = self.last_frame();
-        let (session, resume, max) = (self.session, enable.resume, enable.max_seconds);
-        self.send(
-            ToShard::Enable {
-                conn,
-                session,
-                base,
-                resume,
-                max,
-            },
-            io,
-        );
+        let request = ToShard::Enable {
+            conn,
+            session: self.session,
+            base: self.last_frame(),
+            resume: enable.resume,
+            max: enable.max_seconds,
+        };
+        self.send(request, io);
         self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
     }
 

@@ -235,13 +235,7 @@ impl Bound {
 
     fn send(&self, message: ToShard, io: &mut Io<'_>) {
         // Without a leader it stays here: `submit_again` sends what is unanswered.
-        if let Some(term) = io.shards.leading(self.shard) {
-            io.out.push(Output::Shard {
-                to: self.shard,
-                term,
-                message,
-            });
-        }
+        io.send(self.shard, message);
     }
 
     pub(super) fn from_shard(
@@ -390,17 +384,15 @@ impl Bound {
             released,
             voided,
         } = self.outgoing.tell();
-        self.send(
-            ToShard::Progress {
-                conn,
-                session: self.session,
-                received,
-                released,
-                voided,
-                inactive: self.outgoing.is_inactive(),
-            },
-            io,
-        );
+        let progress = ToShard::Progress {
+            conn,
+            session: self.session,
+            received,
+            released,
+            voided,
+            inactive: self.outgoing.is_inactive(),
+        };
+        self.send(progress, io);
     }
 
     /// The socket is gone.
@@ -408,16 +400,14 @@ impl Bound {
         self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
         if io.shards.leading(self.shard).is_some() {
             let Progress { released, voided, .. } = self.outgoing.tell();
-            self.send(
-                ToShard::Detach {
-                    conn,
-                    session: self.session,
-                    released,
-                    voided,
-                    clean,
-                },
-                io,
-            );
+            let detach = ToShard::Detach {
+                conn,
+                session: self.session,
+                released,
+                voided,
+                clean,
+            };
+            self.send(detach, io);
         }
     }
 

@@ -127,9 +127,7 @@ impl Context<'_, '_> {
 
     /// Without a leader nothing is sent: what matters is repeated when there is one.
     fn send(&mut self, to: ShardId, message: ToShard) {
-        if let Some(term) = self.io.shards.leading(to) {
-            self.io.out.push(Output::Shard { to, term, message });
-        }
+        self.io.send(to, message);
     }
 }
 

@@ -145,11 +145,8 @@ impl Requests {
                 continue;
             };
             unanswered.action = is_repeatable(&action).then(|| action.clone());
-            send(
-                unanswered.frame,
-                std::mem::replace(&mut unanswered.was_sent, true),
-                action,
-            );
+            let is_repeat = std::mem::replace(&mut unanswered.was_sent, true);
+            send(unanswered.frame, is_repeat, action);
         }
         for frame in lost {
             self.forget(frame, now);

@@ -172,15 +172,8 @@ impl Session {
             QoS::ExactlyOnce => Reply::PubRec(id),
         };
         cx.count(Event::Received(qos));
-        self.request(
-            Action::Publish(link::Publish {
-                id: id.into(),
-                message,
-                is_first,
-            }),
-            reply,
-            cx,
-        );
+        let id = id.into();
+        self.request(Action::Publish(link::Publish { id, message, is_first }), reply, cx);
         Ok(())
     }
 
@@ -237,10 +230,8 @@ impl Session {
     }
 
     fn connected(&mut self, granted: Connected, cx: &mut Context<'_, '_>) {
-        if let Some(terms) = self
-            .transition
-            .as_mut()
-            .and_then(|transition| transition.connect.take())
+        if let Some(transition) = &mut self.transition
+            && let Some(terms) = transition.connect.take()
         {
             let mut limits = cx.config.limits;
             limits.packet_bytes_max = cx.config.packet_bound().bytes;
@@ -383,13 +374,18 @@ impl Session {
             self.send(frame, repeat, action, cx);
         });
         self.requests = requests;
-        if let Some(disconnect) = self.transition.as_ref().and_then(|transition| transition.disconnect) {
+        if let Some(disconnect) = self.pending_disconnect() {
             self.tell(Action::Disconnect(disconnect), cx);
         }
     }
 
     fn unconfirmed_terms(&self) -> Option<&Terms> {
         self.transition.as_ref()?.connect.as_ref()
+    }
+
+    /// The end of the connection, while the shard has not confirmed it.
+    fn pending_disconnect(&self) -> Option<Disconnect> {
+        self.transition.as_ref()?.disconnect
     }
 
     pub(super) fn record_activity(&mut self, now: Duration) {
@@ -411,21 +407,14 @@ impl Session {
     }
 
     pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
-        let has_ended = self
-            .transition
-            .as_ref()
-            .is_some_and(|transition| transition.disconnect.is_some());
-        if has_ended && self.has_will {
+        if self.pending_disconnect().is_some() && self.has_will {
             // However long there is no leader: only this edge knows whether the will is to be published.
             return None;
         }
         let transition = self.transition.as_ref().map(|transition| transition.since);
         let waiting = transition.max(self.requests.waiting_since());
-        waiting
-            .map(|since| since + limits.orphan_timeout)
-            .into_iter()
-            .chain(self.silent_at())
-            .min()
+        let orphaned_at = waiting.map(|since| since + limits.orphan_timeout);
+        orphaned_at.into_iter().chain(self.silent_at()).min()
     }
 
     /// Why the connection ends at [`Self::deadline`].

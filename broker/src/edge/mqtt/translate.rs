@@ -80,11 +80,7 @@ impl Terms {
 
     /// The request to the shard at this time.
     pub(super) fn action(&self, yields: bool, now: Duration) -> link::Action {
-        let age = now
-            .saturating_sub(self.since)
-            .as_micros()
-            .try_into()
-            .unwrap_or(u64::MAX);
+        let age = u64::try_from(now.saturating_sub(self.since).as_micros()).unwrap_or(u64::MAX);
         link::Action::Connect(Box::new(link::Connect {
             yields,
             age,
@@ -114,17 +110,11 @@ pub(super) fn client(account: &BareJid, id: &str) -> Result<FullJid, Error> {
     let encoded = || account.with_resource(&utf8_percent_encode(id, CONTROLS).to_string());
     // A resource may lose invisible characters; identifiers that differ in them are those of two clients.
     let is_whole = |client: &FullJid| client.resource().contains(is_invisible) == id.contains(is_invisible);
-    account
-        .with_resource(id)
-        .ok()
-        .filter(is_whole)
+    let plain = account.with_resource(id).ok().filter(is_whole);
+    let too_long = "the client identifier is longer than 1023 bytes";
+    plain
         .map_or_else(encoded, Ok)
-        .map_err(|_| {
-            Error::new(
-                Reason::CLIENT_IDENTIFIER_NOT_VALID,
-                "the client identifier is longer than 1023 bytes",
-            )
-        })
+        .map_err(|_| Error::new(Reason::CLIENT_IDENTIFIER_NOT_VALID, too_long))
 }
 
 fn session_request(connect: &Connect) -> Result<link::Connect, Error> {

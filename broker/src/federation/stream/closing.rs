@@ -48,11 +48,8 @@ impl ServerStream {
 
     /// Ends the stream if the policy no longer accepts one of its pairs.
     pub fn policy_changed(&mut self, io: &mut Io<'_>) {
-        if !self
-            .pairs
-            .iter()
-            .all(|(pair, identity)| io.policy.accepts(&pair.remote, identity.proof))
-        {
+        let mut pairs = self.pairs.iter();
+        if !pairs.all(|(pair, identity)| io.policy.accepts(&pair.remote, identity.proof)) {
             self.failure = Some(Failure::temporary(Step::Policy, "the policy has changed"));
             self.shut_down(Some(not_allowed()), io);
         }

@@ -63,14 +63,9 @@ impl ServerStream {
         match result {
             Ok(identity) => self.identity = Some(identity),
             Err(failure) if !failure.permanent && io.policy.accepts(&pair.remote, Proof::Dialback) => {}
-            Err(failure) => {
-                return self.give_up(
-                    Failure {
-                        permanent: true,
-                        ..failure
-                    },
-                    io,
-                );
+            Err(mut failure) => {
+                failure.permanent = true;
+                return self.give_up(failure, io);
             }
         }
         if let Some(Purpose::Verify(request)) = &self.purpose {
@@ -138,10 +133,8 @@ impl ServerStream {
                 self.give_up(failure, io);
             }
             Content::Invalid | Content::Key(_) => {
-                self.give_up(
-                    Failure::permanent(Step::Dialback, "the server says that the key is invalid"),
-                    io,
-                );
+                let reason = "the server says that the key is invalid";
+                self.give_up(Failure::permanent(Step::Dialback, reason), io);
             }
         }
         Ok(())

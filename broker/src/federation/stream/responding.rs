@@ -60,10 +60,8 @@ impl ServerStream {
         if self.tls || !self.settings.tls_required {
             if self.pairs.is_empty() {
                 let external = Element::new("mechanism", SASL).with_text("EXTERNAL");
-                features.extend(
-                    self.identity
-                        .map(|_| Element::new("mechanisms", SASL).with_child(external)),
-                );
+                let mechanisms = |_| Element::new("mechanisms", SASL).with_child(external);
+                features.extend(self.identity.map(mechanisms));
                 features.extend(self.settings.bidirectional.then(bidi::feature));
                 features.push(dialback::feature());
             }
