@@ -98,16 +98,8 @@ impl Archives for AccountArchives {
         if !Self::archives(engine, session.full.domain(), session.uses, stanza) {
             return None;
         }
-        let (account, stanza) = (session.full.bare(), Arc::clone(stanza));
-        let (session, settled) = (session.id, session.inbound.settled);
-        let sent = Forward {
-            session,
-            frame,
-            settled,
-            repeat,
-            stanza,
-            query: None,
-        };
+        let account = session.full.bare();
+        let sent = session.frame_id(frame).forward(repeat, Arc::clone(stanza));
         archive_frame(engine, transaction, &account, sent.stanza.to.as_ref()?, &sent, io)
     }
 
@@ -151,10 +143,8 @@ fn archive_frame(
 ) -> Option<Arc<Stanza>> {
     // A message to the sender's own account comes here twice.
     let may_be_archived = forward.repeat || with.bare_str() == account.as_str();
-    let id = match may_be_archived
-        .then(|| engine.archived_as(account, forward, io))
-        .flatten()
-    {
+    let known = may_be_archived.then(|| engine.archived_as(account, forward, io));
+    let id = match known.flatten() {
         Some(id) => id,
         None => {
             let id = append_to_archive(engine, transaction, account, with, &forward.stanza, io)?;

@@ -45,10 +45,8 @@ impl Archive<'_> {
             ("query", Kind::Iq(IqType::Set)) => Query::parse(&payload)?,
             ("query", _) => return Ok((Vec::new(), mam::fields())),
             (_, Kind::Iq(IqType::Get)) => {
-                return Ok((
-                    Vec::new(),
-                    mam::metadata(self.end(Position::First)?, self.end(Position::Last)?),
-                ));
+                let metadata = mam::metadata(self.end(Position::First)?, self.end(Position::Last)?);
+                return Ok((Vec::new(), metadata));
             }
             _ => return Err(StanzaError::bad_request()),
         };
@@ -71,10 +69,7 @@ impl Archive<'_> {
     fn end(&self, position: Position) -> Result<Option<(String, u64)>, StanzaError> {
         let mut query = Query::default();
         (query.page.max, query.page.position) = (Some(1), position);
-        Ok(self
-            .page(&query)?
-            .entries
-            .pop()
-            .map(|entry| (entry.id.to_string(), entry.id.at.0)))
+        let entry = self.page(&query)?.entries.pop();
+        Ok(entry.map(|entry| (entry.id.to_string(), entry.id.at.0)))
     }
 }

@@ -140,10 +140,8 @@ impl Archive<'_> {
     }
 
     pub(super) fn week_prefix(&self, class: Class, week: u64) -> Key {
-        followed_by(
-            &account_key(Table::ArchiveWith, self.owner.as_str(), &[class as u8]),
-            week,
-        )
+        let prefix = account_key(Table::ArchiveWith, self.owner.as_str(), &[class as u8]);
+        followed_by(&prefix, week)
     }
 
     /// The key in [`Table::ArchiveExpiry`] of a series whose oldest message has this time.

@@ -25,11 +25,8 @@ impl Archive<'_> {
             return Ok(None);
         }
         let mut archive = self.row_after(writes)?;
-        let at = archive
-            .series
-            .iter()
-            .map(|series| series.end.at)
-            .fold(self.now.0, u64::max);
+        let ends = archive.series.iter().map(|series| series.end.at);
+        let at = ends.fold(self.now.0, u64::max);
         let stanza = stanza.encode();
         let bytes = stanza.len() as u64;
         let series = match archive.take(class) {

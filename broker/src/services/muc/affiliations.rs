@@ -40,11 +40,8 @@ impl Room<'_> {
     pub(super) fn effective_affiliation(&self, row: &AffiliationRow) -> Result<Affiliation> {
         if let (Affiliation::None, Some((_, domain))) = (row.affiliation(), row.jid.split_once('@')) {
             for affiliation in [Affiliation::Outcast, Affiliation::Member] {
-                if self
-                    .rows
-                    .read::<()>(&self.affiliation_key(affiliation, domain))?
-                    .is_some()
-                {
+                let key = self.affiliation_key(affiliation, domain);
+                if self.rows.read::<()>(&key)?.is_some() {
                     return Ok(affiliation);
                 }
             }
@@ -204,10 +201,8 @@ impl Room<'_> {
     }
 
     pub(super) fn affiliation_key(&self, affiliation: Affiliation, user: &str) -> Key {
-        self.key(
-            Table::RoomAffiliation,
-            &[&[affiliation as u8], user.as_bytes()].concat(),
-        )
+        let rest = [&[affiliation as u8], user.as_bytes()].concat();
+        self.key(Table::RoomAffiliation, &rest)
     }
 
     fn nick_key(&self, nick: &str) -> Key {

@@ -130,12 +130,9 @@ impl Room<'_> {
         }
         features.sort_unstable();
         features.dedup();
+        let name = directory::display_name(self.address, config);
         Element::new("query", NS_INFO)
-            .with_child(identity(
-                "conference",
-                "text",
-                directory::display_name(self.address, config),
-            ))
+            .with_child(identity("conference", "text", name))
             .with_children(features.into_iter().map(feature))
             .with_child(self.info_form().to_element())
     }

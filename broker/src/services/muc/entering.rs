@@ -35,14 +35,11 @@ impl Room<'_> {
             (None, None) => return self.not_in_room(sender, nick, cause).map(Some),
             (None, Some(x)) => self.enter(sender, nick, x, presence, cause)?,
             (Some(occupant), None) if occupant.nick == nick => {
-                self.update(
-                    occupant,
-                    Occupant {
-                        presence,
-                        ..occupant.clone()
-                    },
-                    &cause,
-                )?;
+                let changed = Occupant {
+                    presence,
+                    ..occupant.clone()
+                };
+                self.update(occupant, changed, &cause)?;
             }
             (Some(occupant), None) => self.change_nick(occupant, nick, presence, &cause)?,
             // §17.3, rule 3: the client has lost its state and gets everything again.
@@ -113,11 +110,8 @@ impl Room<'_> {
             return Err(StanzaError::jid_malformed().with_text("the nickname is invisible"));
         }
         let holder = self.occupant(nick)?.map(|occupant| occupant.user);
-        if holder
-            .into_iter()
-            .chain(self.nick_owner(nick)?)
-            .any(|other| other != user)
-        {
+        let mut users = holder.into_iter().chain(self.nick_owner(nick)?);
+        if users.any(|other| other != user) {
             return Err(StanzaError::conflict());
         }
         Ok(())
@@ -146,11 +140,8 @@ impl Room<'_> {
             (self.row.locked || self.is_new(), Status::Created),
             (occupant.nick != nick, Status::NickAssigned),
         ];
-        cause.statuses.extend(
-            statuses
-                .into_iter()
-                .filter_map(|(applies, status)| applies.then_some(status)),
-        );
+        let applying = statuses.into_iter().filter(|(applies, _)| *applies);
+        cause.statuses.extend(applying.map(|(_, status)| status));
         let client = slice::from_ref(&sender.client);
         self.send(client, &self.self_presence(&occupant, &cause)?);
         for message in self.history(&history, &sender.jid)? {
@@ -202,15 +193,12 @@ impl Room<'_> {
             ..Cause::default().with(Status::NickChanged)
         };
         self.announce(&occupant.with_plain_presence(PresenceType::Unavailable), &change)?;
-        self.update(
-            occupant,
-            Occupant {
-                nick: nick.to_owned(),
-                presence,
-                ..occupant.clone()
-            },
-            cause,
-        )
+        let renamed = Occupant {
+            nick: nick.to_owned(),
+            presence,
+            ..occupant.clone()
+        };
+        self.update(occupant, renamed, cause)
     }
 
     /// §7.2.18.
@@ -241,15 +229,11 @@ impl Room<'_> {
         // plain presence of §7.14: with `<destroy/>` in it, Smack blocks when it enters again.
         let is_last = self.state.occupants == 1 && occupant.clients.len() == 1;
         let destroys = self.row.locked && is_last && stanza.to.as_ref().is_some_and(Jid::is_bare);
-        self.remove_client(
-            sender,
-            occupant,
-            departed,
-            Cause {
-                destroys,
-                ..Cause::reflecting(stanza)
-            },
-        )
+        let cause = Cause {
+            destroys,
+            ..Cause::reflecting(stanza)
+        };
+        self.remove_client(sender, occupant, departed, cause)
     }
 
     /// §11.1, §18.1.2: removes a client that the room's stanzas do not reach.
@@ -266,13 +250,10 @@ impl Room<'_> {
             _ => false,
         });
         match &sender.occupant {
-            Some(occupant) if is_unreachable || error.kind == Kind::Presence(PresenceType::Error) => self
-                .remove_client(
-                    sender,
-                    occupant,
-                    occupant.departed(),
-                    Cause::default().with(Status::Unreachable),
-                ),
+            Some(occupant) if is_unreachable || error.kind == Kind::Presence(PresenceType::Error) => {
+                let cause = Cause::default().with(Status::Unreachable);
+                self.remove_client(sender, occupant, occupant.departed(), cause)
+            }
             _ => Ok(()),
         }
     }

@@ -89,17 +89,10 @@ impl Room<'_> {
         if self.row.hats.is_empty() {
             return Ok(Vec::new());
         }
-        let worn: WearerRow = self
-            .rows
-            .read(&self.key(Table::RoomHats, user.as_bytes()))?
-            .unwrap_or_default();
-        Ok(self
-            .row
-            .hats
-            .iter()
-            .filter(|hat| worn.hats.contains(&hat.id))
-            .cloned()
-            .collect())
+        let key = self.key(Table::RoomHats, user.as_bytes());
+        let worn: WearerRow = self.rows.read(&key)?.unwrap_or_default();
+        let hats = self.row.hats.iter().filter(|hat| worn.hats.contains(&hat.id));
+        Ok(hats.cloned().collect())
     }
 
     pub(super) fn save_hats(&mut self, user: &str, hats: Vec<u64>) {
@@ -109,13 +102,8 @@ impl Room<'_> {
             self.rows.delete(key);
             self.rows.delete(tie);
         } else {
-            self.rows.put(
-                key,
-                &WearerRow {
-                    user: user.to_owned(),
-                    hats,
-                },
-            );
+            let user = user.to_owned();
+            self.rows.put(key, &WearerRow { user, hats });
             self.rows.put(tie, &());
         }
     }
@@ -160,10 +148,8 @@ impl Room<'_> {
             }
             (_, Command::ListAssigned, _) => return self.list_assigned(completed),
             (_, _, None) => {
-                return Ok(commands::only_stage(
-                    answer(commands::Status::Executing),
-                    &self.hat_form(command),
-                ));
+                let executing = answer(commands::Status::Executing);
+                return Ok(commands::only_stage(executing, &self.hat_form(command)));
             }
             (_, Command::Create, Some(form)) => self.create_hat(form)?,
             (_, Command::Destroy, Some(form)) => self.destroy_hat(form)?,
@@ -192,11 +178,8 @@ impl Room<'_> {
     /// §3.2.
     fn create_hat(&mut self, form: &Form) -> Result {
         let [uri, title, hue] = [URI, TITLE, HUE].map(|var| form.value(var).unwrap_or_default().to_owned());
-        check_size(
-            "URI, title and hue",
-            uri.len() + title.len() + hue.len(),
-            self.limits.name_bytes_max,
-        )?;
+        let bytes = uri.len() + title.len() + hue.len();
+        check_size("URI, title and hue", bytes, self.limits.name_bytes_max)?;
         let is_hue = hue.is_empty() || hue.parse().is_ok_and(|angle: f64| (0.0..=360.0).contains(&angle));
         if uri.is_empty() || title.is_empty() || !is_hue {
             return Err(commands::refused("bad-payload"));
@@ -234,11 +217,8 @@ impl Room<'_> {
     /// §3.5, §3.6.
     fn assign_hat(&mut self, form: &Form, wears: bool) -> Result {
         let (id, user) = (self.chosen_hat(form)?, address(form.value(WEARER))?.to_bare());
-        let others = self
-            .hats_of(user.as_str())?
-            .into_iter()
-            .map(|hat| hat.id)
-            .filter(|worn| *worn != id);
+        let hats = self.hats_of(user.as_str())?;
+        let others = hats.iter().map(|hat| hat.id).filter(|worn| *worn != id);
         self.save_hats(user.as_str(), others.chain(wears.then_some(id)).collect());
         if wears {
             self.check_items(self.wearers()?.len())?;

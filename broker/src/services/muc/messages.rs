@@ -58,10 +58,8 @@ impl Room<'_> {
         self.outcome
             .events
             .extend(id.is_some().then_some(Event::Archive("archived", 1)));
-        let id = id.map_or_else(
-            || [UNARCHIVED, &random::token(self.random)].concat(),
-            |id| id.to_string(),
-        );
+        let unarchived = || [UNARCHIVED, &random::token(self.random)].concat();
+        let id = id.map_or_else(unarchived, |id| id.to_string());
         let message = identified(message, self.address, &id);
         self.broadcast(Audience::All, &[], &message);
         self.count("message");

@@ -68,10 +68,8 @@ impl Room<'_> {
         let group = |group, max| self.rows.first::<Occupant>(&self.occupant_key(group, ""), max);
         let mut occupants = group(Group::Moderators, self.limits.items_max)?;
         occupants.retain(|moderator| moderator.shown);
-        occupants.extend(group(
-            Group::Shown,
-            (self.state.shown as usize).saturating_sub(occupants.len()),
-        )?);
+        let others = (self.state.shown as usize).saturating_sub(occupants.len());
+        occupants.extend(group(Group::Shown, others)?);
         Ok(occupants)
     }
 
@@ -113,10 +111,8 @@ impl Room<'_> {
         state.occupants = state.occupants.saturating_add_signed(by);
         state.shown = state.shown.saturating_add_signed(by * i32::from(occupant.shown));
         for client in &occupant.clients {
-            let clients = state
-                .clients_by_shard
-                .entry(client.shard(self.broker).0.into())
-                .or_default();
+            let shard = client.shard(self.broker);
+            let clients = state.clients_by_shard.entry(shard.0.into()).or_default();
             *clients = clients.saturating_add_signed(by);
         }
         state.clients_by_shard.retain(|_, clients| *clients > 0);

@@ -47,10 +47,8 @@ impl Room<'_> {
             moderated.set_attr("by", self.occupant_jid(&moderator.nick)?.as_str());
         }
         let mut details = vec![moderated];
-        details.extend(
-            self.text_of(request, "reason")?
-                .map(|reason| Element::new("reason", NS).with_text(reason)),
-        );
+        let reason = self.text_of(request, "reason")?;
+        details.extend(reason.map(|reason| Element::new("reason", NS).with_text(reason)));
         let retraction_id = random::token(self.random);
         if !id.starts_with(UNARCHIVED) {
             let entry = self.archive().entry(id)?.ok_or_else(StanzaError::item_not_found)?;

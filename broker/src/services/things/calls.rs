@@ -151,7 +151,7 @@ impl CallRow {
     }
 
     pub(super) fn store(&self, cx: &mut Evaluation<'_>) -> Result<()> {
-        cx.put(&cx.key::<Self>(self.number.to_be_bytes()), self)
+        cx.store(self.number.to_be_bytes(), self)
     }
 
     pub(super) fn end(&self, cx: &mut Evaluation<'_>) -> Result<()> {

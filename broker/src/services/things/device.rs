@@ -54,7 +54,7 @@ impl<'a> Evaluation<'a> {
     pub(super) fn change_device(&mut self, change: impl FnOnce(&mut DeviceRow)) -> Result<DeviceRow> {
         let mut device = self.device()?;
         change(&mut device);
-        self.put(&self.key::<DeviceRow>(""), &device)?;
+        self.store("", &device)?;
         Ok(device)
     }
 
@@ -64,11 +64,8 @@ impl<'a> Evaluation<'a> {
         let resource = self.device()?.resource;
         let attached = self.sessions().filter(|session| session.is_attached());
         Ok(attached.max_by_key(|session| {
-            (
-                session.priority.is_some(),
-                session.full.resource() == resource,
-                session.priority,
-            )
+            let is_preferred = session.full.resource() == resource;
+            (session.priority.is_some(), is_preferred, session.priority)
         }))
     }
 

@@ -113,6 +113,16 @@ impl<'a> Evaluation<'a> {
         self.rows.read(key)
     }
 
+    /// The row with this key, or item-not-found.
+    pub(super) fn existing<R: Row>(&self, key: &Key) -> Result<R> {
+        self.get(key)?.ok_or_else(StanzaError::item_not_found)
+    }
+
+    /// As [`Self::put`], for the home's row whose key ends with `rest`.
+    pub(super) fn store<R: Row + PartialEq>(&mut self, rest: impl AsRef<[u8]>, row: &R) -> Result<()> {
+        self.put(&self.key::<R>(rest), row)
+    }
+
     /// Up to `limit` rows of this home whose keys go on with `rest`.
     pub(super) fn all<R: Row>(&self, rest: impl AsRef<[u8]>, limit: usize) -> Result<Vec<(Key, R)>> {
         let rows = self.scan(&self.key::<R>(rest), &[], limit)?.into_iter();
@@ -171,9 +181,8 @@ impl<'a> Evaluation<'a> {
 
     /// Answers a request that got [`Reply::Later`].
     pub(super) fn reply(&mut self, request: &Request, reply: Result<Reply>) {
-        self.caused
-            .stanzas
-            .extend(reply.unwrap_or_else(Reply::Refused).into_stanzas(&request.stanza));
+        let reply = reply.unwrap_or_else(Reply::Refused);
+        self.caused.stanzas.extend(reply.into_stanzas(&request.stanza));
     }
 
     pub(super) fn count(&mut self, activity: Activity) {
@@ -205,11 +214,8 @@ impl<'a> Evaluation<'a> {
             return Ok(());
         };
         let key = self.key::<CountRow>([&[R::TABLE as u8], &quota.group[..]].concat());
-        let rows = self
-            .get::<CountRow>(&key)?
-            .unwrap_or_default()
-            .rows
-            .saturating_add_signed(change);
+        let count: CountRow = self.get(&key)?.unwrap_or_default();
+        let rows = count.rows.saturating_add_signed(change);
         if change > 0 && rows > quota.max as u64 {
             return Err(StanzaError::resource_constraint()
                 .with_text(format!("no more than {} {} are kept", quota.max, quota.what)));

@@ -53,12 +53,8 @@ pub(super) fn describe(cx: &mut Evaluation<'_>, request: &Request) -> Result<Rep
     let mut features = std::collections::BTreeSet::from([disco::NS_INFO, location::NS, NS_HERONRY, own]);
     features.extend(request.to.local().is_none().then_some(ping::NS));
     for generation in &cx.engine.config().things.generations {
-        features.extend(
-            interfaces
-                .iter()
-                .map(|interface| generation.ns(*interface))
-                .filter(|ns| !ns.is_empty()),
-        );
+        let namespaces = interfaces.iter().map(|interface| generation.ns(*interface));
+        features.extend(namespaces.filter(|ns| !ns.is_empty()));
     }
     let identity = request
         .element("identity")
@@ -67,12 +63,8 @@ pub(super) fn describe(cx: &mut Evaluation<'_>, request: &Request) -> Result<Rep
     let features = features
         .into_iter()
         .map(|feature| request.element("feature").with_attr("var", feature));
-    Ok(Reply::With(
-        request
-            .element("query")
-            .with_child(identity.with_attr("name", name))
-            .with_children(features),
-    ))
+    let query = request.element("query").with_child(identity.with_attr("name", name));
+    Ok(Reply::With(query.with_children(features)))
 }
 
 /// The time to the microsecond, and its source. A high-frequency counter belongs to one machine, so a cluster gives

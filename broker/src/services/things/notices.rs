@@ -97,10 +97,8 @@ fn send(cx: &mut Evaluation<'_>, key: &Bytes, mut notice: NoticeRow) -> Result<(
     for session in cx.sessions() {
         let id = session.id.to_bytes().to_vec();
         if !given.contains(&id) {
-            cx.send(
-                &session.full,
-                Stanza::iq(IqType::Set, &*notice.id, Some(&stored_element(&notice.payload)?)),
-            );
+            let payload = stored_element(&notice.payload)?;
+            cx.send(&session.full, Stanza::iq(IqType::Set, &*notice.id, Some(&payload)));
         }
         notice.sessions.push(id);
     }

@@ -220,10 +220,8 @@ impl Request {
             (Rules, Set, "clearCache" | "deleteRules")
                 if self.payload.attr("jid").is_none() && iot::NodeRef::of(&self.payload).is_device() =>
             {
-                Ok(Route::Sweep(
-                    registry::owner_term(self.domain(), self.sender.as_str()),
-                    rules::reset_each,
-                ))
+                let owned_things = registry::owner_term(self.domain(), self.sender.as_str());
+                Ok(Route::Sweep(owned_things, rules::reset_each))
             }
             (Rules, Set, "clearCache" | "deleteRules") => owned(rules::reset),
             (Rules, Get, "getRules") => owned(rules::list),
@@ -231,10 +229,10 @@ impl Request {
             (Rules, Get, "getQuestions") => Ok(Route::List(questions::list)),
             (Tokens | Decisions, Get, "getToken") => own(tokens::apply),
             (Tokens | Decisions, Get, "getTokenChallengeResponse") => own(tokens::issue),
-            (Tokens | Decisions, Get, "getCertificate") => Ok(Route::LookUp(
-                vec![tokens::term(iot::required(&self.payload, "token")?)],
-                tokens::certificate,
-            )),
+            (Tokens | Decisions, Get, "getCertificate") => {
+                let term = tokens::term(iot::required(&self.payload, "token")?);
+                Ok(Route::LookUp(vec![term], tokens::certificate))
+            }
             (Updates, Get, "getPackageInfo" | "getPackages") => shared(updates::packages),
             (Updates, Get, "getSubscriptions") | (Updates, Set, "subscribe" | "unsubscribe") => {
                 shared(updates::subscriptions)
@@ -285,12 +283,9 @@ fn payload_of(stanza: &Stanza) -> Option<Element> {
     if !stanza.kind.is_message() {
         return stanza.payload_element().ok();
     }
-    stanza
-        .root_element()
-        .ok()?
-        .into_children()
-        .find_map(|child| match Generation::of(child.ns()) {
-            Some(_) => Some(child),
-            None => distributed::in_event(&child).cloned(),
-        })
+    let mut children = stanza.root_element().ok()?.into_children();
+    children.find_map(|child| match Generation::of(child.ns()) {
+        Some(_) => Some(child),
+        None => distributed::in_event(&child).cloned(),
+    })
 }

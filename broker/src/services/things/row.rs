@@ -9,7 +9,6 @@ use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::{Generation, NodeRef};
 use heronry_xmpp::xml::{self, Element};
 
@@ -91,17 +90,10 @@ impl Kind {
         Self {
             table: R::TABLE,
             terms: |value, home| Ok(decode::<R>(value)?.terms(home)),
-            expire: |cx, key| {
-                cx.get::<R>(key)?
-                    .ok_or_else(StanzaError::item_not_found)?
-                    .expire(cx, key)
-            },
+            expire: |cx, key| cx.existing::<R>(key)?.expire(cx, key),
             forget: |cx, key, account| match cx.home == *account {
                 true => cx.delete::<R>(key),
-                false => cx
-                    .get::<R>(key)?
-                    .ok_or_else(StanzaError::item_not_found)?
-                    .forget(cx, key, account),
+                false => cx.existing::<R>(key)?.forget(cx, key, account),
             },
         }
     }

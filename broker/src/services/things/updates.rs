@@ -92,15 +92,10 @@ impl Row for PackageRow {
         let (has_more, mut notified) = (subscribers.len() == rate.min(SLICE), 0);
         for (place, row) in subscribers {
             let subscriber: SubscriberRow = decode(row)?;
-            if subscriber
-                .packages
-                .iter()
-                .any(|name| name == "*" || *name == self.file_name)
-            {
-                cx.tell(
-                    BareJid::parse(&subscriber.account).map_err(unreadable)?,
-                    &self.to_element(stored_generation(subscriber.generation)),
-                );
+            let is_this = |name: &String| name == "*" || *name == self.file_name;
+            if subscriber.packages.iter().any(is_this) {
+                let account = BareJid::parse(&subscriber.account).map_err(unreadable)?;
+                cx.tell(account, &self.to_element(stored_generation(subscriber.generation)));
                 notified += 1;
             }
             self.cursor = after(&place);
@@ -115,11 +110,9 @@ impl Row for PackageRow {
 
 impl PackageRow {
     fn to_element(&self, generation: Generation) -> Element {
+        let name = if self.deleted { "packageDeleted" } else { "packageInfo" };
         let mut element = generation
-            .element(
-                Interface::Updates,
-                if self.deleted { "packageDeleted" } else { "packageInfo" },
-            )
+            .element(Interface::Updates, name)
             .with_attr("fileName", &self.file_name)
             .with_attr("signature", &self.signature)
             .with_attr("url", &self.url)
@@ -147,7 +140,7 @@ pub(super) fn administer(cx: &mut Evaluation<'_>, request: &Request) -> Result<R
     let attribute = |name| iot::required(&request.payload, name).map(str::to_owned);
     let file_name = attribute("fileName")?;
     let before = PackageRow::named(cx, &file_name)?;
-    let package = match request.payload.name() {
+    let mut package = match request.payload.name() {
         "deletePackage" => PackageRow {
             deleted: true,
             ..before.ok_or_else(StanzaError::item_not_found)?
@@ -164,19 +157,10 @@ pub(super) fn administer(cx: &mut Evaluation<'_>, request: &Request) -> Result<R
             ..PackageRow::default()
         },
     };
-    at_most(
-        DESCRIPTION_BYTES_MAX,
-        "bytes in name, URL and signature",
-        package.file_name.len() + package.url.len() + package.signature.len(),
-    )?;
-    cx.put(
-        &cx.key::<PackageRow>(&package.file_name),
-        &PackageRow {
-            deadline: Some(cx.now),
-            cursor: Bytes::new(),
-            ..package
-        },
-    )?;
+    let bytes = package.file_name.len() + package.url.len() + package.signature.len();
+    at_most(DESCRIPTION_BYTES_MAX, "bytes in name, URL and signature", bytes)?;
+    (package.deadline, package.cursor) = (Some(cx.now), Bytes::new());
+    cx.store(&package.file_name, &package)?;
     Ok(Reply::Done)
 }
 
@@ -184,19 +168,13 @@ pub(super) fn administer(cx: &mut Evaluation<'_>, request: &Request) -> Result<R
 pub(super) fn packages(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     if request.payload.name() == "getPackageInfo" {
         let package = PackageRow::named(cx, iot::required(&request.payload, "fileName")?)?;
-        return Ok(Reply::With(
-            package
-                .ok_or_else(StanzaError::item_not_found)?
-                .to_element(request.generation),
-        ));
+        let package = package.ok_or_else(StanzaError::item_not_found)?;
+        return Ok(Reply::With(package.to_element(request.generation)));
     }
-    let packages = cx
-        .all::<PackageRow>("", cx.limits.packages_max)?
-        .into_iter()
-        .filter(|(_, package)| !package.deleted);
-    Ok(Reply::With(request.element("packages").with_children(
-        packages.map(|(_, package)| package.to_element(request.generation)),
-    )))
+    let packages = cx.all::<PackageRow>("", cx.limits.packages_max)?;
+    let listed = packages.iter().filter(|(_, package)| !package.deleted);
+    let listed = listed.map(|(_, package)| package.to_element(request.generation));
+    Ok(Reply::With(request.element("packages").with_children(listed)))
 }
 
 /// `<subscribe/>`, `<unsubscribe/>` and `<getSubscriptions/>`. Unsubscribing from `*` ends all.
@@ -216,16 +194,13 @@ pub(super) fn subscriptions(cx: &mut Evaluation<'_>, request: &Request) -> Resul
         _ if packages.len() < cx.limits.packages_max => packages.push(file_name.to_owned()),
         _ => return Err(StanzaError::resource_constraint().with_text("too many subscriptions; subscribe to *")),
     }
-    match packages.is_empty() {
-        true => cx.delete::<SubscriberRow>(&key)?,
-        false => cx.put(
-            &key,
-            &SubscriberRow {
-                account: request.sender.as_str().to_owned(),
-                packages,
-                generation: request.generation as u32,
-            },
-        )?,
+    if packages.is_empty() {
+        return cx.delete::<SubscriberRow>(&key).map(|()| Reply::Done);
     }
-    Ok(Reply::Done)
+    let subscriber = SubscriberRow {
+        account: request.sender.as_str().to_owned(),
+        packages,
+        generation: request.generation as u32,
+    };
+    cx.put(&key, &subscriber).map(|()| Reply::Done)
 }

@@ -16,7 +16,7 @@ use prost::Message as _;
 use self::quota::QuotaRow;
 use crate::engine::session::Receipt;
 use crate::engine::{Config, Departure, Effect, Engine, Io, NotRestored, SessionIndex, Transaction};
-use crate::link::{Conn, Durable, EdgeId, Forward, FrameId, ShardId};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
 use crate::services::Service;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Value};
@@ -67,7 +67,7 @@ impl UploadService<'_> {
         let Some(session) = self.engine.session(sender) else {
             return;
         };
-        let (id, settled, account) = (session.id, session.inbound.settled, session.full.bare());
+        let (id, account) = (session.frame_id(frame), session.full.bare());
         if repeat && self.engine.answer_again(sender, frame, &account, io) {
             return;
         }
@@ -76,19 +76,10 @@ impl UploadService<'_> {
             Ok(slot) => Arc::new(request.result(Some(&slot))),
             Err(error) => return self.engine.bounce(sender, frame, request, error, io),
         };
-        self.engine.note_executed(
-            &mut transaction,
-            &account,
-            FrameId {
-                session: id,
-                frame,
-                settled,
-            },
-            std::slice::from_ref(&reply),
-            io,
-        );
+        self.engine
+            .note_executed(&mut transaction, &account, id, std::slice::from_ref(&reply), io);
         self.engine.answer_to(&mut transaction, sender, frame, reply, io);
-        transaction.cause(Effect::Done(id, frame));
+        transaction.cause(Effect::Done(id.session, frame));
         self.engine.finish(transaction, io);
     }
 
@@ -102,12 +93,8 @@ impl UploadService<'_> {
     ) -> Result<Element, StanzaError> {
         let issued = self.engine.stamp(io).0;
         let now = issued / MICROS;
-        let config = self
-            .engine
-            .config()
-            .upload
-            .as_ref()
-            .filter(|_| self.engine.feature_level() >= crate::levels::UPLOADS);
+        let config = self.engine.config().upload.as_ref();
+        let config = config.filter(|_| self.engine.feature_level() >= crate::levels::UPLOADS);
         let config =
             config.ok_or_else(|| StanzaError::service_unavailable().with_text("uploads need feature level 8"))?;
         // Anonymous sessions, components and remote servers have no account here.
@@ -219,11 +206,8 @@ impl Service for UploadService<'_> {
     }
 
     fn has(config: &Config, to: &Jid) -> bool {
-        config.upload.is_some()
-            && to
-                .domain()
-                .strip_prefix(PREFIX)
-                .is_some_and(|domain| config.serves(domain))
+        let served = to.domain().strip_prefix(PREFIX);
+        config.upload.is_some() && served.is_some_and(|domain| config.serves(domain))
     }
 
     fn sent(&mut self, sender: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
@@ -237,8 +221,6 @@ impl Service for UploadService<'_> {
 
     fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
         let reply = stateless_reply(self.engine.config(), &forward.stanza);
-        let mut transaction = Transaction::of_shard();
-        transaction.reply(receipt, reply);
-        self.engine.finish(transaction, io);
+        self.engine.reply(receipt, reply, io);
     }
 }

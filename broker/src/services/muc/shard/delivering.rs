@@ -107,12 +107,8 @@ impl RoomService<'_> {
         let mut by_edge: BTreeMap<EdgeId, Vec<Recipient>> = BTreeMap::new();
         clients.retain(|(jid, id)| {
             let Some(id) = *id else { return true };
-            let Some(index) = self
-                .engine
-                .sessions()
-                .find(id)
-                .filter(|_| !self.rooms.replay.has_had(id, stamp))
-            else {
+            let index = self.engine.sessions().find(id);
+            let Some(index) = index.filter(|_| !self.rooms.replay.has_had(id, stamp)) else {
                 return false;
             };
             if self.engine.session(index).is_some_and(|session| session.blocks) && self.blocks_sender(jid, &stanza, io)
@@ -202,30 +198,25 @@ impl RoomService<'_> {
         let message = Arc::new(message.clone().with_to(account));
         self.engine
             .deliver_from_service::<AccountArchives>(transaction, &account.into(), &message, io);
-        let is_kept = transaction
-            .writes
-            .iter()
-            .any(|write| matches!(Table::of_key(write.key()), Some(Table::Queue | Table::Stored)));
-        if !is_kept {
+        let mut tables = transaction.writes.iter().map(|write| Table::of_key(write.key()));
+        if !tables.any(|table| matches!(table, Some(Table::Queue | Table::Stored))) {
             let at = self.engine.stamp(io);
             self.engine.store_again(transaction, account, &message, at, io);
         }
     }
 
     fn has_no_session(&self, client: &Jid) -> bool {
-        client.resource().is_some_and(|resource| {
+        let is_unbound = |resource| {
             self.engine
                 .sessions()
                 .of_resource(client.bare_str(), resource)
                 .is_none()
-        })
+        };
+        client.resource().is_some_and(is_unbound)
     }
 
     fn blocks_sender(&self, recipient: &Jid, stanza: &Stanza, io: &Io<'_>) -> bool {
-        stanza
-            .from
-            .as_ref()
-            .is_some_and(|from| self.engine.blocks(&recipient.to_bare(), from, io))
+        matches!(&stanza.from, Some(from) if self.engine.blocks(&recipient.to_bare(), from, io))
     }
 }
 
@@ -247,8 +238,6 @@ fn inviter_of(stanza: &Stanza) -> Option<Jid> {
 /// XEP-0045 §7.8.2: the room's error for an invitation to an account that does not exist.
 fn unknown_invitee(invitation: &Stanza, inviter: Jid) -> Option<Stanza> {
     let error = StanzaError::item_not_found().with_text(format!("there is no {}", invitation.to.as_ref()?));
-    refusal(
-        &invitation.clone().with_to(invitation.from.clone()?).with_from(inviter),
-        &error,
-    )
+    let original = invitation.clone().with_to(invitation.from.clone()?).with_from(inviter);
+    refusal(&original, &error)
 }

@@ -119,12 +119,8 @@ impl RoomService<'_> {
         let result = use_case(&mut room)?;
         let outcome = room.finish()?;
         let max = self.engine.config().limits.muc.backlog_max as u64;
-        if backlog == Backlog::Refuses
-            && outcome
-                .shards
-                .iter()
-                .any(|shard| self.engine.peers().pressure(*shard, io.elapsed).owed >= max)
-        {
+        let is_behind = |shard: &ShardId| self.engine.peers().pressure(*shard, io.elapsed).owed >= max;
+        if backlog == Backlog::Refuses && outcome.shards.iter().any(is_behind) {
             io.count_refusal(RefusalReason::RoomBacklog);
             return Err(StanzaError::resource_constraint().with_text("delivery to the occupants is behind"));
         }

@@ -57,11 +57,8 @@ impl Listeners {
     /// The listeners of a room, in the order of their addresses.
     pub(super) fn after(&self, room: &BareJid, after: Option<Jid>) -> impl Iterator<Item = (&Jid, &Listener)> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        self.by_room
-            .get(room)
-            .map(|listeners| listeners.range(range))
-            .into_iter()
-            .flatten()
+        let listeners = self.by_room.get(room).map(|listeners| listeners.range(range));
+        listeners.into_iter().flatten()
     }
 
     fn remove(&mut self, room: &BareJid, jid: &Jid) {
@@ -101,17 +98,11 @@ impl RoomService<'_> {
         let Ok(jid) = Jid::parse(&client.jid) else { return };
         let (listeners, session) = (&mut self.rooms.listeners, client.session());
         listeners.remove(room, &jid);
-        listeners
-            .by_room
-            .entry(room.clone())
-            .or_default()
-            .insert(jid.clone(), Listener { session, seat });
+        let of_room = listeners.by_room.entry(room.clone()).or_default();
+        of_room.insert(jid.clone(), Listener { session, seat });
         let Some(session) = session else { return };
-        let visits = self
-            .engine
-            .sessions()
-            .find(session)
-            .map(|_| listeners.by_session.entry(session).or_default());
+        let index = self.engine.sessions().find(session);
+        let visits = index.map(|_| listeners.by_session.entry(session).or_default());
         if let Some(visits) = visits.filter(|visits| visits.unavailable_at < client.frame) {
             visits.rooms.reserve_exact(1);
             return visits.rooms.push(room.clone());
@@ -121,26 +112,16 @@ impl RoomService<'_> {
 
     /// RFC 6121 §4.6.3: a session exits its rooms when it becomes unavailable in a frame, or when it ends.
     pub(crate) fn exit_rooms(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>) {
-        let Departure {
-            session,
-            frame,
-            ref full,
-            ..
-        } = *departure;
+        let (session, frame) = (departure.session, departure.frame);
         let by_session = &mut self.rooms.listeners.by_session;
         let Some(visits) = by_session.remove(&session) else {
             return;
         };
         if let Some(unavailable_at) = frame {
-            by_session.insert(
-                session,
-                Visits {
-                    rooms: visits.rooms.clone(),
-                    unavailable_at,
-                },
-            );
+            let rooms = visits.rooms.clone();
+            by_session.insert(session, Visits { rooms, unavailable_at });
         }
-        let client = Client::of_session(&Jid::from(full), session, frame.unwrap_or(u64::MAX));
+        let client = Client::of_session(&Jid::from(&departure.full), session, frame.unwrap_or(u64::MAX));
         for room in visits.rooms {
             match frame {
                 Some(_) => self.send_exit(transaction, &room, client.clone(), io),
@@ -164,10 +145,7 @@ impl RoomService<'_> {
     }
 
     fn listener_key(&self, room: &BareJid, jid: &str) -> Key {
-        shard_key(
-            Table::RoomListener,
-            self.engine.id().0,
-            [room.as_str(), jid].join("\0").as_bytes(),
-        )
+        let rest = [room.as_str(), jid].join("\0");
+        shard_key(Table::RoomListener, self.engine.id().0, rest.as_bytes())
     }
 }

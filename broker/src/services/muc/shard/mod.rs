@@ -181,18 +181,11 @@ impl Service for RoomService<'_> {
 
     /// A room removes an occupant whose address returns an error. An account's own bounce is no such news.
     fn route_durable(config: &Config, feature_level: u32, stanza: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
-        let (from, to) = stanza
-            .from
-            .as_ref()
-            .zip(stanza.to.as_ref())
-            .filter(|_| stanza.kind.is_error())?;
+        let from = stanza.from.as_ref().filter(|_| stanza.kind.is_error())?;
+        let to = stanza.to.as_ref()?;
         let is_news = stanza.kind.is_iq() || !config.is_account(from);
         let is_room = feature_level >= crate::levels::ROOMS && to.local().is_some() && Self::has(config, to);
-        outgoing::to_room(
-            config,
-            Client::routed(from.as_str()),
-            Some(stanza).filter(|_| is_news && is_room)?,
-        )
+        (is_news && is_room).then(|| outgoing::to_room(config, Client::routed(from.as_str()), stanza))?
     }
 
     fn collect(&mut self, search: Self::Collector, replies: Vec<Arc<Stanza>>, is_last: bool, _: &mut Io<'_>) -> Next {

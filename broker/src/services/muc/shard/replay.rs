@@ -135,12 +135,8 @@ impl RoomService<'_> {
     /// Finds where a session continues. Steps after that which wait in the queue of an attached session are taken out
     /// and replayed, too: earlier ones may have been lost on their way to the edge.
     fn rewind_session(&mut self, id: SessionId, inherited: &Inherited, io: &mut Io<'_>) {
-        let Some(session) = self
-            .engine
-            .sessions()
-            .find(id)
-            .and_then(|index| self.engine.session(index))
-        else {
+        let index = self.engine.sessions().find(id);
+        let Some(session) = index.and_then(|index| self.engine.session(index)) else {
             return;
         };
         let mut transaction = Transaction::of(&session.full.bare());
@@ -167,20 +163,11 @@ impl RoomService<'_> {
 
     /// Notes that this transaction routes a step to an address. Returns `false` if a former leader has done that.
     pub(super) fn note_routed(&self, transaction: &mut Transaction, stamp: u64, jid: &Jid) -> bool {
-        let is_new = self
-            .rooms
-            .replay
-            .routed
-            .as_ref()
-            .is_none_or(|(last, to)| (stamp, jid) > (*last, to));
+        let routed = self.rooms.replay.routed.as_ref();
+        let is_new = routed.is_none_or(|(last, to)| (stamp, jid) > (*last, to));
         if is_new {
-            transaction.put(
-                self.routed_key(),
-                &RoutedRow {
-                    stamp,
-                    jid: jid.as_str().to_owned(),
-                },
-            );
+            let jid = jid.as_str().to_owned();
+            transaction.put(self.routed_key(), &RoutedRow { stamp, jid });
         }
         is_new
     }

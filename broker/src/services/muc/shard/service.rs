@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::engine::account::ping;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Collector, Engine, Gathering, Io, Next, RefusalReason, SessionIndex, Transaction};
+use crate::engine::{Collector, Engine, Gathering, Io, Next, RefusalReason, SessionIndex};
 use crate::link::{Forward, ShardId};
 use crate::muc::directory::{self, Listing, Query, Results};
 use crate::muc::disco::{node_of, service_info};
@@ -100,11 +100,7 @@ impl RoomService<'_> {
                 let listing = Listing::new(query, self.engine.id(), service.domain());
                 self.engine.scan(receipt, forward, Box::new(listing), io);
             }
-            Err(error) => {
-                let mut transaction = Transaction::of_shard();
-                transaction.reply(receipt, forward.stanza.error(&error));
-                self.engine.finish(transaction, io);
-            }
+            Err(error) => self.engine.reply(receipt, forward.stanza.error(&error), io),
         }
     }
 }

@@ -52,19 +52,11 @@ pub(in crate::services::things) fn send(
     thing: &Session,
 ) -> Result<()> {
     let mut set = set_request(cx, request)?;
-    let (protocol, allowed) = match (
-        Protocol::of_thing(cx),
-        provisioning::allowed(cx, &query(request, set.selection()))?,
-    ) {
+    let allowed = provisioning::allowed(cx, &query(request, set.selection()))?;
+    let (protocol, allowed) = match (Protocol::of_thing(cx), allowed) {
         (Ok(protocol), Some(allowed)) => (protocol, allowed),
-        (protocol, _) => {
-            return report(
-                cx,
-                &call,
-                request,
-                Err(protocol.err().unwrap_or_else(provisioning::denied)),
-            );
-        }
+        (Ok(_), None) => return report(cx, &call, request, Err(provisioning::denied())),
+        (Err(error), _) => return report(cx, &call, request, Err(error)),
     };
     set.restrict(&allowed);
     set.tokens.clear();
@@ -74,12 +66,10 @@ pub(in crate::services::things) fn send(
     match protocol {
         Protocol::Iq(generation) => call.ask(cx, thing, IqType::Set, &set.to_element(generation)),
         Protocol::Sox if set.form.is_none() && set.nodes.is_empty() => sox::actuate(cx, call, thing, &set),
-        Protocol::Sox => report(
-            cx,
-            &call,
-            request,
-            Err(iot::malformed("a Sensor-Over-XMPP thing has no forms and no nodes")),
-        ),
+        Protocol::Sox => {
+            let error = iot::malformed("a Sensor-Over-XMPP thing has no forms and no nodes");
+            report(cx, &call, request, Err(error))
+        }
     }
 }
 
@@ -114,25 +104,17 @@ pub(in crate::services::things) fn browse(cx: &mut Evaluation<'_>, request: &Req
         Ok(Reply::Later)
     };
     if request.interface == Some(Interface::Control) {
-        return if_allowed(
-            cx,
-            request,
-            &query(request, Selection::of(&request.payload)?),
-            |cx, protocol| {
-                ask(
-                    cx,
-                    control::form_request(protocol.generation()?, &form_rights(cx, request)?.nodes),
-                )
-            },
-        );
+        let query = query(request, Selection::of(&request.payload)?);
+        return if_allowed(cx, request, &query, |cx, protocol| {
+            let payload = control::form_request(protocol.generation()?, &form_rights(cx, request)?.nodes);
+            ask(cx, payload)
+        });
     }
     RecordRow::owned_by(RecordRow::of(cx, &NodeRef::default())?, &request.sender)
         .map_err(|_| provisioning::denied())?;
     let payload = concentrator::request(&request.payload, Protocol::of_thing(cx)?.generation()?);
-    ask(
-        cx,
-        payload.ok_or_else(|| StanzaError::feature_not_implemented().with_text("this operation is not bridged"))?,
-    )
+    let not_bridged = || StanzaError::feature_not_implemented().with_text("this operation is not bridged");
+    ask(cx, payload.ok_or_else(not_bridged)?)
 }
 
 /// The thing's answer to [`browse`], in the caller's generation.
@@ -198,17 +180,10 @@ fn report(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, outcome: R
         cx.caused
             .stanzas
             .push(request.message([&report]).with_to(&request.sender));
+    } else if sox::is_request(request) {
+        cx.reply(request, outcome.map(|_| Reply::Done));
     } else {
-        cx.reply(
-            request,
-            outcome.map(|response| {
-                if sox::is_request(request) {
-                    Reply::Done
-                } else {
-                    Reply::With(response)
-                }
-            }),
-        );
+        cx.reply(request, outcome.map(Reply::With));
     }
     call.end(cx)
 }

@@ -16,6 +16,7 @@ use crate::engine::Activity;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::Query;
 use heronry_xmpp::xep::iot::{self, Generation};
+use heronry_xmpp::xml::Element;
 
 /// What the ids of messages for a call begin with: an error for one of them ends the call.
 const MESSAGE_ID: &str = "call-";
@@ -82,6 +83,12 @@ pub(super) fn undeliverable(cx: &mut Evaluation<'_>, error: &Request) -> Result<
         read::abandon(cx, &call)?;
     }
     Ok(Reply::Done)
+}
+
+/// Sends the caller a message whose id names the call, so that an error about it ends the call.
+fn send_for_call(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, payload: &Element) {
+    let id = format!("{MESSAGE_ID}{}", call.id());
+    cx.caused.stanzas.push(request.message([payload]).with_id(id));
 }
 
 /// Goes on with a request if the owner allows any of it. Only then does a caller learn anything about the thing.

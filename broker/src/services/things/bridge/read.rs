@@ -1,6 +1,6 @@
 //! Reads and event subscriptions through the bridge.
 
-use super::{MESSAGE_ID, Protocol, calls_of, if_allowed, result_of, sox, twin};
+use super::{Protocol, calls_of, if_allowed, result_of, send_for_call, sox, twin};
 use crate::engine::Activity;
 use crate::engine::session::Session;
 use crate::things::calls::{CallRow, Purpose};
@@ -75,19 +75,11 @@ pub(in crate::services::things) fn send(
     request: &Request,
     thing: &Session,
 ) -> Result<()> {
-    let (generation, selection) = match (
-        Protocol::of_thing(cx).and_then(Protocol::generation),
-        provisioning::allowed(cx, &query(request)?)?,
-    ) {
+    let allowed = provisioning::allowed(cx, &query(request)?)?;
+    let (generation, selection) = match (Protocol::of_thing(cx).and_then(Protocol::generation), allowed) {
         (Ok(generation), Some(selection)) => (generation, selection),
-        (generation, _) => {
-            return fail(
-                cx,
-                &call,
-                request,
-                generation.err().unwrap_or_else(provisioning::denied),
-            );
-        }
+        (Ok(_), None) => return fail(cx, &call, request, provisioning::denied()),
+        (Err(error), _) => return fail(cx, &call, request, error),
     };
     let id = call.id();
     let (type_, payload) = match call.purpose() {
@@ -122,12 +114,8 @@ pub(in crate::services::things) fn conclude(
     answer: Option<&Request>,
 ) -> Result<()> {
     if answer.is_none() && call.replied && call.purpose() == Purpose::Events {
-        return fail(
-            cx,
-            &call,
-            request,
-            StanzaError::gone().with_text("the subscription has expired"),
-        );
+        let expired = StanzaError::gone().with_text("the subscription has expired");
+        return fail(cx, &call, request, expired);
     }
     let response = result_of(cx, request, answer).and_then(|answer| match answer.interface {
         Some(Interface::SensorData) => Response::parse(&answer.payload)
@@ -189,10 +177,8 @@ pub(super) fn relay(
         return Ok(());
     }
     if needs_result {
-        cx.reply(
-            request,
-            accepted(request, response == Response::Accepted { queued: true }).map(Reply::With),
-        );
+        let is_queued = response == Response::Accepted { queued: true };
+        cx.reply(request, accepted(request, is_queued).map(Reply::With));
     }
     notify(cx, &call, request, response)
 }
@@ -205,10 +191,8 @@ pub(super) fn abandon(cx: &mut Evaluation<'_>, call: &CallRow) -> Result<()> {
             Purpose::Events => events::unsubscribe(generation, &call.id()),
             _ => with_id(generation, "cancel", &call.id()),
         };
-        cx.send(
-            &thing.full,
-            Stanza::iq(changing(generation), format!("end-{}", call.id()), Some(&payload)),
-        );
+        let end = Stanza::iq(changing(generation), format!("end-{}", call.id()), Some(&payload));
+        cx.send(&thing.full, end);
     }
     call.end(cx)
 }
@@ -276,11 +260,7 @@ pub(super) fn payloads(request: &Request, response: Response) -> Result<Vec<Elem
 
 fn notify(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, response: Response) -> Result<()> {
     for payload in payloads(request, response)? {
-        cx.caused.stanzas.push(
-            request
-                .message([&payload])
-                .with_id(format!("{MESSAGE_ID}{}", call.id())),
-        );
+        send_for_call(cx, call, request, &payload);
     }
     Ok(())
 }
@@ -300,16 +280,12 @@ fn fail(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, error: Stanz
         text,
         ..Failure::default()
     }];
-    notify(
-        cx,
-        call,
-        request,
-        Response::Readout(Readout {
-            fields: Vec::new(),
-            failures,
-            done: true,
-        }),
-    )
+    let readout = Readout {
+        fields: Vec::new(),
+        failures,
+        done: true,
+    };
+    notify(cx, call, request, Response::Readout(readout))
 }
 
 fn read_request(request: &Request) -> Result<ReadRequest> {

@@ -1,7 +1,7 @@
 //! Sensor-Over-XMPP through the bridge: for its things and callers, a twin is a pubsub service with the nodes `ID_meta`
 //! and `ID_data` (§4.1).
 
-use super::{MESSAGE_ID, Protocol, calls_of, control, if_allowed, read, twin};
+use super::{Protocol, calls_of, control, if_allowed, read, send_for_call, twin};
 use crate::engine::session::Session;
 use crate::things::Result;
 use crate::things::calls::{self, CallRow, Purpose};
@@ -87,13 +87,10 @@ pub(super) fn actuate(cx: &mut Evaluation<'_>, mut call: CallRow, thing: &Sessio
     call.store(cx)?;
     let node = Some(cx.device()?.sox_node).filter(|node| !node.is_empty());
     let node = node.unwrap_or_else(|| format!("{}_data", cx.home.local().unwrap_or_default()));
-    let message = Stanza::message(
-        MessageType::Headline,
-        [&event(&node, ITEM, sox::settings(&set.parameters))],
-    );
-    cx.caused
-        .stanzas
-        .extend(iot::twin::twin_of(&cx.home).map(|twin| message.with_from(twin).with_to(&thing.full)));
+    let settings = event(&node, ITEM, sox::settings(&set.parameters));
+    let message = Stanza::message(MessageType::Headline, [&settings]).with_to(&thing.full);
+    let twin = iot::twin::twin_of(&cx.home);
+    cx.caused.stanzas.extend(twin.map(|twin| message.with_from(twin)));
     Ok(())
 }
 
@@ -103,20 +100,16 @@ pub(super) fn notify(cx: &mut Evaluation<'_>, fields: Vec<Field>) -> Result<()> 
         fields,
         ..Readout::default()
     };
-    for call in calls::all(cx)?
-        .into_iter()
-        .filter(|call| call.purpose() == Purpose::Watch)
-    {
+    let calls = calls::all(cx)?.into_iter();
+    for call in calls.filter(|call| call.purpose() == Purpose::Watch) {
         let (request, mut readout) = (call.request()?, all.clone());
         // The proofs of this evaluation are another caller's.
         let proofs = std::mem::replace(&mut cx.proofs, call.proofs.clone());
         read::restrict(cx, &read::query(&request)?, &mut readout)?;
         cx.proofs = proofs;
         if !readout.fields.is_empty() {
-            let message = request.message([&event(action(&request)?.1, ITEM, sox::values(&readout.fields))]);
-            cx.caused
-                .stanzas
-                .push(message.with_id(format!("{MESSAGE_ID}{}", call.id())));
+            let event = event(action(&request)?.1, ITEM, sox::values(&readout.fields));
+            send_for_call(cx, &call, &request, &event);
         }
     }
     Ok(())
@@ -132,12 +125,9 @@ pub(in crate::services::things) fn subscribed(request: &Request, node: &str, jid
     let subscription = request
         .element("subscription")
         .with_attr("node", node)
-        .with_attr("jid", jid);
-    Reply::With(
-        request
-            .element("pubsub")
-            .with_child(subscription.with_attr("subscription", "subscribed")),
-    )
+        .with_attr("jid", jid)
+        .with_attr("subscription", "subscribed");
+    Reply::With(request.element("pubsub").with_child(subscription))
 }
 
 /// The thing publishes its description (§4.2) or values (§4.3); a field of the twin has both.
@@ -164,10 +154,8 @@ fn published(cx: &mut Evaluation<'_>, payload: &Element) -> Result<Reply> {
 
 /// A parameter counts as set when the thing publishes the value that was asked for.
 fn confirm(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
-    for mut call in calls::all(cx)?
-        .into_iter()
-        .filter(|call| call.purpose() == Purpose::Set && !call.session.is_empty())
-    {
+    let calls = calls::all(cx)?.into_iter();
+    for mut call in calls.filter(|call| call.purpose() == Purpose::Set && !call.session.is_empty()) {
         let request = call.request()?;
         for (name, wanted) in control::set_request(cx, &request)?.parameters {
             let is_wanted = |value: &Value| {

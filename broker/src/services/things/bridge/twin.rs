@@ -66,10 +66,8 @@ impl TwinRow {
 pub(in crate::services::things) fn reported(cx: &mut Evaluation<'_>, message: &Request) -> Result<Reply> {
     Protocol::of_thing(cx)?;
     let call = CallRow::find(cx, id_of(&message.payload).unwrap_or_default())?;
-    match (
-        call.filter(|call| matches!(call.purpose(), Purpose::Read | Purpose::Events)),
-        Response::parse(&message.payload)?,
-    ) {
+    let call = call.filter(|call| matches!(call.purpose(), Purpose::Read | Purpose::Events));
+    match (call, Response::parse(&message.payload)?) {
         (Some(call), response) => {
             let request = call.reopen(cx)?;
             read::relay(cx, call, &request, response)?;
@@ -90,17 +88,10 @@ pub(super) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
 
 /// As [`update`]; a read does not fail because the twin is full.
 pub(super) fn update_if_room(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
-    match update(cx, fields) {
-        Err(error)
-            if matches!(
-                error.condition,
-                Condition::ResourceConstraint | Condition::PolicyViolation
-            ) =>
-        {
-            Ok(())
-        }
-        result => result,
-    }
+    update(cx, fields).or_else(|error| match error.condition {
+        Condition::ResourceConstraint | Condition::PolicyViolation => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Replaces the fields of these names.
@@ -115,11 +106,8 @@ pub(super) fn store(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
             continue;
         };
         let key = cx.key::<TwinRow>(node_key(node));
-        let mut kept = cx
-            .get::<TwinRow>(&key)?
-            .filter(|twin| twin.is_of(&record))
-            .unwrap_or_default()
-            .fields;
+        let before = cx.get::<TwinRow>(&key)?.filter(|twin| twin.is_of(&record));
+        let mut kept = before.unwrap_or_default().fields;
         for field in fields {
             kept.retain(|old| old.name != field.name);
             let element = field.to_element(Generation::Xep).to_bytes();
@@ -131,14 +119,12 @@ pub(super) fn store(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
             });
             kept.drain(..kept.len().saturating_sub(cx.limits.twin_fields_max));
         }
-        cx.put(
-            &key,
-            &TwinRow {
-                node: node.clone(),
-                owner: record.owner,
-                fields: kept,
-            },
-        )?;
+        let twin = TwinRow {
+            node: node.clone(),
+            owner: record.owner,
+            fields: kept,
+        };
+        cx.put(&key, &twin)?;
     }
     Ok(())
 }
@@ -160,10 +146,8 @@ pub(super) fn fields(cx: &Evaluation<'_>, nodes: &[NodeRef]) -> Result<Vec<(Fiel
     for twin in twins {
         if RecordRow::governing(cx, &twin.node)?.is_some_and(|record| twin.is_of(&record)) {
             for stored in &twin.fields {
-                fields.push((
-                    Field::parse(&stored_element(&stored.element)?, &twin.node, &stored.timestamp)?,
-                    stored.received,
-                ));
+                let field = Field::parse(&stored_element(&stored.element)?, &twin.node, &stored.timestamp)?;
+                fields.push((field, stored.received));
             }
         }
     }
@@ -174,13 +158,11 @@ pub(super) fn fields(cx: &Evaluation<'_>, nodes: &[NodeRef]) -> Result<Vec<(Fiel
 pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let query = read::query(request)?;
     let wants_values = !sox::is_for_metadata(request);
-    let (mut readout, mut oldest) = (
-        Readout {
-            done: true,
-            ..Readout::default()
-        },
-        cx.now,
-    );
+    let mut readout = Readout {
+        done: true,
+        ..Readout::default()
+    };
+    let mut oldest = cx.now;
     for of_node in fields(cx, &query.selection.nodes)?.chunk_by(|(left, _), (right, _)| left.node == right.node) {
         let Some(rights) = provisioning::rights_at(cx, &query, &of_node[0].0.node)? else {
             continue;

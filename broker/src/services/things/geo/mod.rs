@@ -139,9 +139,7 @@ pub(super) fn publish(cx: &mut Evaluation<'_>, request: &Request) -> Result<Repl
 /// `<delete/>`, by the account that has published.
 pub(super) fn delete(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let key = key_of::<ItemRow>(cx, request.sender.as_str(), iot::required(&request.payload, "id")?);
-    cx.get::<ItemRow>(&key)?
-        .ok_or_else(StanzaError::item_not_found)?
-        .expire(cx, &key)?;
+    cx.existing::<ItemRow>(&key)?.expire(cx, &key)?;
     Ok(Reply::Done)
 }
 

@@ -13,7 +13,7 @@ use crate::things::row::{Quota, Row, stored_generation};
 use crate::things::{Limits, Result};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
-use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
+use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::iot::{self, Interface};
 use heronry_xmpp::xml::Element;
 
@@ -73,10 +73,8 @@ impl SubscriptionRow {
             .element(Interface::Geo, what)
             .with_attr("id", &self.id)
             .with_children(item);
-        cx.send(
-            Jid::parse(&self.subscriber).map_err(unreadable)?,
-            Stanza::message(MessageType::Normal, [&payload]).with_id(&*self.id),
-        );
+        let to = Jid::parse(&self.subscriber).map_err(unreadable)?;
+        cx.send(to, Stanza::message(MessageType::Normal, [&payload]).with_id(&*self.id));
         Ok(())
     }
 }
@@ -166,22 +164,18 @@ pub(super) fn announce(
     after: Option<Position>,
     item: ItemRow,
 ) -> Result<()> {
-    if cx
-        .find(&IndexTerm::new(By::Cell).text(domain_of(&cx.home)), &[], 1)?
-        .is_empty()
-    {
+    let cells = IndexTerm::new(By::Cell).text(domain_of(&cx.home));
+    if cx.find(&cells, &[], 1)?.is_empty() {
         return Ok(());
     }
-    cx.put(
-        &cx.key::<ChangeRow>(cx.now.to_be_bytes()),
-        &ChangeRow {
-            item,
-            before,
-            after,
-            at: cx.now,
-            ..ChangeRow::default()
-        },
-    )
+    let change = ChangeRow {
+        item,
+        before,
+        after,
+        at: cx.now,
+        ..ChangeRow::default()
+    };
+    cx.store(cx.now.to_be_bytes(), &change)
 }
 
 /// `<subscribe/>`; with the id of a subscription it moves or renews that.
@@ -195,12 +189,8 @@ pub(in crate::services::things) fn subscribe(cx: &mut Evaluation<'_>, request: &
         deadline: cx.after(ttl),
     };
     cx.put(&key_of::<SubscriptionRow>(cx, &row.subscriber, &row.id), &row)?;
-    Ok(Reply::With(
-        request
-            .element("subscribed")
-            .with_attr("id", row.id)
-            .with_attr("ttl", ttl.as_secs().to_string()),
-    ))
+    let subscribed = request.element("subscribed").with_attr("id", row.id);
+    Ok(Reply::With(subscribed.with_attr("ttl", ttl.as_secs().to_string())))
 }
 
 /// `<unsubscribe/>`.
@@ -215,7 +205,6 @@ pub(in crate::services::things) fn undeliverable(cx: &mut Evaluation<'_>, error:
 
 fn end(cx: &mut Evaluation<'_>, request: &Request, id: &str) -> Result<Reply> {
     let key = key_of::<SubscriptionRow>(cx, request.from.as_str(), id);
-    cx.get::<SubscriptionRow>(&key)?
-        .ok_or_else(StanzaError::item_not_found)?;
+    cx.existing::<SubscriptionRow>(&key)?;
     cx.delete::<SubscriptionRow>(&key).map(|()| Reply::Done)
 }

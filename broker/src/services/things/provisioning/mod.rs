@@ -130,11 +130,8 @@ fn reduce<'q>(
     query: &'q Query,
     open: &mut Vec<(&'q NodeRef, RecordRow)>,
 ) -> Result<Option<Selection>> {
-    let (mut names, mut types, mut allowed) = (
-        query.selection.names.clone(),
-        query.selection.types.or_all(),
-        Vec::new(),
-    );
+    let (mut names, mut types) = (query.selection.names.clone(), query.selection.types.or_all());
+    let mut allowed = Vec::new();
     for node in nodes(query) {
         match verdict(cx, query, node)? {
             Verdict::Allowed(rights) => {

@@ -71,10 +71,8 @@ pub(super) fn ask(cx: &mut Evaluation<'_>, query: &Query, node: &NodeRef, record
         .chain_update(node_key(node));
     let name = BASE64_URL.encode(&digest.chain_update(format!("{}\0{}", cx.home, query.caller)).finalize()[..15]);
     let key = cx.key::<QuestionRow>([&node_key(&record.node), name.as_bytes()].concat());
-    if cx
-        .get::<QuestionRow>(&key)?
-        .is_some_and(|row| row.asked + REMINDER > cx.now)
-    {
+    let before = cx.get::<QuestionRow>(&key)?;
+    if before.is_some_and(|row| row.asked + REMINDER > cx.now) {
         return Ok(());
     }
     let mut question = Question {
@@ -94,10 +92,8 @@ pub(super) fn ask(cx: &mut Evaluation<'_>, query: &Query, node: &NodeRef, record
         Err(error) if error.condition == Condition::ResourceConstraint => return Ok(()),
         result => result?,
     }
-    cx.tell(
-        BareJid::parse(&record.owner).map_err(unreadable)?,
-        &question.to_element(stored_generation(record.claimed_in)),
-    );
+    let owner = BareJid::parse(&record.owner).map_err(unreadable)?;
+    cx.tell(owner, &question.to_element(stored_generation(record.claimed_in)));
     cx.count(Activity::Question);
     Ok(())
 }

@@ -92,12 +92,8 @@ impl StoredRule {
             ScopeKind::Domain => Scope::Domain(BareJid::parse(&self.subject).ok()?),
             ScopeKind::All => Scope::All,
         };
-        let rule = Rule::new(
-            thing.clone(),
-            *Action::ALL.get(self.action as usize)?,
-            scope,
-            self.allow,
-        );
+        let action = *Action::ALL.get(self.action as usize)?;
+        let rule = Rule::new(thing.clone(), action, scope, self.allow);
         Some(Rule {
             node: self.node.clone(),
             partial: self.is_partial().then(|| self.rights()),
@@ -169,19 +165,12 @@ impl RulesRow {
 
 /// The look-up that a rule needs when it allows a token.
 pub(in crate::services::things) fn certificate_request(request: &Request) -> Result<Option<Element>> {
-    Ok(match Rule::parse(&request.payload)? {
-        Rule {
-            scope: Scope::Token(_, token),
-            allow: true,
-            ..
-        } => Some(
-            request
-                .generation
-                .element(Interface::Tokens, "getCertificate")
-                .with_attr("token", token),
-        ),
-        _ => None,
-    })
+    let rule = Rule::parse(&request.payload)?;
+    let (Scope::Token(_, token), true) = (rule.scope, rule.allow) else {
+        return Ok(None);
+    };
+    let look_up = request.generation.element(Interface::Tokens, "getCertificate");
+    Ok(Some(look_up.with_attr("token", token)))
 }
 
 /// An owner sets a rule. The questions that it decides are closed, and the thing forgets what it has cached.
@@ -202,7 +191,7 @@ pub(in crate::services::things) fn set(cx: &mut Evaluation<'_>, request: &Reques
                 .with_text(format!("a thing has {} rules at most", cx.limits.rules_max)));
         }
     }
-    cx.put(&cx.key::<RulesRow>(node_key(&record.node)), &row)?;
+    cx.store(node_key(&record.node), &row)?;
     notices::clear_cache(cx)?;
     if rule.action == Action::Befriend {
         if let Scope::Caller(caller) = rule.scope {
@@ -217,11 +206,8 @@ pub(in crate::services::things) fn set(cx: &mut Evaluation<'_>, request: &Reques
 pub(in crate::services::things) fn list(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let row = RulesRow::of(cx, &named_record(cx, request)?.node)?;
     let rules = row.rules.iter().filter_map(|rule| rule.to_rule(&cx.home));
-    Ok(Reply::With(
-        request
-            .element("rules")
-            .with_children(rules.map(|rule| rule.to_element(request.generation))),
-    ))
+    let rules = rules.map(|rule| rule.to_element(request.generation));
+    Ok(Reply::With(request.element("rules").with_children(rules)))
 }
 
 /// An owner's `<clearCache/>` or `<deleteRules/>`.
@@ -254,12 +240,8 @@ fn named_record(cx: &Evaluation<'_>, request: &Request) -> Result<RecordRow> {
 fn recommend(cx: &mut Evaluation<'_>, callers: &BTreeSet<BareJid>, advice: &'static str) -> Result<()> {
     if let Some(generation) = cx.device()?.asks_in.map(stored_generation) {
         for caller in callers {
-            cx.tell(
-                cx.home.clone(),
-                &generation
-                    .element(Interface::Decisions, advice)
-                    .with_attr("jid", caller.as_str()),
-            );
+            let advice = generation.element(Interface::Decisions, advice);
+            cx.tell(cx.home.clone(), &advice.with_attr("jid", caller.as_str()));
         }
     }
     Ok(())

@@ -91,13 +91,9 @@ pub(in crate::services::things) fn apply(cx: &mut Evaluation<'_>, request: &Requ
         expected,
         deadline: cx.after(APPLICATION_LIFETIME),
     };
-    cx.put(&cx.key::<TokenRow>(&number), &application)?;
-    Ok(Reply::With(
-        request
-            .element("getTokenChallenge")
-            .with_attr("seqnr", number)
-            .with_text(challenge),
-    ))
+    cx.store(&number, &application)?;
+    let reply = request.element("getTokenChallenge").with_attr("seqnr", number);
+    Ok(Reply::With(reply.with_text(challenge)))
 }
 
 /// `<getTokenChallengeResponse/>`. A certificate always gets the same token, so rules outlive a holder that forgets it.
@@ -113,11 +109,8 @@ pub(in crate::services::things) fn issue(cx: &mut Evaluation<'_>, request: &Requ
             "the response does not match the challenge",
         )));
     }
-    let token = format!(
-        "{}:{}",
-        request.to.domain(),
-        BASE64_URL.encode(Sha256::digest(&certificate))
-    );
+    let digest = BASE64_URL.encode(Sha256::digest(&certificate));
+    let token = format!("{}:{digest}", request.to.domain());
     let (_, deadline) = public_key(&certificate, cx.now)?;
     let row = TokenRow {
         certificate,
@@ -125,7 +118,7 @@ pub(in crate::services::things) fn issue(cx: &mut Evaluation<'_>, request: &Requ
         expected: Vec::new(),
         deadline,
     };
-    cx.put(&cx.key::<TokenRow>(&row.token), &row)?;
+    cx.store(&row.token, &row)?;
     Ok(Reply::With(
         request.element("getTokenResponse").with_attr("token", row.token),
     ))

@@ -6,7 +6,7 @@
 use crate::engine::Config;
 use crate::rows::unreadable;
 use crate::tables::Table;
-use crate::things::bridge::sox::event;
+use crate::things::bridge::sox::{event, subscribed};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
 use crate::things::index::IndexTerm;
 use crate::things::route::{Request, Route};
@@ -107,18 +107,12 @@ pub(in crate::services::things) fn subscribe(cx: &mut Evaluation<'_>, request: &
     let key = cx.key::<SearchRow>(format!("peer/{}", request.sender));
     match action.ok_or_else(StanzaError::item_not_found)?.name() {
         "subscribe" => {
-            cx.put(
-                &key,
-                &SearchRow {
-                    origin: request.sender.as_str().to_owned(),
-                    ..SearchRow::default()
-                },
-            )?;
-            Ok(crate::things::bridge::sox::subscribed(
-                request,
-                NODE,
-                request.sender.as_str(),
-            ))
+            let peer = SearchRow {
+                origin: request.sender.as_str().to_owned(),
+                ..SearchRow::default()
+            };
+            cx.put(&key, &peer)?;
+            Ok(subscribed(request, NODE, request.sender.as_str()))
         }
         "unsubscribe" => cx.delete::<SearchRow>(&key).map(|()| Reply::Done),
         _ => Err(StanzaError::feature_not_implemented()),

@@ -34,16 +34,8 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     let owned = |cx: &Evaluation<'_>, node| RecordRow::owned_by(RecordRow::of(cx, node)?, &request.sender);
     match &Change::parse(&request.payload)? {
         Change::Register { node, tags, self_owned } => register(cx, request, node, tags, *self_owned),
-        Change::Update {
-            thing: Some(_),
-            node,
-            tags,
-        } => update(cx, owned(cx, node)?, tags),
-        Change::Update {
-            thing: None,
-            node,
-            tags,
-        } => match RecordRow::of(cx, node)? {
+        Change::Update { thing, node, tags } if thing.is_some() => update(cx, owned(cx, node)?, tags),
+        Change::Update { node, tags, .. } => match RecordRow::of(cx, node)? {
             Some(record) if record.owner.is_empty() => Ok(Reply::With(
                 Notice::Disowned(record.node).to_element(request.generation),
             )),
@@ -51,12 +43,9 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
             _ => Err(StanzaError::item_not_found()),
         },
         Change::Remove(_, node) => {
-            RecordRow {
-                public: false,
-                removed: true,
-                ..owned(cx, node)?
-            }
-            .store(cx)?;
+            let mut record = owned(cx, node)?;
+            (record.public, record.removed) = (false, true);
+            record.store(cx)?;
             notices::of_registry(cx, &Notice::Removed(node.clone()))?;
             Ok(Reply::Done)
         }
@@ -140,11 +129,8 @@ fn register(
     tags: &Tags,
     self_owned: bool,
 ) -> Result<Reply> {
-    at_most(
-        NODE_BYTES_MAX,
-        "bytes in the name of a node",
-        node.id.len() + node.source.len() + node.partition.len(),
-    )?;
+    let bytes = node.id.len() + node.source.len() + node.partition.len();
+    at_most(NODE_BYTES_MAX, "bytes in the name of a node", bytes)?;
     cx.change_device(|device| {
         device.speaks_from(request);
         device.registers_in = request.generation as u32;

@@ -72,30 +72,21 @@ impl Row for RecordRow {
     const TABLE: Table = Table::ThingRecord;
 
     fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
-        let term = |by| IndexTerm::new(by).text(home.domain());
+        let domain = home.domain();
+        let term = |by| IndexTerm::new(by).text(domain);
         let mut terms = Vec::new();
         if !self.claim.is_empty() {
             terms.push(term(By::Claim).bytes(&self.claim));
         }
         if !self.owner.is_empty() {
-            terms.extend([owner_term(home.domain(), &self.owner), IndexTerm::mention(&self.owner)]);
-            terms.extend(
-                self.tag(Tags::EUI64)
-                    .map(|name| term(By::Eui64).text(&name.to_string())),
-            );
+            terms.extend([owner_term(domain, &self.owner), IndexTerm::mention(&self.owner)]);
+            let eui64 = self.tag(Tags::EUI64);
+            terms.extend(eui64.map(|name| term(By::Eui64).text(&name.to_string())));
         }
         if self.public {
             terms.push(term(By::Public));
-            terms.extend(
-                self.tags
-                    .iter()
-                    .map(|tag| tag_term(home.domain(), &tag.name, &tag.value())),
-            );
-            terms.extend(
-                self.position()
-                    .iter()
-                    .flat_map(|position| position.terms(home.domain())),
-            );
+            terms.extend(self.tags.iter().map(|tag| tag_term(domain, &tag.name, &tag.value())));
+            terms.extend(self.position().iter().flat_map(|position| position.terms(domain)));
         }
         terms
     }
@@ -140,7 +131,7 @@ impl RecordRow {
     }
 
     pub(super) fn store(&self, cx: &mut Evaluation<'_>) -> Result<()> {
-        cx.put(&cx.key::<Self>(node_key(&self.node)), self)
+        cx.store(node_key(&self.node), self)
     }
 
     /// The record of a node.

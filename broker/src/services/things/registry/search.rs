@@ -55,20 +55,13 @@ impl Matcher {
         let beginning = |text: &str| vec![name_term(domain, &name, &text.into()).bytes(text.as_bytes()).all()];
         let (ranges, pattern) = match &test {
             Test::Compare(comparison, value) => {
-                let bounds = bounds(*comparison, value).into_iter();
-                (
-                    bounds.map(|(lower, upper)| between(value, lower, upper)).collect(),
-                    None,
-                )
+                let range = |(lower, upper)| between(value, lower, upper);
+                (bounds(*comparison, value).into_iter().map(range).collect(), None)
             }
-            Test::Within(min, max) => (
-                vec![between(
-                    &min.value,
-                    min.bound(false).as_ref(),
-                    max.bound(false).as_ref(),
-                )],
-                None,
-            ),
+            Test::Within(min, max) => {
+                let within = between(&min.value, min.bound(false).as_ref(), max.bound(false).as_ref());
+                (vec![within], None)
+            }
             Test::Outside(min, max) => {
                 let below = between(&min.value, Unbounded, min.bound(true).as_ref());
                 let above = between(&min.value, max.bound(true).as_ref(), Unbounded);
@@ -77,10 +70,8 @@ impl Matcher {
             }
             Test::Mask { mask, wildcard } => {
                 let parts: Vec<String> = mask.split(wildcard.as_str()).map(regex::escape).collect();
-                (
-                    beginning(mask.split(wildcard.as_str()).next().unwrap_or_default()),
-                    Some(compiled(&parts.join(".*"))?),
-                )
+                let prefix = mask.split(wildcard.as_str()).next().unwrap_or_default();
+                (beginning(prefix), Some(compiled(&parts.join(".*"))?))
             }
             Test::Regex(pattern) => (beginning(""), Some(compiled(pattern)?)),
         };
@@ -150,16 +141,8 @@ pub(in crate::services::things) fn public(request: &Request, config: &Config) ->
         let record: RecordRow = decode(row)?;
         let matches = record.public && matchers.iter().all(|matcher| matcher.matches(&domain, &record));
         // Only the XEP names the owner.
-        matches
-            .then(|| {
-                item(
-                    key,
-                    record,
-                    generation.ns(Interface::Registry),
-                    generation == Generation::Xep,
-                )
-            })
-            .transpose()
+        let (ns, with_owner) = (generation.ns(Interface::Registry), generation == Generation::Xep);
+        matches.then(|| item(key, record, ns, with_owner)).transpose()
     };
     Ok(Query {
         root: request.element("found"),

@@ -30,11 +30,8 @@ impl Row for TedsRow {
 
 /// A thing stores a sheet, or deletes it with an empty element.
 pub(in crate::services::things) fn store(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
-    let (node, code, sheet) = (
-        NodeRef::of(&request.payload),
-        access_code(request)?,
-        binary(&request.payload)?,
-    );
+    let (node, code) = (NodeRef::of(&request.payload), access_code(request)?);
+    let sheet = binary(&request.payload)?;
     RecordRow::of(cx, &node)?.ok_or_else(StanzaError::registration_required)?;
     let key = cx.key::<TedsRow>(node_key(&node));
     let mut row: TedsRow = cx.get(&key)?.unwrap_or_default();
@@ -57,11 +54,8 @@ pub(in crate::services::things) fn read(cx: &mut Evaluation<'_>, request: &Reque
     }
     let row: TedsRow = cx.get(&cx.key::<TedsRow>(node_key(&node)))?.unwrap_or_default();
     let sheet = row.sheets.get(&code).ok_or_else(StanzaError::item_not_found)?;
-    Ok(Reply::With(
-        node.onto(request.element("teds"))
-            .with_attr("type", code.to_string())
-            .with_text(BASE64.encode(sheet)),
-    ))
+    let teds = node.onto(request.element("teds")).with_attr("type", code.to_string());
+    Ok(Reply::With(teds.with_text(BASE64.encode(sheet))))
 }
 
 fn access_code(request: &Request) -> Result<u32> {

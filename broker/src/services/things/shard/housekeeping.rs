@@ -18,10 +18,8 @@ impl ThingsService<'_> {
         if self.engine.is_restoring() || !self.engine.config().things.enabled {
             return;
         }
-        let (prefix, now) = (
-            IndexTerm::new(By::Deadline).prefix(self.engine.id()),
-            io.now.0.max(self.engine.clock()),
-        );
+        let prefix = IndexTerm::new(By::Deadline).prefix(self.engine.id());
+        let now = io.now.0.max(self.engine.clock());
         // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
         for _ in 0..ROWS {
             let rows = self.engine.rows(io);

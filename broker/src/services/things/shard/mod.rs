@@ -162,12 +162,8 @@ impl ThingsService<'_> {
     ) -> Result<Option<Element>> {
         for term in terms {
             let prefix = term.prefix(self.engine.id());
-            for (_, key) in self
-                .engine
-                .rows(io)
-                .scan(&prefix, &prefix, NAMESAKES)
-                .map_err(unreadable)?
-            {
+            let entries = self.engine.rows(io).scan(&prefix, &prefix, NAMESAKES);
+            for (_, key) in entries.map_err(unreadable)? {
                 let home = home_of(&key)?;
                 if let Some(found) = self.transact_at_home(&home, io, |cx| finder(cx, request, &key))? {
                     return Ok(Some(found));
@@ -247,12 +243,9 @@ impl ThingsService<'_> {
         for stanza in caused.stanzas {
             self.engine.durably(transaction, Arc::new(stanza), io);
         }
-        io.out.extend(
-            caused
-                .counted
-                .into_iter()
-                .map(|activity| Output::Count(Event::Things(activity))),
-        );
+        for activity in caused.counted {
+            count(activity, io);
+        }
         Ok(result)
     }
 
@@ -315,9 +308,13 @@ fn is_free(config: &Config, domain: &str) -> bool {
 
 fn count_refusal(stanza: &Stanza, error: &StanzaError, io: &mut Io<'_>) {
     if stanza.kind.is_request() {
-        io.out
-            .push(Output::Count(Event::Things(Activity::Refused(error.condition.name()))));
+        count(Activity::Refused(error.condition.name()), io);
     }
+}
+
+/// Counts an activity in the metrics.
+fn count(activity: Activity, io: &mut Io<'_>) {
+    io.out.push(Output::Count(Event::Things(activity)));
 }
 
 /// The things of a shard, during one of its steps.
@@ -417,9 +414,7 @@ impl Service for ThingsService<'_> {
     fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
         if let Err(error) = self.things_forwarded(receipt, &forward, io) {
             count_refusal(&forward.stanza, &error, io);
-            let mut transaction = Transaction::of_shard();
-            transaction.reply(receipt, forward.stanza.error(&error));
-            self.engine.finish(transaction, io);
+            self.engine.reply(receipt, forward.stanza.error(&error), io);
         }
     }
 }
@@ -430,8 +425,7 @@ impl Subject for Listing {
     }
 
     fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
-        io.out
-            .push(Output::Count(Event::Things(Activity::Searched(self.examined))));
+        count(Activity::Searched(self.examined), io);
         engine.reply(receipt, Some(request.stanza.result(self.into_part().as_ref())), io);
     }
 }

@@ -201,15 +201,12 @@ impl ThingsService<'_> {
         }
         self.open_list(&mut tour, io)?;
         let (account, requests) = (tour.account.clone(), tour.visit());
-        self.engine.gather(
-            Gathering {
-                kind: "tour",
-                account,
-                collector: Box::new(tour).into(),
-            },
-            requests,
-            io,
-        );
+        let gathering = Gathering {
+            kind: "tour",
+            account,
+            collector: Box::new(tour).into(),
+        };
+        self.engine.gather(gathering, requests, io);
         Ok(())
     }
 
