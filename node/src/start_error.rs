@@ -120,12 +120,12 @@ impl StartError {
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Failed(_) => 1,
+            Self::Listen { .. } | Self::Config(ConfigError::SharedPort { .. }) => 7,
             Self::Config(_) => 2,
             Self::DataInUse { .. } => 3,
             Self::StoreCorrupt { .. } => 4,
             Self::StoreNewer { .. } => 5,
             Self::DiskFull { .. } => 6,
-            Self::Listen { .. } => 7,
             Self::Tls(_) => 8,
             Self::DataUnusable { .. } | Self::OtherCluster { .. } => 9,
         }

@@ -36,7 +36,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `flags` are those that other commands need to find this broker.
 pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Failure> {
-    loaded.check_runnable()?;
+    loaded.check_runnable().map_err(StartError::Config)?;
     let metrics = prepare(args, loaded)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(link_threads())

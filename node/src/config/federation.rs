@@ -7,7 +7,7 @@ use heronry_broker::federation::{DomainPattern, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Config, units};
+use super::{Config, Role, units};
 use crate::edge::{Begins, Network};
 
 /// In `blocked_networks`: all that callbacks may not reach by default.
@@ -128,6 +128,20 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
             "federation.blocked_networks",
             format!("names `{entry}`, which is not a network"),
         ));
+    }
+    // Scripts know this pair of listeners as an error of the configuration, and all others as a port that is taken.
+    let overlap = |a: SocketAddr, b: SocketAddr| {
+        a.port() == b.port()
+            && a.port() != 0
+            && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
+    };
+    if federation.enabled
+        && config.roles.contains(&Role::Edge)
+        && let Some(peer) = config.peer.listen
+        && federation.listen.iter().any(|address| overlap(*address, peer))
+    {
+        let problem = format!("is {peer}, where `federation.listen` is too: give one of them another port");
+        return Err(("peer.listen", problem));
     }
     config.limits.federation.check()
 }

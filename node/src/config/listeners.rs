@@ -47,11 +47,13 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), ConfigError> {
     let mut listeners = loaded.config.listeners();
     listeners.sort_by_key(|(key, _)| loaded.source(key) != Source::Default);
     for (index, &(key, address)) in listeners.iter().enumerate() {
-        if let Some((other, taken)) = listeners[..index].iter().find(|(_, taken)| overlap(*taken, address)) {
-            return Err(ConfigError::Value {
-                key: key.to_owned(),
-                problem: format!("has {address}, and `{other}` has {taken}: give one of them another port"),
+        if let Some(&(other, taken)) = listeners[..index].iter().find(|(_, taken)| overlap(*taken, address)) {
+            return Err(ConfigError::SharedPort {
+                key,
                 origin: loaded.source(key),
+                address,
+                other,
+                taken,
             });
         }
     }

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -123,6 +124,20 @@ pub enum ConfigError {
         problem: String,
         /// Where it was given.
         origin: Source,
+    },
+    /// Two listeners have one port. A start ends as it does when another process has the port.
+    #[error("`{key}` in {origin} has {address}, and `{other}` has {taken}: give one of them another port")]
+    SharedPort {
+        /// The key of one listener.
+        key: &'static str,
+        /// Where it was given.
+        origin: Source,
+        /// Its address.
+        address: SocketAddr,
+        /// The key of the other listener.
+        other: &'static str,
+        /// The address of that one.
+        taken: SocketAddr,
     },
 }
 
@@ -732,10 +747,9 @@ mod tests {
             check(&["admin.listen=127.0.0.1:5222"]).unwrap_err().to_string(),
             "`admin.listen` in --set has 127.0.0.1:5222, and `edge.c2s` has 0.0.0.0:5222: give one of them another port"
         );
-        let cases: [(&[&str], bool); 7] = [
+        let cases: [(&[&str], bool); 6] = [
             (&["edge.c2s=127.0.0.1:1,127.0.0.1:1"], false),
             (&["gateway.mqtt.listen=[::]:1", "gateway.amqp.listen=[::1]:1"], false),
-            (&["federation.enabled=true", "peer.listen=127.0.0.1:5269"], false),
             (&["peer.listen=127.0.0.1:5269"], true),
             (&["roles=core", "peer.listen=127.0.0.1:5222"], true),
             (&["edge.c2s=127.0.0.1:1,127.0.0.2:1,[::1]:1"], true),
@@ -744,6 +758,8 @@ mod tests {
         for (assignments, is_runnable) in cases {
             assert_eq!(check(assignments).is_ok(), is_runnable, "{assignments:?}");
         }
+        let federating = Loaded::load(&set(&["federation.enabled=true", "peer.listen=127.0.0.1:5269"]));
+        assert!(matches!(federating, Err(ConfigError::Value { key, .. }) if key == "peer.listen"));
     }
 
     #[test]

@@ -208,6 +208,23 @@ fn a_taken_address_is_7_and_names_its_key() {
 }
 
 #[test]
+fn two_listeners_on_one_port_are_7_for_run_and_2_for_config_check() {
+    let place = Place::new();
+    let shared = format!("--set=edge.c2s={}:5280", place.ip);
+    let place = place.with(&[&shared]);
+    let file = place.directory.path().join("empty.toml");
+    fs::write(&file, "").unwrap();
+    for (ended, code) in [
+        (place.run(&["run"]), 7),
+        (place.run(&["config", "check", file.to_str().unwrap()]), 2),
+    ] {
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+        assert!(ended.stderr.contains("give one of them another port"), "{ended:?}");
+    }
+    assert_eq!(place.run(&["stop"]).code, Some(10));
+}
+
+#[test]
 fn an_address_that_a_node_lacks_is_known_before_it_founds_a_cluster() {
     for (key, port) in [
         ("edge.c2s", 5222),
