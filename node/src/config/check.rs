@@ -3,42 +3,29 @@
 
 use heronry_xmpp::jid::BareJid;
 
-use super::{ConfigError, Loaded, Mechanism, Role};
+use super::{
+    Config, Limits, Mechanism, Role, Telemetry, Tls,
+    problem::{Problem, require, require_each},
+};
 
 /// Puts addresses into the form in which they are compared (RFC 7622).
-pub(super) fn prepare(loaded: &mut Loaded) -> Result<(), ConfigError> {
-    let refuse = |key: &str, problem: String, origin| ConfigError::Value {
-        key: key.to_owned(),
-        problem,
-        origin,
-    };
-    let (domains, admins) = (loaded.source("domains"), loaded.source("auth.admins"));
-    for domain in &mut loaded.config.domains {
-        let prepared = BareJid::new(None, domain).map_err(|error| {
-            refuse(
-                "domains",
-                format!("names `{domain}`, which is not a domain: {error}"),
-                domains.clone(),
-            )
-        })?;
+pub(super) fn prepare(config: &mut Config) -> Result<(), Problem> {
+    for domain in &mut config.domains {
+        let prepared = BareJid::new(None, domain)
+            .map_err(|error| ("domains", format!("names `{domain}`, which is not a domain: {error}")))?;
         prepared.domain().clone_into(domain);
     }
-    if let Some(domain) = &mut loaded.config.auth.anonymous_domain {
+    if let Some(domain) = &mut config.auth.anonymous_domain {
         let prepared = BareJid::new(None, domain).ok();
-        let served = prepared.filter(|prepared| loaded.config.domains.iter().any(|served| served == prepared.domain()));
+        let served = prepared.filter(|prepared| config.domains.iter().any(|served| served == prepared.domain()));
         let Some(served) = served else {
-            let (key, problem) = (
-                "auth.anonymous_domain",
-                format!("names `{domain}`, which is not in `domains`"),
-            );
-            return Err(refuse(key, problem, loaded.source(key)));
+            let problem = format!("names `{domain}`, which is not in `domains`");
+            return Err(("auth.anonymous_domain", problem));
         };
         served.domain().clone_into(domain);
     }
-    if let Some((key, problem)) = loaded.config.service_problem() {
-        return Err(refuse(key, problem, loaded.source(key)));
-    }
-    for admin in &mut loaded.config.auth.admins {
+    config.service_problem().map_or(Ok(()), Err)?;
+    for admin in &mut config.auth.admins {
         let problem = match BareJid::parse(admin) {
             Ok(prepared) if prepared.local().is_some() => {
                 prepared.as_str().clone_into(admin);
@@ -47,81 +34,37 @@ pub(super) fn prepare(loaded: &mut Loaded) -> Result<(), ConfigError> {
             Ok(_) => format!("names `{admin}`, which is a domain and not an account"),
             Err(error) => format!("names `{admin}`, which is not the address of an account: {error}"),
         };
-        return Err(refuse("auth.admins", problem, admins));
+        return Err(("auth.admins", problem));
     }
     Ok(())
 }
 
 /// Refuses values that do not make sense alone or together.
-pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
-    let config = &loaded.config;
-    let refuse = |key: &str, problem: String| {
-        Err(ConfigError::Value {
-            key: key.to_owned(),
-            problem,
-            origin: loaded.source(key),
-        })
-    };
-
-    if config.domains.is_empty() {
-        return refuse("domains", "is empty: name at least one domain".to_owned());
-    }
-    for (index, domain) in config.domains.iter().enumerate() {
-        if config.domains[..index].contains(domain) {
-            return refuse("domains", format!("names `{domain}` twice"));
+pub(super) fn values(config: &Config) -> Result<(), Problem> {
+    let domains = &config.domains;
+    require(!domains.is_empty(), "domains", "is empty: name at least one domain")?;
+    for (index, domain) in domains.iter().enumerate() {
+        if domains[..index].contains(domain) {
+            return Err(("domains", format!("names `{domain}` twice")));
         }
     }
-    if let Err(problem) = config.archive.policies(&config.domains) {
-        return refuse("archive.domains", problem);
-    }
-    if let Err(problem) = config.push.settings() {
-        return refuse("push.services", problem);
-    }
-    if let Err((key, problem)) = config.stated_data_policy() {
-        return refuse(key, problem);
-    }
-    if let Err((key, problem)) = config.checked_components() {
-        return refuse(key, problem);
-    }
-    if let Some(partner) = config
-        .pubsub
-        .partners
-        .iter()
-        .flatten()
-        .find(|partner| BareJid::new(None, partner).is_err())
-    {
-        return refuse("pubsub.partners", format!("names `{partner}`, which is not a domain"));
-    }
-    if config.roles.is_empty() {
-        return refuse("roles", "is empty: a cluster node is `edge`, `core` or both".to_owned());
-    }
-    super::federation::check(config).or_else(|(key, problem)| refuse(key, problem))?;
-    if config.auth.mechanisms.is_empty() {
-        return refuse("auth.mechanisms", "is empty: nobody could log in".to_owned());
-    }
-    super::gateway::check(config).or_else(|(key, problem)| refuse(key, problem))?;
-    match (&config.tls.certificate, &config.tls.key) {
-        (Some(_), None) => {
-            return refuse(
-                "tls.certificate",
-                "has no key: set `tls.key` too, to the same file if the key is in it".to_owned(),
-            );
-        }
-        (None, Some(_)) => return refuse("tls.key", "has no certificate: set `tls.certificate` too".to_owned()),
-        _ => {}
-    }
-    if config.tls.certificate.is_none() && !config.tls.further_certificates.is_empty() {
-        let problem = "adds to a certificate that is not there: set `tls.certificate` and `tls.key` first".to_owned();
-        return refuse("tls.further_certificates", problem);
-    }
-    if config.tls.client_crl.is_some() && config.tls.client_ca.is_none() {
-        let problem = "revokes certificates that nobody vouches for: set `tls.client_ca` too".to_owned();
-        return refuse("tls.client_crl", problem);
-    }
-
-    if let Err((key, problem)) = config.check_http().and_then(|()| config.check_upload()) {
-        return refuse(key, problem);
-    }
+    let policies = config.archive.policies(domains);
+    policies.map_err(|problem| ("archive.domains", problem))?;
+    config.push.settings().map_err(|problem| ("push.services", problem))?;
+    config.stated_data_policy()?;
+    config.checked_components()?;
+    let partners = config.pubsub.partners.as_deref().unwrap_or_default();
+    let is_domain = |partner: &str| BareJid::new(None, partner).is_ok();
+    require_each("pubsub.partners", partners, is_domain, "not a domain")?;
+    let problem = "is empty: a cluster node is `edge`, `core` or both";
+    require(!config.roles.is_empty(), "roles", problem)?;
+    super::federation::check(config)?;
+    let problem = "is empty: nobody could log in";
+    require(!config.auth.mechanisms.is_empty(), "auth.mechanisms", problem)?;
+    super::gateway::check(config)?;
+    certificates(&config.tls)?;
+    config.check_http()?;
+    config.check_upload()?;
     for (key, networks) in [
         ("edge.banned", &config.edge.banned),
         ("edge.proxies", &config.edge.proxies),
@@ -129,174 +72,138 @@ pub(super) fn values(loaded: &Loaded) -> Result<(), ConfigError> {
     ] {
         for network in networks {
             if let Err(problem) = network.parse::<crate::edge::Network>() {
-                return refuse(key, format!("makes no sense: {problem}"));
+                return Err((key, format!("makes no sense: {problem}")));
             }
         }
     }
-    if let Some((key, problem)) = config
-        .registration
-        .problem()
-        .or_else(|| config.external_services.problem())
-    {
-        return refuse(key, problem);
-    }
+    config.registration.problem().map_or(Ok(()), Err)?;
+    config.external_services.problem().map_or(Ok(()), Err)?;
     if let Some((key, address)) = config.contact.problem() {
-        return refuse(
-            key,
-            format!("names `{address}`, which is no URI such as `mailto:{address}`"),
-        );
+        let problem = format!("names `{address}`, which is no URI such as `mailto:{address}`");
+        return Err((key, problem));
     }
-    if !(0.0..=1.0).contains(&config.telemetry.sampling_ratio) {
-        return refuse("telemetry.sampling_ratio", "must be between 0 and 1".to_owned());
+    telemetry(&config.telemetry)?;
+    let is_record = (512..=16 << 10).contains(&config.tls.record_bytes_max);
+    require(
+        is_record,
+        "tls.record_bytes_max",
+        "must be between 512 bytes and 16 KiB",
+    )?;
+    sizes(&config.limits)?;
+    counts(&config.limits)?;
+    for assignment in &config.peer.settings {
+        if let Err(error) = heronry_cluster::map::Command::assignment(assignment) {
+            return Err(("peer.settings", format!("cannot be used: {error}")));
+        }
     }
-    if let Some(endpoint) = &config.telemetry.otlp_endpoint
-        && !["http://", "https://"]
-            .iter()
-            .any(|scheme| endpoint.starts_with(scheme))
-    {
+    for (key, place) in [
+        ("peer.advertise", &config.peer.advertise),
+        ("edge.advertise", &config.edge.advertise),
+        ("edge.advertise_tls", &config.edge.advertise_tls),
+    ] {
+        let problem = "must be a name or an IP address (IPv6 in brackets), a colon and a port";
+        require(place.as_deref().is_none_or(is_place), key, problem)?;
+    }
+    let is_prompt = config.limits.shutdown_timeout <= std::time::Duration::from_secs(10);
+    require(is_prompt, "limits.shutdown_timeout", "must be at most 10s")
+}
+
+/// Each file of `[tls]` has the others that it needs.
+fn certificates(tls: &Tls) -> Result<(), Problem> {
+    let (has_certificate, has_key) = (tls.certificate.is_some(), tls.key.is_some());
+    let problem = "has no key: set `tls.key` too, to the same file if the key is in it";
+    require(has_key || !has_certificate, "tls.certificate", problem)?;
+    let problem = "has no certificate: set `tls.certificate` too";
+    require(has_certificate || !has_key, "tls.key", problem)?;
+    let has_further = !tls.further_certificates.is_empty();
+    let problem = "adds to a certificate that is not there: set `tls.certificate` and `tls.key` first";
+    require(has_certificate || !has_further, "tls.further_certificates", problem)?;
+    let problem = "revokes certificates that nobody vouches for: set `tls.client_ca` too";
+    require(
+        tls.client_ca.is_some() || tls.client_crl.is_none(),
+        "tls.client_crl",
+        problem,
+    )
+}
+
+/// The ratio is one, and the endpoint is a URL that fits the authority.
+fn telemetry(telemetry: &Telemetry) -> Result<(), Problem> {
+    let is_ratio = (0.0..=1.0).contains(&telemetry.sampling_ratio);
+    require(is_ratio, "telemetry.sampling_ratio", "must be between 0 and 1")?;
+    let endpoint = telemetry.otlp_endpoint.as_deref();
+    let is_tls = endpoint.is_some_and(|endpoint| endpoint.starts_with("https://"));
+    if let Some(endpoint) = endpoint.filter(|endpoint| !is_tls && !endpoint.starts_with("http://")) {
         let problem = format!("must be a URL such as `http://127.0.0.1:4317`, not `{endpoint}`");
-        return refuse("telemetry.otlp_endpoint", problem);
+        return Err(("telemetry.otlp_endpoint", problem));
     }
-    let is_tls = |endpoint: &String| endpoint.starts_with("https://");
-    if config.telemetry.ca.is_some() && !config.telemetry.otlp_endpoint.as_ref().is_some_and(is_tls) {
-        let problem =
-            "vouches for an endpoint without TLS: let `telemetry.otlp_endpoint` begin with `https://`".to_owned();
-        return refuse("telemetry.ca", problem);
-    }
+    let problem = "vouches for an endpoint without TLS: let `telemetry.otlp_endpoint` begin with `https://`";
+    require(is_tls || telemetry.ca.is_none(), "telemetry.ca", problem)
+}
 
-    if !(512..=16 << 10).contains(&config.tls.record_bytes_max) {
-        return refuse(
-            "tls.record_bytes_max",
-            "must be between 512 bytes and 16 KiB".to_owned(),
-        );
-    }
-
-    let limits = &config.limits;
-    if !super::limits::PAYLOAD_BYTES.contains(&limits.payload_bytes_max) {
-        return refuse("limits.payload_bytes_max", "must be between 1 KiB and 8 MiB".to_owned());
-    }
-    let ladder = [
-        (
-            "limits.before_auth.stanza_bytes_max",
-            limits.before_auth.stanza_bytes_max,
-        ),
-        ("limits.stanza_bytes_max", limits.stanza_bytes_max),
-        ("limits.frame_bytes_max", limits.frame_bytes_max),
-        ("limits.entry_bytes_max", limits.entry_bytes_max),
-    ];
-    for pair in ladder.windows(2) {
-        let [(small, small_bytes), (large, large_bytes)] = [pair[0], pair[1]];
+/// Each size fits into those that carry it.
+fn sizes(limits: &Limits) -> Result<(), Problem> {
+    let is_payload = super::limits::PAYLOAD_BYTES.contains(&limits.payload_bytes_max);
+    require(
+        is_payload,
+        "limits.payload_bytes_max",
+        "must be between 1 KiB and 8 MiB",
+    )?;
+    let Limits {
+        before_auth,
+        edge,
+        link,
+        shard,
+        ..
+    } = limits;
+    let early = ("limits.before_auth.stanza_bytes_max", before_auth.stanza_bytes_max);
+    let stanza = ("limits.stanza_bytes_max", limits.stanza_bytes_max);
+    let frame = ("limits.frame_bytes_max", limits.frame_bytes_max);
+    let entry = ("limits.entry_bytes_max", limits.entry_bytes_max);
+    let call = ("limits.link.call_bytes_max", link.call_bytes_max);
+    let held = ("limits.edge.held_bytes_max", edge.held_bytes_max);
+    for ((small, small_bytes), (large, large_bytes)) in [
+        (early, stanza),
+        (stanza, frame),
+        (frame, entry),
+        (frame, ("limits.link.queue_bytes_max", link.queue_bytes_max)),
+        (entry, call),
+        (call, ("limits.link.call_queue_bytes_max", link.call_queue_bytes_max)),
+        (held, ("limits.shard.session_credit_bytes", shard.session_credit_bytes)),
+    ] {
         if small_bytes >= large_bytes {
             let problem = format!("must be smaller than `{large}` ({small_bytes} bytes against {large_bytes})");
-            return refuse(small, problem);
+            return Err((small, problem));
         }
-    }
-    let link = &limits.link;
-    let fits = [
-        (
-            "limits.frame_bytes_max",
-            limits.frame_bytes_max,
-            "limits.link.queue_bytes_max",
-            link.queue_bytes_max,
-        ),
-        (
-            "limits.entry_bytes_max",
-            limits.entry_bytes_max,
-            "limits.link.call_bytes_max",
-            link.call_bytes_max,
-        ),
-        (
-            "limits.link.call_bytes_max",
-            link.call_bytes_max,
-            "limits.link.call_queue_bytes_max",
-            link.call_queue_bytes_max,
-        ),
-    ];
-    for (small, small_bytes, large, large_bytes) in fits {
-        if small_bytes >= large_bytes {
-            let problem = format!("must be smaller than `{large}` ({small_bytes} bytes against {large_bytes})");
-            return refuse(small, problem);
-        }
-    }
-    let (held, credit) = (limits.edge.held_bytes_max, limits.shard.session_credit_bytes);
-    if held >= credit {
-        let problem =
-            format!("must be smaller than `limits.shard.session_credit_bytes` ({held} bytes against {credit})");
-        return refuse("limits.edge.held_bytes_max", problem);
     }
     // Keys count a little more as a row than as keys, and the last account of a batch is beyond its bound.
-    if limits.import_batch_bytes == 0 || limits.import_batch_bytes > limits.entry_bytes_max / 2 {
-        let problem = "must be between 1 byte and half of `limits.entry_bytes_max`".to_owned();
-        return refuse("limits.import_batch_bytes", problem);
-    }
-    if limits.backup_shards_max == 0 {
-        return refuse("limits.backup_shards_max", "must be at least 1".to_owned());
-    }
-    if limits.import_batches_max == 0 {
-        return refuse("limits.import_batches_max", "must be at least 1".to_owned());
-    }
+    let fits = (1..=limits.entry_bytes_max / 2).contains(&limits.import_batch_bytes);
+    let problem = "must be between 1 byte and half of `limits.entry_bytes_max`";
+    require(fits, "limits.import_batch_bytes", problem)
+}
+
+/// Each number with a fixed range is within it.
+fn counts(limits: &Limits) -> Result<(), Problem> {
+    let (before_auth, problem) = (&limits.before_auth, "must be at least 1");
+    require(limits.backup_shards_max > 0, "limits.backup_shards_max", problem)?;
+    require(limits.import_batches_max > 0, "limits.import_batches_max", problem)?;
     let (shards, shards_max) = (limits.group.shards, 1024);
     if !(1..=shards_max).contains(&shards) {
         let problem = format!("must be 1 to {shards_max}, not {shards}");
-        return refuse("limits.group.shards", problem);
+        return Err(("limits.group.shards", problem));
     }
     // RFC 6120 §13.12: "the server MUST NOT enforce a limit smaller than 10,000 bytes".
-    if limits.before_auth.stanza_bytes_max < 10_000 {
-        return refuse(
-            "limits.before_auth.stanza_bytes_max",
-            "must be at least 10000 bytes (RFC 6120 §13.12)".to_owned(),
-        );
-    }
-    let ranges = [
-        (
-            "limits.before_auth.sasl_retries_max",
-            limits.before_auth.sasl_retries_max.into(),
-            2..=5,
-            "RFC 6120 §6.4.5",
-        ),
-        (
-            "limits.before_auth.bind_retries_max",
-            limits.before_auth.bind_retries_max.into(),
-            5..=10,
-            "RFC 6120 §7.7.3",
-        ),
-        (
-            "limits.edge.frames_max",
-            limits.edge.frames_max,
-            1..=32,
-            "a stream has at most 32 frames under way",
-        ),
-    ];
-    for (key, value, range, reason) in ranges {
-        if !range.contains(&value) {
-            return refuse(
-                key,
-                format!("must be {} to {} ({reason}), not {value}", range.start(), range.end()),
-            );
-        }
-    }
-    for assignment in &loaded.config.peer.settings {
-        if let Err(error) = heronry_cluster::map::Command::assignment(assignment) {
-            return refuse("peer.settings", format!("cannot be used: {error}"));
-        }
-    }
-    let places = [
-        ("peer.advertise", &loaded.config.peer.advertise),
-        ("edge.advertise", &loaded.config.edge.advertise),
-        ("edge.advertise_tls", &loaded.config.edge.advertise_tls),
-    ];
-    for (key, place) in places {
-        if place.as_deref().is_some_and(|place| !is_place(place)) {
-            return refuse(
-                key,
-                "must be a name or an IP address (IPv6 in brackets), a colon and a port".to_owned(),
-            );
-        }
-    }
-    if limits.shutdown_timeout > std::time::Duration::from_secs(10) {
-        return refuse("limits.shutdown_timeout", "must be at most 10s".to_owned());
-    }
-    Ok(())
+    let is_enough = before_auth.stanza_bytes_max >= 10_000;
+    let problem = "must be at least 10000 bytes (RFC 6120 §13.12)";
+    require(is_enough, "limits.before_auth.stanza_bytes_max", problem)?;
+    let within = |key: &'static str, value, (min, max), reason: &str| {
+        let problem = format!("must be {min} to {max} ({reason}), not {value}");
+        require((min..=max).contains(&value), key, &problem)
+    };
+    let (sasl, bind) = (before_auth.sasl_retries_max.into(), before_auth.bind_retries_max.into());
+    within("limits.before_auth.sasl_retries_max", sasl, (2, 5), "RFC 6120 §6.4.5")?;
+    within("limits.before_auth.bind_retries_max", bind, (5, 10), "RFC 6120 §7.7.3")?;
+    let reason = "a stream has at most 32 frames under way";
+    within("limits.edge.frames_max", limits.edge.frames_max, (1, 32), reason)
 }
 
 /// Whether others can be told to connect there (RFC 6120 §4.9.3.19).
@@ -314,8 +221,7 @@ fn is_place(text: &str) -> bool {
 }
 
 /// Refuses what is written correctly and asks for something that does not exist yet: ignoring it would be worse.
-pub(super) fn runnable(loaded: &Loaded) -> Result<(), ConfigError> {
-    let config = &loaded.config;
+pub(super) fn runnable(config: &Config) -> Result<(), Problem> {
     let peer = &config.peer;
     let files = [&peer.certificate, &peer.key, &peer.ca];
     let has_tls = files.iter().all(|file| file.is_some());
@@ -364,12 +270,7 @@ pub(super) fn runnable(loaded: &Loaded) -> Result<(), ConfigError> {
             "offers PLAIN alone, which is never offered without TLS: set `tls.required = true` or add a SCRAM mechanism",
         ),
     ];
-    match asked.into_iter().find(|(asked, ..)| *asked) {
-        None => Ok(()),
-        Some((_, key, problem)) => Err(ConfigError::Value {
-            key: key.to_owned(),
-            problem: problem.to_owned(),
-            origin: loaded.source(key),
-        }),
-    }
+    asked
+        .into_iter()
+        .try_for_each(|(asked, key, problem)| require(!asked, key, problem))
 }

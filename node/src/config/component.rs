@@ -7,7 +7,7 @@ use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Config, units};
+use super::{Config, problem::Problem, units};
 use crate::edge::Begins;
 
 /// `[component]`: programs that serve a domain of their own, such as gateways (XEP-0114). Keys other than the listeners are the same on all
@@ -109,9 +109,6 @@ impl fmt::Debug for ByDomain {
         write!(f, "{} entries", self.0.len())
     }
 }
-
-/// A key, and what is wrong with it as the rest of a sentence.
-type Problem = (&'static str, String);
 
 impl ByDomain {
     fn parse(&self, key: &'static str) -> Result<BTreeMap<BareJid, Vec<&str>>, Problem> {

@@ -7,7 +7,11 @@ use heronry_broker::federation::{DomainPattern, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Config, Role, units};
+use super::{
+    Config, Role,
+    problem::{Problem, require_each},
+    units,
+};
 use crate::edge::{Begins, Network};
 
 /// In `blocked_networks`: all that callbacks may not reach by default.
@@ -104,7 +108,7 @@ fn parsed<T: std::str::FromStr>(list: &[String]) -> Vec<T> {
 }
 
 /// Refuses values that make no sense, with the key and the problem.
-pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
+pub(super) fn check(config: &Config) -> Result<(), Problem> {
     let federation = &config.federation;
     for (key, list) in [
         ("federation.allow", &federation.allow),
@@ -112,23 +116,12 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
         ("federation.require_certificate", &federation.require_certificate),
         ("federation.require_dane", &federation.require_dane),
     ] {
-        if let Some(entry) = list.iter().find(|entry| entry.parse::<DomainPattern>().is_err()) {
-            return Err((
-                key,
-                format!("names `{entry}`, which is not a domain, `*.domain` or `*`"),
-            ));
-        }
+        let is_pattern = |entry: &str| entry.parse::<DomainPattern>().is_ok();
+        require_each(key, list, is_pattern, "not a domain, `*.domain` or `*`")?;
     }
-    if let Some(entry) = federation
-        .blocked_networks
-        .iter()
-        .find(|entry| *entry != NOT_PUBLIC && entry.parse::<Network>().is_err())
-    {
-        return Err((
-            "federation.blocked_networks",
-            format!("names `{entry}`, which is not a network"),
-        ));
-    }
+    let is_network = |entry: &str| entry == NOT_PUBLIC || entry.parse::<Network>().is_ok();
+    let blocked = &federation.blocked_networks;
+    require_each("federation.blocked_networks", blocked, is_network, "not a network")?;
     // Scripts know this pair of listeners as an error of the configuration, and all others as a port that is taken.
     let overlap = |a: SocketAddr, b: SocketAddr| {
         a.port() == b.port()

@@ -5,11 +5,11 @@ use std::time::Duration;
 use heronry_broker::edge::bosh;
 use hyper::Uri;
 
-use super::Config;
+use super::{
+    Config,
+    problem::{Problem, require, require_each},
+};
 use crate::edge::http::{HttpConfig, OriginPattern};
-
-/// A key, and what is wrong with its value.
-pub(super) type Problem = (&'static str, String);
 
 impl Config {
     /// The settings of the HTTP listeners. Invalid entries were refused when the configuration was read.
@@ -42,27 +42,15 @@ impl Config {
     pub(super) fn check_http(&self) -> Result<(), Problem> {
         let (edge, limits) = (&self.edge, &self.limits.http);
         check_url("edge.http_url", edge.http_url.as_deref())?;
-        if let Some(origin) = edge
-            .origins
-            .iter()
-            .find(|origin| OriginPattern::parse(origin).is_none())
-        {
-            let forms = "`https://app.example.org`, `https://*.example.org` or `*`";
-            return Err((
-                "edge.origins",
-                format!("names `{origin}`, which is no origin such as {forms}"),
-            ));
-        }
-        if limits.head_bytes_max < 8 << 10 {
-            return Err(("limits.http.head_bytes_max", "must be at least 8 KiB".to_owned()));
-        }
+        let is_origin = |origin: &str| OriginPattern::parse(origin).is_some();
+        let verdict = "no origin such as `https://app.example.org`, `https://*.example.org` or `*`";
+        require_each("edge.origins", &edge.origins, is_origin, verdict)?;
+        let holds_head = limits.head_bytes_max >= 8 << 10;
+        require(holds_head, "limits.http.head_bytes_max", "must be at least 8 KiB")?;
         let is_served = !(edge.http.is_empty() && edge.https.is_empty());
-        if is_served && limits.bosh_bytes_max <= self.limits.stanza_bytes_max {
-            return Err((
-                "limits.http.bosh_bytes_max",
-                "must be larger than `limits.stanza_bytes_max`".to_owned(),
-            ));
-        }
+        let holds_stanza = limits.bosh_bytes_max > self.limits.stanza_bytes_max;
+        let problem = "must be larger than `limits.stanza_bytes_max`";
+        require(holds_stanza || !is_served, "limits.http.bosh_bytes_max", problem)?;
         check_times(&[
             ("limits.http.idle_timeout", limits.idle_timeout),
             ("limits.http.bosh_wait_max", limits.bosh_wait_max),
@@ -88,12 +76,9 @@ pub(super) fn check_url(key: &'static str, url: Option<&str>) -> Result<(), Prob
 
 /// Refuses times that whole seconds or a date cannot express.
 pub(super) fn check_times(times: &[(&'static str, Duration)]) -> Result<(), Problem> {
-    let century = Duration::from_hours(36_525 * 24);
-    match times
+    let allowed = Duration::from_secs(1)..=Duration::from_hours(36_525 * 24);
+    let problem = "must be between 1s and 100years";
+    times
         .iter()
-        .find(|(_, time)| !(Duration::from_secs(1)..=century).contains(time))
-    {
-        Some((key, _)) => Err((key, "must be between 1s and 100years".to_owned())),
-        None => Ok(()),
-    }
+        .try_for_each(|(key, time)| require(allowed.contains(time), key, problem))
 }

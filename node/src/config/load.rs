@@ -16,6 +16,7 @@ use toml::{
 use super::{
     Config, check, former_keys,
     keys::{self, Key, Kind},
+    problem::Problem,
 };
 use crate::text_file;
 
@@ -182,8 +183,8 @@ impl Loaded {
         given.expand_paths(&sources.environment)?;
         let mut loaded = given.merge(sources.clone())?;
         loaded.follow_payload();
-        check::prepare(&mut loaded)?;
-        check::values(&loaded)?;
+        check::prepare(&mut loaded.config).map_err(|problem| loaded.refusal(problem))?;
+        check::values(&loaded.config).map_err(|problem| loaded.refusal(problem))?;
         Ok(loaded)
     }
 
@@ -213,8 +214,17 @@ impl Loaded {
     /// # Errors
     /// Names the key and what to do instead.
     pub fn check_runnable(&self) -> Result<(), ConfigError> {
-        check::runnable(self)?;
+        check::runnable(&self.config).map_err(|problem| self.refusal(problem))?;
         super::listeners::check(self)
+    }
+
+    /// The error for a problem, which says where the value came from.
+    fn refusal(&self, (key, problem): Problem) -> ConfigError {
+        ConfigError::Value {
+            key: key.to_owned(),
+            problem,
+            origin: self.source(key),
+        }
     }
 }
 

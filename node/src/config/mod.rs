@@ -24,6 +24,7 @@ mod limits;
 mod listeners;
 mod load;
 mod peer;
+mod problem;
 mod pubsub;
 mod push;
 mod registration;

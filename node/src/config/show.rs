@@ -25,11 +25,8 @@ pub fn toml(loaded: &Loaded) -> String {
             } else {
                 format!("; set by {source}")
             };
-            let _ = writeln!(
-                out,
-                "# Default: {}{origin}",
-                key.default.as_ref().map_or_else(|| "not set".to_owned(), text)
-            );
+            let default = key.default.as_ref().map_or_else(|| "not set".to_owned(), text);
+            let _ = writeln!(out, "# Default: {default}{origin}");
             let _ = match value(&values, &key.name) {
                 Some(value) => writeln!(out, "{} = {}\n", last(&key.name), text(value)),
                 None => writeln!(out, "# {} =\n", last(&key.name)),
@@ -49,14 +46,9 @@ pub(crate) fn without_secrets(config: &Config) -> BTreeMap<String, String> {
         let value = value(&values, &key.name).filter(|value| Some(*value) != key.default.as_ref())?;
         let is_text = !(value.is_bool() || value.is_integer() || value.is_float());
         let is_secret = SECRET_WORDS.iter().any(|word| key.name.contains(word)) || text(value).contains(['@', '?']);
-        Some((
-            key.name.clone(),
-            if is_text && is_secret {
-                "(hidden)".to_owned()
-            } else {
-                text(value)
-            },
-        ))
+        let is_hidden = is_text && is_secret;
+        let shown = if is_hidden { "(hidden)".to_owned() } else { text(value) };
+        Some((key.name.clone(), shown))
     });
     changed.collect()
 }

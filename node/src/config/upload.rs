@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Config,
-    http::{Problem, check_times, check_url},
+    http::{check_times, check_url},
+    problem::{Problem, require},
     units,
 };
 use crate::upload::Location;
@@ -81,25 +82,19 @@ impl Config {
         let (upload, limits) = (&self.upload, &self.limits.upload);
         check_url("upload.url", upload.url.as_deref())?;
         check_url("upload.s3_endpoint", upload.s3_endpoint.as_deref())?;
-        if !upload.listen.is_empty() && upload.url.is_none() {
-            return Err((
-                "upload.listen",
-                "needs the URL at which clients reach it: set `upload.url`".to_owned(),
-            ));
-        }
+        let problem = "needs the URL at which clients reach it: set `upload.url`";
+        require(
+            upload.listen.is_empty() || upload.url.is_some(),
+            "upload.listen",
+            problem,
+        )?;
         if upload.listen.is_empty() && upload.url.is_some() && self.peer.listen.is_none() {
             return Err(("upload.url", "is served by no node: set `upload.listen`".to_owned()));
         }
-        if upload
-            .store
-            .as_ref()
-            .is_some_and(|store| Location::parse(store).is_none())
-        {
-            return Err((
-                "upload.store",
-                "must be `s3://BUCKET/PREFIX` or an absolute path".to_owned(),
-            ));
-        }
+        let store = upload.store.as_deref();
+        let is_location = store.is_none_or(|store| Location::parse(store).is_some());
+        let problem = "must be `s3://BUCKET/PREFIX` or an absolute path";
+        require(is_location, "upload.store", problem)?;
         check_times(&[
             ("upload.retention", upload.retention),
             ("limits.upload.quota_period", limits.quota_period),

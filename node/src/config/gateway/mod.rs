@@ -11,7 +11,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::mqtt::Mqtt;
-use super::{Config, units};
+use super::{
+    Config,
+    problem::{Problem, require, require_each},
+    units,
+};
 use crate::{edge::Begins, gateways};
 
 const SECRET_BYTES_MIN: usize = 16;
@@ -90,43 +94,30 @@ impl Gateway {
 }
 
 /// Returns the key that is wrong, and why.
-pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
+pub(super) fn check(config: &Config) -> Result<(), Problem> {
     let gateway = &config.gateway;
     match &gateway.secret {
         Some(text) if text.expose().trim().len() < SECRET_BYTES_MIN => {
-            return Err((
-                "gateway.secret",
-                format!("has fewer than {SECRET_BYTES_MIN} characters"),
-            ));
+            let problem = format!("has fewer than {SECRET_BYTES_MIN} characters");
+            return Err(("gateway.secret", problem));
         }
         None if !gateway.accept.is_empty() => return Err(("gateway.accept", "needs `gateway.secret`".to_owned())),
         _ => {}
     }
-    if let Some(server) = gateway.broker.iter().find(|server| server.parse::<Server>().is_err()) {
-        return Err(("gateway.broker", format!("names `{server}`, which is not HOST:PORT")));
-    }
+    let is_server = |server: &str| server.parse::<Server>().is_ok();
+    require_each("gateway.broker", &gateway.broker, is_server, "not HOST:PORT")?;
     let is_account = |jid: BareJid| jid.local().is_some() && config.domains.iter().any(|domain| domain == jid.domain());
-    if let Some(name) = gateway
-        .presence_observers
-        .iter()
-        .find(|name| !BareJid::parse(name).is_ok_and(is_account))
-    {
-        return Err((
-            "gateway.presence_observers",
-            format!("names `{name}`, which is no account of `domains`"),
-        ));
-    }
-    let has_scram = config
-        .auth
-        .mechanisms
-        .iter()
-        .any(|mechanism| mechanism.scram_hash().is_some());
-    if gateway.listeners().next().is_some() && !has_scram {
-        return Err((
-            "auth.mechanisms",
-            "has no SCRAM mechanism, which gateways log in with".to_owned(),
-        ));
-    }
+    let is_observer = |name: &str| BareJid::parse(name).is_ok_and(is_account);
+    let (observers, verdict) = (&gateway.presence_observers, "no account of `domains`");
+    require_each("gateway.presence_observers", observers, is_observer, verdict)?;
+    let mechanisms = &config.auth.mechanisms;
+    let has_scram = mechanisms.iter().any(|mechanism| mechanism.scram_hash().is_some());
+    let problem = "has no SCRAM mechanism, which gateways log in with";
+    require(
+        has_scram || gateway.listeners().next().is_none(),
+        "auth.mechanisms",
+        problem,
+    )?;
     let limits = &config.limits.gateway;
     let timeouts = [
         ("limits.gateway.idle_timeout", limits.idle_timeout),

@@ -3,6 +3,7 @@
 use heronry_broker::edge::EdgeLimits;
 
 use super::Limits;
+use crate::config::problem::{Problem, require};
 use crate::edge::{Flow, TrafficLimits};
 
 /// Bytes of the message that attaches a component's session to a new leader, beside its stanzas.
@@ -30,16 +31,11 @@ impl Limits {
     }
 
     /// What is under way to a component goes to a new leader in one frame.
-    pub(in crate::config) fn check_component_credit(&self) -> Result<(), (&'static str, String)> {
-        let max = self
-            .frame_bytes_max
-            .saturating_sub(self.stanza_bytes_max.saturating_add(ATTACHMENT_BYTES));
-        if (1..=max).contains(&self.component.credit_bytes) {
-            return Ok(());
-        }
-        Err((
-            "limits.component.credit_bytes",
-            format!("must be between 1 and {max} bytes: more needs a larger `limits.frame_bytes_max`"),
-        ))
+    pub(in crate::config) fn check_component_credit(&self) -> Result<(), Problem> {
+        let largest = self.stanza_bytes_max.saturating_add(ATTACHMENT_BYTES);
+        let max = self.frame_bytes_max.saturating_sub(largest);
+        let fits = (1..=max).contains(&self.component.credit_bytes);
+        let problem = format!("must be between 1 and {max} bytes: more needs a larger `limits.frame_bytes_max`");
+        require(fits, "limits.component.credit_bytes", &problem)
     }
 }

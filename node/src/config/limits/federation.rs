@@ -6,7 +6,10 @@ use heronry_broker::federation::QueueLimits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::super::units;
+use super::super::{
+    problem::{Problem, require},
+    units,
+};
 use super::{count, number};
 
 /// The longest of the times.
@@ -77,7 +80,7 @@ impl Federation {
     }
 
     /// Refuses values with which no stream could work, with the key and the problem.
-    pub(in super::super) fn check(&self) -> Result<(), (&'static str, String)> {
+    pub(in super::super) fn check(&self) -> Result<(), Problem> {
         for (key, time) in [
             ("limits.federation.queue_timeout", self.queue_timeout),
             ("limits.federation.retry_max", self.retry_max),
@@ -85,18 +88,13 @@ impl Federation {
             ("limits.federation.negotiation_timeout", self.negotiation_timeout),
             ("limits.federation.idle_timeout", self.idle_timeout),
         ] {
-            if time.is_zero() || time > TIME_MAX {
-                return Err((key, "must be more than `0s` and at most `30d`".to_owned()));
-            }
+            let problem = "must be more than `0s` and at most `30d`";
+            require(!time.is_zero() && time <= TIME_MAX, key, problem)?;
         }
         // A stream recognizes the repeats of 4096 stanzas, and each counts at least 256 bytes.
-        if !(1..=1 << 20).contains(&self.window_bytes) {
-            return Err((
-                "limits.federation.window_bytes",
-                "must be more than 0 and at most `1MiB`".to_owned(),
-            ));
-        }
-        Ok(())
+        let is_window = (1..=1 << 20).contains(&self.window_bytes);
+        let problem = "must be more than 0 and at most `1MiB`";
+        require(is_window, "limits.federation.window_bytes", problem)
     }
 }
 
