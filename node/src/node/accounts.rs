@@ -129,6 +129,11 @@ impl Accounts {
         self.router.feature_level() >= levels::INSPECTION
     }
 
+    /// The shard that holds an account.
+    pub(super) fn shard_of(&self, account: &jid::BareJid) -> ShardId {
+        self.map.shard_of(jid::slot(account.as_str()))
+    }
+
     /// One page of accounts, slot by slot; of each shard as its leader has them.
     pub(super) async fn list(
         &self,

@@ -26,7 +26,7 @@ use heronry_proto::admin::{
 };
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
-    jid::{self, BareJid, FullJid},
+    jid::{BareJid, FullJid},
     sasl::ScramKeys,
     xep::sasl2::UserAgent,
 };
@@ -41,7 +41,6 @@ use crate::{
     admin::{
         BackupRows, BanChange, Broker, BrokerError, BrokerStatus, Cursor, Probed, SessionCursor, UserFilter, UserPage,
     },
-    config::{Config, Role},
     edge::{ConnectionRegistry, Edge, Network},
     health,
     links::Router,
@@ -58,7 +57,6 @@ pub struct LocalBroker {
     pub(super) accounts: Arc<Accounts>,
     pub(super) statuses: Arc<Statuses>,
     pub(super) groups: GroupsHandle,
-    map: ShardMap,
     pub(super) store: Arc<dyn Store>,
     pub(super) edge: Arc<Edge>,
     pub(super) data: PathBuf,
@@ -70,54 +68,7 @@ pub struct LocalBroker {
     pub(super) member: WeakMember,
 }
 
-/// What a broker is made of.
-pub(super) struct Parts {
-    pub(super) node: NodeId,
-    pub(super) registry: Arc<ConnectionRegistry>,
-    pub(super) router: Arc<Router>,
-    pub(super) accounts: Arc<Accounts>,
-    pub(super) statuses: Arc<Statuses>,
-    pub(super) groups: GroupsHandle,
-    pub(super) map: ShardMap,
-    pub(super) store: Arc<dyn Store>,
-    pub(super) edge: Arc<Edge>,
-    pub(super) member: WeakMember,
-}
-
 impl LocalBroker {
-    pub(super) fn new(parts: Parts, config: &Config) -> Self {
-        let Parts {
-            node,
-            registry,
-            router,
-            accounts,
-            statuses,
-            groups,
-            map,
-            store,
-            edge,
-            member,
-        } = parts;
-        Self {
-            node,
-            registry,
-            router,
-            has_edge: config.roles.contains(&Role::Edge),
-            accounts,
-            statuses,
-            groups,
-            map,
-            store,
-            edge,
-            data: config.data().to_owned(),
-            stall_after: config.limits.group.stall_after,
-            stopping: AtomicBool::new(false),
-            open: AtomicBool::new(false),
-            member,
-            has_listeners: !config.edge.c2s.is_empty() || !config.edge.c2s_tls.is_empty(),
-        }
-    }
-
     fn slowest_subscribers(&self) -> Vec<SlowSubscriber> {
         let slowest = self.statuses.slowest_subscribers().into_iter();
         slowest
@@ -144,7 +95,7 @@ impl LocalBroker {
     }
 
     async fn administer(&self, account: &BareJid, request: Administer) -> Result<(), BrokerError> {
-        let shard = self.map.shard_of(jid::slot(account.as_str()));
+        let shard = self.accounts.shard_of(account);
         match self.accounts.administer(shard, request).await? {
             Administered::Done | Administered::Imported(_) | Administered::Tokens(_) => Ok(()),
             Administered::Exists => Err(BrokerError::AlreadyExists(account.clone())),
@@ -166,7 +117,7 @@ impl LocalBroker {
     }
 
     async fn tokens(&self, account: BareJid, request: Administer) -> Result<Vec<HeldToken>, BrokerError> {
-        let shard = self.map.shard_of(jid::slot(account.as_str()));
+        let shard = self.accounts.shard_of(&account);
         match self.accounts.administer(shard, request).await? {
             Administered::Tokens(tokens) => Ok(tokens),
             Administered::Unknown => Err(BrokerError::NotFound(account)),
@@ -185,11 +136,15 @@ impl LocalBroker {
 
     /// Whether devices of some shards can be served.
     pub(super) fn some_led(&self) -> bool {
-        let mut shards = (0..self.router.shards()).map(ShardId);
-        shards.any(|shard| match self.has_edge {
-            true => self.registry.leader(shard).is_some(),
-            false => self.router.leader(shard).is_some(),
-        })
+        (0..self.router.shards()).any(|shard| self.leader(ShardId(shard)).is_some())
+    }
+
+    /// The leader of a shard, as this node's edge knows it, or its router if it has no edge.
+    pub(super) fn leader(&self, shard: ShardId) -> Option<NodeId> {
+        match self.has_edge {
+            true => self.registry.leader(shard),
+            false => self.router.leader(shard),
+        }
     }
 
     /// A backup is on its way into shards of this node, or got stuck there.
@@ -238,9 +193,7 @@ impl LocalBroker {
             applied: group.applied(),
         }
     }
-}
 
-impl LocalBroker {
     /// The space on the disk; nothing where the operating system does not say.
     pub(super) fn space(&self) -> Option<Space> {
         let found = rustix::fs::statvfs(&self.data).ok()?;
@@ -289,12 +242,8 @@ impl Broker for LocalBroker {
             metrics::measured(space);
         }
         health::tell(&self.verdict());
-        let statuses: Vec<_> = self
-            .shards()
-            .iter()
-            .map(|group| self.shard_status(group).role())
-            .collect();
-        let count = |role| statuses.iter().filter(|status| **status == role).count();
+        let shards: Vec<_> = self.shards().iter().map(|group| self.shard_status(group)).collect();
+        let count = |role| shards.iter().filter(|shard| shard.role() == role).count();
         replicas([
             ("leader", count(ShardRole::Leader)),
             ("catching-up", count(ShardRole::CatchingUp)),
@@ -347,7 +296,7 @@ impl Broker for LocalBroker {
     }
 
     fn import_lane(&self, account: &BareJid) -> usize {
-        usize::from(self.map.shard_of(jid::slot(account.as_str())).0)
+        usize::from(self.accounts.shard_of(account).0)
     }
 
     async fn user_import(
@@ -391,7 +340,7 @@ impl Broker for LocalBroker {
     }
 
     async fn user_messages(&self, account: BareJid, drop: bool) -> Result<(u64, u64), BrokerError> {
-        let shard = self.map.shard_of(jid::slot(account.as_str()));
+        let shard = self.accounts.shard_of(&account);
         let request = Administer::Messages {
             account: account.clone(),
             drop,
@@ -408,17 +357,12 @@ impl Broker for LocalBroker {
         account: Option<BareJid>,
         after: Option<SessionCursor>,
     ) -> Result<(Vec<SessionInfo>, Option<SessionCursor>), BrokerError> {
-        let of_account = account
-            .as_ref()
-            .map(|account| self.map.shard_of(jid::slot(account.as_str())));
+        let of_account = account.as_ref().map(|account| self.accounts.shard_of(account));
         let SessionCursor { shard, from } = after.unwrap_or_default();
         let shard = of_account.unwrap_or(ShardId(shard));
-        let is_last = of_account.is_some() || shard.0 + 1 >= self.map.shards();
-        match self
-            .accounts
-            .administer(shard, Administer::Sessions { account, from })
-            .await?
-        {
+        let is_last = of_account.is_some() || shard.0 + 1 >= self.accounts.map.shards();
+        let request = Administer::Sessions { account, from };
+        match self.accounts.administer(shard, request).await? {
             Administered::Sessions { sessions, next } => {
                 let next = next.map(|from| SessionCursor { shard: shard.0, from });
                 let next_shard = || SessionCursor {
@@ -433,13 +377,10 @@ impl Broker for LocalBroker {
 
     async fn session_end(&self, session: FullJid) -> Result<bool, BrokerError> {
         let account = session.bare();
-        let shard = self.map.shard_of(jid::slot(account.as_str()));
+        let shard = self.accounts.shard_of(&account);
         let resource = session.resource().to_owned();
-        match self
-            .accounts
-            .administer(shard, Administer::EndSession { account, resource })
-            .await?
-        {
+        let request = Administer::EndSession { account, resource };
+        match self.accounts.administer(shard, request).await? {
             Administered::Done => Ok(true),
             Administered::Unknown => Ok(false),
             _ => Err(cannot(shard)),
@@ -455,7 +396,7 @@ impl Broker for LocalBroker {
     }
 
     fn shard_map(&self) -> Result<&ShardMap, BrokerError> {
-        Ok(&self.map)
+        Ok(&self.accounts.map)
     }
 
     async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {

@@ -10,7 +10,7 @@ use heronry_cluster::member::Member;
 use heronry_proto::federation::{StatusReply, TestReply, test_reply::Line};
 use heronry_xmpp::{jid::BareJid, xep::dialback::Secret};
 
-use super::{LocalBroker, Node, secret::secret_of};
+use super::{LocalBroker, Node, secret};
 use crate::admin::BrokerError;
 use crate::config::{Config, Loaded, Sources};
 use crate::edge::federation::Federation;
@@ -21,13 +21,9 @@ const READ_EVERY: Duration = Duration::from_millis(200);
 
 /// Lets an edge open streams for these domains as soon as the cluster has its secret.
 pub(super) fn open(federation: &Arc<Federation>, member: &Member, domains: Vec<BareJid>, config: &Config) {
-    let (federation, mut maps, config) = (Arc::downgrade(federation), member.map(), config.clone());
+    let (federation, maps, config) = (Arc::downgrade(federation), member.map(), config.clone());
     tokio::spawn(async move {
-        let map = maps
-            .wait_for(|map| map.as_deref().and_then(secret_of).is_some())
-            .await
-            .ok()?;
-        let secret = map.as_deref().and_then(secret_of)?;
+        let secret = secret::agreed(maps).await?;
         let limits = &config.limits;
         federation.upgrade()?.open(Settings {
             domains,

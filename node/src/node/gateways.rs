@@ -11,7 +11,7 @@ use heronry_client::Server;
 use heronry_gateway::{Gateway, Secret};
 use heronry_xmpp::{jid::BareJid, xep::gateway_store::SERVICE_ACCOUNT};
 
-use super::{LocalBroker, Node, Threads, secret::secret_of, start::stopped};
+use super::{LocalBroker, Node, Threads, secret, start::stopped};
 use crate::{StartError, admin::Broker as _, edge::Begins, gateways};
 
 /// The gateways of this process. They end when it is dropped.
@@ -41,16 +41,12 @@ impl Node {
 
     /// To be called when the edge listens.
     pub(super) async fn open_gateways(&self) -> Result<(), StartError> {
-        let (edge, listeners) = self
-            .running()
-            .as_ref()
-            .map(|running| {
-                (
-                    Arc::clone(&running.edge_part.edge),
-                    running.listeners.addresses(Begins::Gateway),
-                )
-            })
-            .ok_or_else(stopped)?;
+        let (edge, listeners) = {
+            let running = self.running();
+            let running = running.as_ref().ok_or_else(stopped)?;
+            let listeners = running.listeners.addresses(Begins::Gateway);
+            (Arc::clone(&running.edge_part.edge), listeners)
+        };
         let Some(&own) = listeners.first() else { return Ok(()) };
         let secret = self.gateway_secret().await.ok_or_else(stopped)?;
         let (broker, account) = (Arc::downgrade(&self.broker), self.service_account(&secret)?);
@@ -81,30 +77,17 @@ impl Node {
         if let Some(configured) = self.config.gateway.secret() {
             return Some(configured);
         }
-        let mut map = self.member()?.map();
-        let map = map
-            .wait_for(|map| map.as_deref().and_then(secret_of).is_some())
-            .await
-            .ok()?;
-        Some(Secret::new(&secret_of(map.as_deref()?)?))
+        let maps = self.member()?.map();
+        Some(Secret::new(&secret::agreed(maps).await?))
     }
 
     fn service_account(&self, secret: &Secret) -> Result<Account, StartError> {
-        let jid = BareJid::new(
-            Some(SERVICE_ACCOUNT),
-            self.config.domains.first().map_or("", String::as_str),
-        )
-        .map_err(|error| StartError::Failed(format!("the gateways can have no account: {error}")))?;
-        let keys = self
-            .config
-            .auth
-            .scram_hashes()
-            .into_iter()
-            .map(|hash| secret.account_keys(hash));
-        Ok(Account {
-            jid,
-            keys: keys.collect(),
-        })
+        let domain = self.config.domains.first().map_or("", String::as_str);
+        let jid = BareJid::new(Some(SERVICE_ACCOUNT), domain)
+            .map_err(|error| StartError::Failed(format!("the gateways can have no account: {error}")))?;
+        let hashes = self.config.auth.scram_hashes().into_iter();
+        let keys = hashes.map(|hash| secret.account_keys(hash)).collect();
+        Ok(Account { jid, keys })
     }
 }
 

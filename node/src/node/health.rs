@@ -133,11 +133,7 @@ impl LocalBroker {
             }
             _ => {}
         }
-        let shard = link::ShardId(shard.0);
-        let leader = match self.has_edge {
-            true => self.registry.leader(shard),
-            false => self.router.leader(shard),
-        };
+        let leader = self.leader(link::ShardId(shard.0));
         leader.map_or(Led::ByNobody, |leader| Led::By(NodeId(leader.0)))
     }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use heronry_broker::shard::{Administer, Administered};
 use heronry_rows::Timestamp;
-use heronry_xmpp::jid::{self, BareJid};
+use heronry_xmpp::jid::BareJid;
 
 use super::{accounts::Accounts, edge_part::EdgePart, routing::Routing};
 use crate::{
@@ -56,7 +56,7 @@ fn uploads(config: &Config, routing: &Routing, accounts: Arc<Accounts>) -> Resul
 
 /// Asks the account's shard until it answers.
 async fn is_active(accounts: Arc<Accounts>, account: BareJid, since: Timestamp) -> bool {
-    let shard = accounts.map.shard_of(jid::slot(account.as_str()));
+    let shard = accounts.shard_of(&account);
     let request = Administer::IsActive { account, since };
     loop {
         match accounts.administer(shard, request.clone()).await {

@@ -37,6 +37,12 @@ pub(super) fn agree(
     agreed
 }
 
+/// The cluster's secret, as soon as its map has one. `None`: the node has ended.
+pub(super) async fn agreed(mut maps: watch::Receiver<Option<Arc<ClusterMap>>>) -> Option<Vec<u8>> {
+    let map = maps.wait_for(|map| map.as_deref().and_then(secret_of).is_some()).await;
+    secret_of(map.ok()?.as_deref()?)
+}
+
 /// The cluster's secret; `None` within: there is none yet. `None`: the node has ended.
 async fn wait(member: &WeakMember, own: &[u8]) -> Option<Option<Vec<u8>>> {
     let mut known = member.upgrade()?.map();
@@ -63,7 +69,7 @@ async fn wait(member: &WeakMember, own: &[u8]) -> Option<Option<Vec<u8>>> {
     Some(None)
 }
 
-pub(super) fn secret_of(map: &ClusterMap) -> Option<Vec<u8>> {
+fn secret_of(map: &ClusterMap) -> Option<Vec<u8>> {
     let digits = map.settings.get(SECRET).filter(|digits| is_secret(digits))?;
     hex::decode(digits)
 }

@@ -1,7 +1,7 @@
 //! Start-up: how a node comes up.
 
 use std::{
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -13,7 +13,6 @@ use super::{
     LocalBroker, Node, Running,
     accounts::Accounts,
     bans,
-    broker::Parts,
     core_part::CorePart,
     edge_part::{Addresses, EdgePart},
     health, membership,
@@ -83,19 +82,23 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     );
     super::settings::apply(&member.downgrade(), &config.peer.settings);
     bans::follow(member.downgrade(), Arc::clone(&edge_part.edge), config.edge.banned());
-    let parts = Parts {
+    let broker = Arc::new(LocalBroker {
         node,
         registry: routing.registry,
         router: routing.router,
         accounts,
         statuses: routing.statuses,
         groups: member.groups(),
-        map: routing.map,
         store: Arc::clone(&store),
         edge: Arc::clone(&edge_part.edge),
         member: member.downgrade(),
-    };
-    let broker = Arc::new(LocalBroker::new(parts, &config));
+        has_edge: config.roles.contains(&Role::Edge),
+        has_listeners: !config.edge.c2s.is_empty() || !config.edge.c2s_tls.is_empty(),
+        data: config.data().to_owned(),
+        stall_after: config.limits.group.stall_after,
+        stopping: AtomicBool::new(false),
+        open: AtomicBool::new(false),
+    });
     tokio::spawn(health::watch(Arc::downgrade(&broker)));
     Ok(Node {
         broker,
@@ -196,11 +199,7 @@ impl Node {
         let mut since = None;
         loop {
             let now = Instant::now();
-            since = if self.broker.some_led() {
-                since.or(Some(now))
-            } else {
-                None
-            };
+            since = self.broker.some_led().then(|| since.unwrap_or(now));
             if since.is_some_and(|since| now >= since + OTHERS_LEAD_TIMEOUT) {
                 return tracing::warn!("not every shard has a leader: devices of the others are served");
             }
