@@ -9,8 +9,9 @@ use heronry_xmpp::stanza::Kind;
 use metrics::{Counter, counter, gauge, histogram};
 use rustls::ProtocolVersion;
 
+use crate::telemetry::metrics::{KINDS, kind_index};
+
 const KIND: (&str, &str) = ("kind", "`message`, `presence`, `iq`");
-const KINDS: &[&str] = &["message", "presence", "iq"];
 
 /// How an attempt to authenticate can end, and with which mechanism.
 const AUTHENTICATIONS: &[&[&str]] = &[
@@ -190,9 +191,9 @@ pub(crate) const METRICS: &[Metric] = &[
     ),
     Metric::counter("heronry_edge_stanzas_read_total", "Stanzas that devices have sent")
         .with(&[KIND, ("outcome", "`submitted`, `malformed` (answered with an error)")])
-    .each(&[KINDS, &["submitted", "malformed"]]),
+    .each(&[&KINDS, &["submitted", "malformed"]]),
     Metric::counter("heronry_edge_stanzas_written_total", "Stanzas on their way to devices").with(&[KIND])
-    .each(&[KINDS]),
+    .each(&[&KINDS]),
     Metric::counter("heronry_edge_read_bytes_total", "Bytes read from devices, inside TLS"),
     Metric::counter("heronry_edge_written_bytes_total", "Bytes written to devices, inside TLS"),
 ];
@@ -400,14 +401,13 @@ pub(super) struct Stanzas {
 
 impl Stanzas {
     pub(super) fn new() -> Self {
-        let kinds = ["message", "presence", "iq"];
         let read = |outcome| {
-            kinds.map(|kind| counter!("heronry_edge_stanzas_read_total", "kind" => kind, "outcome" => outcome))
+            KINDS.map(|kind| counter!("heronry_edge_stanzas_read_total", "kind" => kind, "outcome" => outcome))
         };
         Self {
             submitted: read("submitted"),
             malformed: read("malformed"),
-            written: kinds.map(|kind| counter!("heronry_edge_stanzas_written_total", "kind" => kind)),
+            written: KINDS.map(|kind| counter!("heronry_edge_stanzas_written_total", "kind" => kind)),
             read_bytes: counter!("heronry_edge_read_bytes_total"),
             written_bytes: counter!("heronry_edge_written_bytes_total"),
         }
@@ -416,12 +416,12 @@ impl Stanzas {
     /// A device has sent a stanza.
     pub(super) fn read(&self, kind: Kind, malformed: bool) {
         let counters = if malformed { &self.malformed } else { &self.submitted };
-        counters[place(kind)].increment(1);
+        counters[kind_index(kind)].increment(1);
     }
 
     /// A stanza is on its way to a device.
     pub(super) fn written(&self, kind: Kind) {
-        self.written[place(kind)].increment(1);
+        self.written[kind_index(kind)].increment(1);
     }
 
     /// So many bytes have come from a device.
@@ -432,13 +432,5 @@ impl Stanzas {
     /// So many bytes have gone to a device.
     pub(super) fn bytes_written(&self, bytes: usize) {
         self.written_bytes.increment(bytes as u64);
-    }
-}
-
-fn place(kind: Kind) -> usize {
-    match kind {
-        Kind::Message(_) => 0,
-        Kind::Presence(_) => 1,
-        Kind::Iq(_) => 2,
     }
 }

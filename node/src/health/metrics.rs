@@ -40,14 +40,41 @@ pub(crate) const METRICS: &[Metric] = &[
     )]),
 ];
 
+/// Every kind of problem there is, with the name that metrics give it.
+const KINDS: [(Kind, &str); 23] = [
+    (Kind::Stopping, "stopping"),
+    (Kind::Starting, "starting"),
+    (Kind::NoCluster, "no_cluster"),
+    (Kind::Drained, "drained"),
+    (Kind::Restoring, "restoring"),
+    (Kind::NoListener, "no_listener"),
+    (Kind::NoMajority, "no_majority"),
+    (Kind::NoLeader, "no_leader"),
+    (Kind::CatchingUp, "catching_up"),
+    (Kind::ReplicaFailed, "replica_failed"),
+    (Kind::CoreDead, "core_dead"),
+    (Kind::LinkCut, "link_cut"),
+    (Kind::NextLoss, "next_loss"),
+    (Kind::NoEdge, "no_edge"),
+    (Kind::FewReplicas, "few_replicas"),
+    (Kind::ForeignSeed, "foreign_seed"),
+    (Kind::StoreDamaged, "store_damaged"),
+    (Kind::DiskStalled, "disk_stalled"),
+    (Kind::DiskFull, "disk_full"),
+    (Kind::DiskAlmostFull, "disk_almost_full"),
+    (Kind::Certificate, "certificate"),
+    (Kind::Connections, "connections"),
+    (Kind::Overload, "overload"),
+];
+
 /// This is the judgement now.
 pub(crate) fn tell(verdict: &Verdict) {
     let one_if = |is: bool| if is { 1.0 } else { 0.0 };
     gauge!("heronry_health_degraded").set(one_if(verdict.is_degraded()));
     gauge!("heronry_health_ready").set(one_if(verdict.is_ready()));
-    for kind in Kind::ALL {
+    for (kind, name) in KINDS {
         let problems = verdict.problems.iter().filter(|problem| problem.kind == kind);
-        gauge!("heronry_health_problems", "kind" => kind.name()).set(problems.count() as f64);
+        gauge!("heronry_health_problems", "kind" => name).set(problems.count() as f64);
     }
     let members = verdict.members;
     for (role, state, count) in [
@@ -65,63 +92,5 @@ pub(crate) fn tell(verdict: &Verdict) {
         ("stopped", shards.stopped),
     ] {
         gauge!("heronry_health_shards", "state" => state).set(count as f64);
-    }
-}
-
-impl Kind {
-    /// Every kind there is.
-    const ALL: [Self; 23] = [
-        Self::Stopping,
-        Self::Starting,
-        Self::NoCluster,
-        Self::Drained,
-        Self::Restoring,
-        Self::NoListener,
-        Self::NoMajority,
-        Self::NoLeader,
-        Self::CatchingUp,
-        Self::ReplicaFailed,
-        Self::CoreDead,
-        Self::LinkCut,
-        Self::NextLoss,
-        Self::NoEdge,
-        Self::FewReplicas,
-        Self::ForeignSeed,
-        Self::StoreDamaged,
-        Self::DiskStalled,
-        Self::DiskFull,
-        Self::DiskAlmostFull,
-        Self::Certificate,
-        Self::Connections,
-        Self::Overload,
-    ];
-
-    /// As metrics call it.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Stopping => "stopping",
-            Self::Starting => "starting",
-            Self::NoCluster => "no_cluster",
-            Self::Drained => "drained",
-            Self::Restoring => "restoring",
-            Self::NoListener => "no_listener",
-            Self::NoMajority => "no_majority",
-            Self::NoLeader => "no_leader",
-            Self::CatchingUp => "catching_up",
-            Self::ReplicaFailed => "replica_failed",
-            Self::CoreDead => "core_dead",
-            Self::LinkCut => "link_cut",
-            Self::NextLoss => "next_loss",
-            Self::NoEdge => "no_edge",
-            Self::FewReplicas => "few_replicas",
-            Self::ForeignSeed => "foreign_seed",
-            Self::StoreDamaged => "store_damaged",
-            Self::DiskStalled => "disk_stalled",
-            Self::DiskFull => "disk_full",
-            Self::DiskAlmostFull => "disk_almost_full",
-            Self::Certificate => "certificate",
-            Self::Connections => "connections",
-            Self::Overload => "overload",
-        }
     }
 }

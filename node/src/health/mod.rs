@@ -103,11 +103,8 @@ fn members(cluster: &ClusterFacts, verdict: &mut Verdict) {
     // Edges come and go with the load, and devices find another one: only the last is missed.
     let mut edges = cluster.members.values().filter(|member| member.edge).peekable();
     if edges.peek().is_some() && !edges.any(|edge| edge.life != Life::Dead) {
-        verdict.add(
-            Kind::NoEdge,
-            false,
-            "no node with the role edge answers: no client can connect",
-        );
+        let sentence = "no node with the role edge answers: no client can connect";
+        verdict.add(Kind::NoEdge, false, sentence);
     }
     if cluster.to_join > 0 {
         let sentence = match cluster.to_join {
@@ -140,19 +137,13 @@ fn links(cluster: &ClusterFacts, verdict: &mut Verdict) {
 }
 
 fn shards(cluster: &ClusterFacts, verdict: &mut Verdict) {
-    let is_alive = |node: &NodeId| {
-        cluster
-            .members
-            .get(node)
-            .is_some_and(|member| member.life == Life::Alive)
-    };
+    let life = |node: &NodeId| cluster.members.get(node).map(|member| member.life);
+    let is_alive = |node: &NodeId| life(node) == Some(Life::Alive);
     let mut by_kind: BTreeMap<Kind, BTreeSet<ShardId>> = BTreeMap::new();
     let mut serves = false;
     for (number, shard) in &cluster.shards {
-        let (all, live) = (
-            shard.voters.len(),
-            shard.voters.iter().filter(|node| is_alive(node)).count(),
-        );
+        let all = shard.voters.len();
+        let live = shard.voters.iter().filter(|node| is_alive(node)).count();
         let stops = match shard.leadership {
             Led::Failed => Some(Kind::ReplicaFailed),
             _ if live * 2 <= all => Some(Kind::NoMajority),
@@ -180,6 +171,11 @@ fn shards(cluster: &ClusterFacts, verdict: &mut Verdict) {
     for (kind, concerned) in by_kind {
         let (who, one) = (in_words(&concerned, &cluster.shards), concerned.len() == 1);
         let (has, them) = if one { ("has", "its") } else { ("have", "their") };
+        let (waits, works, is) = if one {
+            ("waits", "works", "is")
+        } else {
+            ("wait", "work", "are")
+        };
         let sentence = match kind {
             Kind::NoMajority => {
                 format!(
@@ -187,18 +183,11 @@ fn shards(cluster: &ClusterFacts, verdict: &mut Verdict) {
                 )
             }
             Kind::NoLeader => format!("{who} {has} no leader"),
-            Kind::CatchingUp => format!(
-                "{who} {} for {them} edges before serving",
-                if one { "waits" } else { "wait" }
-            ),
+            Kind::CatchingUp => format!("{who} {waits} for {them} edges before serving"),
             Kind::ReplicaFailed => format!("{who} {has} stopped: {them} storage has failed"),
-            Kind::NextLoss => format!(
-                "{who} {}, and would stop if one more node were lost",
-                if one { "works" } else { "work" }
-            ),
+            Kind::NextLoss => format!("{who} {works}, and would stop if one more node were lost"),
             _ => format!(
-                "{who} {} not on as many nodes yet as there should be: `heronry cluster status` says what is to do",
-                if one { "is" } else { "are" }
+                "{who} {is} not on as many nodes yet as there should be: `heronry cluster status` says what is to do"
             ),
         };
         let stops = !matches!(kind, Kind::NextLoss | Kind::FewReplicas);

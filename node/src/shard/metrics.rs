@@ -7,8 +7,10 @@ use heronry_broker::{
     shard::{Event, Loss, RefusalReason, Stats},
 };
 use heronry_storage::Metric;
-use heronry_xmpp::stanza::{Kind, Stanza};
-use metrics::{Counter, Histogram};
+use heronry_xmpp::stanza::Stanza;
+use metrics::{Counter, Histogram, counter, gauge, histogram};
+
+use crate::telemetry::metrics::{KINDS, kind_index};
 
 /// Why sessions end.
 const ENDS: &[&str] = &[
@@ -58,7 +60,7 @@ pub(crate) const METRICS: &[Metric] = &[
              `bounced` (an error to its sender), `forwarded` (given to another shard)",
         ),
     ])
-    .each(&[&["message", "presence", "iq"], &["delivered", "from-store", "answered", "bounced", "forwarded"]]),
+    .each(&[&KINDS, &["delivered", "from-store", "answered", "bounced", "forwarded"]]),
     Metric::counter("heronry_shard_messages_stored_total", "Messages stored for accounts that were away"),
     Metric::counter("heronry_archive_messages_total", "Messages of archives")
         .with(&[("what", "`archived`, `retrieved` (given to a client as a result), `expired` (deleted for their age)")])
@@ -154,10 +156,8 @@ pub(super) struct Outcomes {
 
 impl Outcomes {
     pub(super) fn new() -> Self {
-        let kinds = ["message", "presence", "iq"];
-        let of = |outcome| {
-            kinds.map(|kind| metrics::counter!("heronry_shard_stanzas_total", "kind" => kind, "outcome" => outcome))
-        };
+        let of =
+            |outcome| KINDS.map(|kind| counter!("heronry_shard_stanzas_total", "kind" => kind, "outcome" => outcome));
         Self {
             delivered: of("delivered"),
             from_store: of("from-store"),
@@ -175,7 +175,7 @@ impl Outcomes {
             Origin::Stored { .. } | Origin::Notification(_) => &self.from_store,
             _ => &self.delivered,
         };
-        counters[place(stanza.kind)].increment(1);
+        counters[kind_index(stanza.kind)].increment(1);
     }
 
     /// A notification is on its way to so many devices.
@@ -185,22 +185,14 @@ impl Outcomes {
 
     /// A stanza is on its way to another shard.
     pub(super) fn forwarded(&self, stanza: &Stanza) {
-        self.forwarded[place(stanza.kind)].increment(1);
-    }
-}
-
-fn place(kind: Kind) -> usize {
-    match kind {
-        Kind::Message(_) => 0,
-        Kind::Presence(_) => 1,
-        Kind::Iq(_) => 2,
+        self.forwarded[kind_index(stanza.kind)].increment(1);
     }
 }
 
 /// So many shards of this node are in each role.
 pub(crate) fn replicas(roles: [(&'static str, usize); 4]) {
     for (role, shards) in roles {
-        metrics::gauge!("heronry_shard_replicas", "role" => role).set(shards as f64);
+        gauge!("heronry_shard_replicas", "role" => role).set(shards as f64);
     }
 }
 
@@ -214,9 +206,9 @@ pub(super) struct Runs {
 impl Runs {
     pub(super) fn new() -> Self {
         Self {
-            runs: metrics::counter!("heronry_shard_runs_total"),
-            messages: metrics::counter!("heronry_shard_messages_total"),
-            seconds: metrics::histogram!("heronry_shard_run_seconds"),
+            runs: counter!("heronry_shard_runs_total"),
+            messages: counter!("heronry_shard_messages_total"),
+            seconds: histogram!("heronry_shard_run_seconds"),
         }
     }
 
@@ -236,88 +228,84 @@ impl Runs {
 
 /// An entry of this many batches has been proposed.
 pub(super) fn proposed(batches: usize) {
-    metrics::counter!("heronry_shard_proposals_total").increment(1);
-    metrics::counter!("heronry_shard_batches_proposed_total").increment(batches as u64);
+    counter!("heronry_shard_proposals_total").increment(1);
+    counter!("heronry_shard_batches_proposed_total").increment(batches as u64);
 }
 
 /// The group had no room for an entry; it waits.
 pub(super) fn proposals_held() {
-    metrics::counter!("heronry_shard_proposals_held_total").increment(1);
+    counter!("heronry_shard_proposals_held_total").increment(1);
 }
 
 /// Traffic waits because proposals do not keep up.
 pub(super) fn traffic_held() {
-    metrics::counter!("heronry_shard_traffic_held_total").increment(1);
+    counter!("heronry_shard_traffic_held_total").increment(1);
 }
 
 /// A leader has no lease.
 pub(super) fn unleased() {
-    metrics::counter!("heronry_shard_lease_waits_total").increment(1);
+    counter!("heronry_shard_lease_waits_total").increment(1);
 }
 
 /// Something that `xmpp` counts.
 pub(super) fn event(event: Event) {
     match event {
-        Event::Refused(reason) => {
-            metrics::counter!("heronry_shard_stanzas_refused_total", "reason" => reason).increment(1);
-        }
+        Event::Refused(reason) => counter!("heronry_shard_stanzas_refused_total", "reason" => reason).increment(1),
         Event::Lost(loss, messages) => {
-            metrics::counter!("heronry_messages_lost_total", "cause" => loss.name()).increment(messages);
+            counter!("heronry_messages_lost_total", "cause" => loss.name()).increment(messages);
         }
         Event::FederationBounce(condition) => crate::edge::federation::metrics::bounced(condition),
         Event::Component(direction) => {
-            metrics::counter!("heronry_component_stanzas_total", "direction" => direction).increment(1);
+            counter!("heronry_component_stanzas_total", "direction" => direction).increment(1);
         }
-        Event::SessionEnded(reason) => {
-            metrics::counter!("heronry_shard_sessions_ended_total", "reason" => reason).increment(1);
-        }
-        Event::Account(what) => metrics::counter!("heronry_shard_accounts_by_owner_total", "what" => what).increment(1),
-        Event::Service(what) => metrics::counter!("heronry_services_used_total", "what" => what).increment(1),
-        Event::Stored => metrics::counter!("heronry_shard_messages_stored_total").increment(1),
+        Event::SessionEnded(reason) => counter!("heronry_shard_sessions_ended_total", "reason" => reason).increment(1),
+        Event::Account(what) => counter!("heronry_shard_accounts_by_owner_total", "what" => what).increment(1),
+        Event::Service(what) => counter!("heronry_services_used_total", "what" => what).increment(1),
+        Event::Stored => counter!("heronry_shard_messages_stored_total").increment(1),
         Event::Archive(what, messages) => {
-            metrics::counter!("heronry_archive_messages_total", "what" => what).increment(messages);
+            counter!("heronry_archive_messages_total", "what" => what).increment(messages);
         }
-        Event::Push(what) => metrics::counter!("heronry_push_notifications_total", "what" => what).increment(1),
+        Event::Push(what) => counter!("heronry_push_notifications_total", "what" => what).increment(1),
         Event::Things(activity) => super::things_metrics::count(activity),
-        Event::Fenced => metrics::counter!("heronry_shard_messages_fenced_total").increment(1),
-        Event::Notified(lag) => metrics::histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
-        Event::Room(event) => metrics::counter!("heronry_muc_events_total", "event" => event).increment(1),
-        Event::RoomDelivered(lag) => metrics::histogram!("heronry_muc_delivery_seconds").record(lag.as_secs_f64()),
+        Event::Fenced => counter!("heronry_shard_messages_fenced_total").increment(1),
+        Event::Notified(lag) => histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
+        Event::Room(event) => counter!("heronry_muc_events_total", "event" => event).increment(1),
+        Event::RoomDelivered(lag) => histogram!("heronry_muc_delivery_seconds").record(lag.as_secs_f64()),
         Event::SlowSubscriber(policy) => {
-            metrics::counter!("heronry_fanout_slow_subscribers_total", "policy" => policy).increment(1);
+            counter!("heronry_fanout_slow_subscribers_total", "policy" => policy).increment(1);
         }
-        Event::StartedOver => metrics::counter!("heronry_shard_started_over_total").increment(1),
+        Event::StartedOver => counter!("heronry_shard_started_over_total").increment(1),
     }
 }
 
 /// How many sessions all shards of this node have, and what waits.
 pub(super) fn sums(sums: &Stats) {
-    metrics::gauge!("heronry_shard_sessions", "state" => "attached").set(sums.attached as f64);
-    metrics::gauge!("heronry_shard_sessions", "state" => "detached").set(sums.detached as f64);
-    metrics::gauge!("heronry_component_connections").set(sums.component_connections as f64);
-    metrics::gauge!("heronry_component_disconnected").set(sums.components_disconnected as f64);
-    metrics::gauge!("heronry_shard_forwards").set(sums.forwards as f64);
-    metrics::gauge!("heronry_fanout_notifications").set(sums.notifications as f64);
-    metrics::gauge!("heronry_fanout_behind_seconds").set(sums.behind.as_secs_f64());
+    gauge!("heronry_shard_sessions", "state" => "attached").set(sums.attached as f64);
+    gauge!("heronry_shard_sessions", "state" => "detached").set(sums.detached as f64);
+    gauge!("heronry_component_connections").set(sums.component_connections as f64);
+    gauge!("heronry_component_disconnected").set(sums.components_disconnected as f64);
+    gauge!("heronry_shard_forwards").set(sums.forwards as f64);
+    gauge!("heronry_fanout_notifications").set(sums.notifications as f64);
+    gauge!("heronry_fanout_behind_seconds").set(sums.behind.as_secs_f64());
 }
 
 /// Sessions with an actor of their own.
 pub(super) fn entity_activated() {
-    metrics::counter!("heronry_shard_entities_activated_total").increment(1);
-    metrics::gauge!("heronry_shard_entities_active").increment(1.0);
+    counter!("heronry_shard_entities_activated_total").increment(1);
+    gauge!("heronry_shard_entities_active").increment(1.0);
 }
 
 /// One of them is passive again.
 pub(super) fn entity_passivated() {
-    metrics::gauge!("heronry_shard_entities_active").decrement(1.0);
+    gauge!("heronry_shard_entities_active").decrement(1.0);
 }
 
 /// A page of rows had to wait because too many entities are active.
 pub(super) fn entity_deferred() {
-    metrics::counter!("heronry_shard_entities_deferred_total").increment(1);
+    counter!("heronry_shard_entities_deferred_total").increment(1);
 }
 
 /// A shard's actor failed and was started anew.
 pub(super) fn shard_failed() {
-    metrics::counter!("heronry_shard_actors_failed_total").increment(1);
+    counter!("heronry_shard_actors_failed_total").increment(1);
 }

@@ -2,6 +2,7 @@
 
 use heronry_broker::things::Activity;
 use heronry_storage::Metric;
+use metrics::counter;
 
 pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_things_registry_changes_total", "Changes of the registry")
@@ -31,19 +32,13 @@ pub(crate) const METRICS: &[Metric] = &[
 
 pub(super) fn count(activity: Activity) {
     match activity {
-        Activity::Registry(what) => {
-            metrics::counter!("heronry_things_registry_changes_total", "what" => what).increment(1);
-        }
-        Activity::Decision(result) => {
-            metrics::counter!("heronry_things_decisions_total", "result" => result).increment(1);
-        }
-        Activity::Question => metrics::counter!("heronry_things_questions_total").increment(1),
-        Activity::Bridge(what) => {
-            metrics::counter!("heronry_things_bridge_requests_total", "what" => what).increment(1);
-        }
-        Activity::Searched(rows) => metrics::counter!("heronry_things_search_rows_total").increment(rows as u64),
+        Activity::Registry(what) => counter!("heronry_things_registry_changes_total", "what" => what).increment(1),
+        Activity::Decision(result) => counter!("heronry_things_decisions_total", "result" => result).increment(1),
+        Activity::Question => counter!("heronry_things_questions_total").increment(1),
+        Activity::Bridge(what) => counter!("heronry_things_bridge_requests_total", "what" => what).increment(1),
+        Activity::Searched(rows) => counter!("heronry_things_search_rows_total").increment(rows as u64),
         Activity::Refused(condition) => {
-            metrics::counter!("heronry_things_requests_refused_total", "condition" => condition).increment(1);
+            counter!("heronry_things_requests_refused_total", "condition" => condition).increment(1);
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, time::SystemTime};
 
 use heronry_storage::Metric;
+use heronry_xmpp::stanza::Kind;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 use super::{former_names, process};
@@ -12,6 +13,18 @@ use crate::StartError;
 const SECONDS: [f64; 18] = [
     25e-6, 50e-6, 100e-6, 250e-6, 500e-6, 1e-3, 2.5e-3, 5e-3, 10e-3, 25e-3, 50e-3, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
+
+/// The values of the label `kind` of stanzas.
+pub(crate) const KINDS: [&str; 3] = ["message", "presence", "iq"];
+
+/// The index of a stanza's kind in [`KINDS`].
+pub(crate) fn kind_index(kind: Kind) -> usize {
+    match kind {
+        Kind::Message(_) => 0,
+        Kind::Presence(_) => 1,
+        Kind::Iq(_) => 2,
+    }
+}
 
 /// The metrics of the process as a program.
 const METRICS: &[Metric] = &[
@@ -28,49 +41,50 @@ const METRICS: &[Metric] = &[
 
 /// Every area of metrics, with what it is about.
 pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 20] {
+    use crate::{admin, edge, gateways, health, links, node, shard, tls, upload};
     [
         (
             "health",
             "The judgement behind `heronry status` and `/readyz`.",
-            crate::health::METRICS,
+            health::METRICS,
         ),
         (
             "edge",
             "Sockets of devices: connections, TLS, logins, stanzas in and out.",
-            crate::edge::METRICS,
+            edge::METRICS,
         ),
         (
             "http",
             "WebSocket, BOSH and other HTTP requests of clients.",
-            crate::edge::http::METRICS,
+            edge::http::METRICS,
         ),
-        ("mqtt", "MQTT clients.", crate::edge::mqtt::METRICS),
-        ("upload", "Uploaded files.", crate::upload::METRICS),
-        ("tls", "The certificate that devices are shown.", crate::tls::METRICS),
+        ("mqtt", "MQTT clients.", edge::mqtt::METRICS),
+        ("upload", "Uploaded files.", upload::METRICS),
+        ("tls", "The certificate that devices are shown.", tls::METRICS),
         (
             "shard",
             "Evaluation: what became of stanzas, sessions, what waits.",
-            crate::shard::METRICS,
+            shard::METRICS,
         ),
         (
             "route",
             "What edges and shards say to those of other nodes.",
-            crate::links::METRICS,
+            links::METRICS,
         ),
         (
             "federation",
             "Streams with other servers.",
-            crate::edge::federation::metrics::METRICS,
+            edge::federation::metrics::METRICS,
         ),
         (
             "things",
             "Registry, provisioning and the bridge.",
-            crate::shard::things_metrics::METRICS,
+            shard::things_metrics::METRICS,
         ),
         (
             "gateway",
             "The gateways for HTTP, CoAP, O-MI, oneM2M and AMQP.",
-            crate::gateways::METRICS,
+            gateways::METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (
@@ -79,8 +93,8 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 20] {
             heronry_cluster::transport::METRICS,
         ),
         ("storage", "The log, its fsyncs, and RocksDB.", heronry_storage::METRICS),
-        ("disk", "The file system of the data directory.", crate::node::METRICS),
-        ("admin", "The admin port.", crate::admin::METRICS),
+        ("disk", "The file system of the data directory.", node::METRICS),
+        ("admin", "The admin port.", admin::METRICS),
         ("audit", "The audit log.", super::audit::METRICS),
         ("telemetry", "Traces.", super::traces::METRICS),
         ("heronry", "The program.", METRICS),
