@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
 use prost::Message;
 
 use super::endings::Subject;
@@ -17,7 +16,7 @@ use crate::engine::account::presence;
 use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
 use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
 use crate::tables::Table;
-use heronry_rows::{Key, Rows, RowsError};
+use heronry_rows::{Key, Rows, RowsError, Value};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 use heronry_xmpp::stream::StreamError;
@@ -124,19 +123,21 @@ impl<H: Hooks> Router<'_, H> {
         let mut queued = BTreeSet::new();
         let mut unavailables = Vec::new();
         for slot in slots {
-            for_each_session(io.rows, slot, |session, found| {
+            for_each_row(io.rows, &table_prefix(slot, Table::Session), |key, value| {
+                let (session, found) = read_session(key, value).ok_or_else(|| broken(key))?;
                 rows.insert(session, found);
+                Ok(())
             })?;
-            for_each_queue(io.rows, slot, |session| {
-                queued.insert(session);
+            find_queues(io.rows, slot, &mut queued)?;
+            for_each_row(io.rows, &table_prefix(slot, Table::Unavailable), |key, _| {
+                let (account, session) = split_session_key(key).ok_or_else(|| broken(key))?;
+                unavailables.push((BareJid::parse(account).map_err(|_| broken(key))?, session));
+                Ok(())
             })?;
-            for_each_unavailable(io.rows, slot, |account, session| unavailables.push((account, session)))?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
-        let waiting: BTreeSet<EdgeId> = attached
-            .map(Found::edge)
-            .chain(self.hooks.client_index().edges())
-            .collect();
+        let edges = attached.map(Found::edge).chain(self.hooks.client_index().edges());
+        let waiting: BTreeSet<EdgeId> = edges.collect();
         let deadline = io.elapsed + self.engine.config.limits.attach_timeout;
         self.engine.term = term;
         self.engine.sessions_bound = 0;
@@ -153,16 +154,10 @@ impl<H: Hooks> Router<'_, H> {
             former_leaders: FormerLeaders::at(io.elapsed),
             regained: Vec::new(),
         }));
-        io.out.push(Output::AllEdges {
-            term,
-            message: ToEdge::Lead,
-        });
+        let message = ToEdge::Lead;
+        io.out.push(Output::AllEdges { term, message });
         if self.engine.feature_level >= crate::levels::SUCCESSION {
-            io.out.push(Output::Replica {
-                to: None,
-                term,
-                message: ToReplica::NewLeader,
-            });
+            io.send_to_replica(None, term, ToReplica::NewLeader);
         }
         if !waiting.is_empty() {
             io.out.push(Output::Await(waiting.into_iter().collect()));
@@ -185,10 +180,10 @@ impl<H: Hooks> Router<'_, H> {
         };
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
         for attachment in sessions {
-            let id = attachment.session;
+            let (id, conn) = (attachment.session, attachment.conn);
             let held = catching_up.rows.get(&id).is_some_and(|found| {
                 let may_attach = found.row.detached_until == 0 || found.is_lost();
-                found.edge() == edge && found.conn() == attachment.conn && may_attach
+                found.edge() == edge && found.conn() == conn && may_attach
             });
             if !held {
                 // The edge's view of the session is stale. A session that has another socket stays there; the device of
@@ -199,15 +194,7 @@ impl<H: Hooks> Router<'_, H> {
                     catching_up.left.push((attachment.full, attachment.unreleased));
                 }
                 let error = if elsewhere { StreamError::conflict() } else { given_up() };
-                let message = ToEdge::Close {
-                    conn: attachment.conn,
-                    error,
-                };
-                io.out.push(Output::Edge {
-                    to: edge,
-                    term: self.engine.term,
-                    message,
-                });
+                io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
                 continue;
             }
             let Some(found) = catching_up.rows.remove(&id) else {
@@ -242,15 +229,8 @@ impl<H: Hooks> Router<'_, H> {
             if self.engine.sessions.at(session, edge, conn).is_some() {
                 continue;
             }
-            let message = ToEdge::Close {
-                conn: attachment.conn,
-                error: given_up(),
-            };
-            io.out.push(Output::Edge {
-                to: edge,
-                term: self.engine.term,
-                message,
-            });
+            let error = given_up();
+            io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
             match self.lost_at(session, edge, conn) {
                 // The device can resume the session.
                 Some(index) => self.recover(index, attachment, io),
@@ -264,64 +244,35 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Begins to lead once no edge and no former leader is awaited.
     pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
-        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
-            return;
-        };
-        if !catching_up.waiting.is_empty() || self.waits_for_former_leaders(io) {
-            return;
+        if matches!(&self.engine.role, Role::CatchingUp(catching_up) if catching_up.waiting.is_empty())
+            && !self.waits_for_former_leaders(io)
+            && let Role::CatchingUp(caught_up) = std::mem::replace(&mut self.engine.role, Role::Leading)
+        {
+            self.take_over(*caught_up, io);
         }
-        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
-            return;
-        };
-        let CatchingUp {
-            rows,
-            asking,
-            unavailables,
-            left,
-            former,
-            mut former_leaders,
-            regained,
-            ..
-        } = std::mem::replace(
-            &mut **catching_up,
-            CatchingUp {
-                deadline: Duration::MAX,
-                deadline_max: Duration::MAX,
-                waiting: BTreeSet::new(),
-                rows: BTreeMap::new(),
-                queued: BTreeSet::new(),
-                unavailables: Vec::new(),
-                asking: BTreeSet::new(),
-                left: Vec::new(),
-                former: Vec::new(),
-                former_leaders: FormerLeaders::at(Duration::ZERO),
-                regained: Vec::new(),
-            },
-        );
-        self.engine.role = Role::Leading;
+    }
+
+    /// Takes up the sessions that no edge has attached and the unfinished work of former terms.
+    fn take_over(&mut self, mut caught_up: CatchingUp, io: &mut Io<'_>) {
+        let (term, limits) = (self.engine.term, &self.engine.config.limits);
         let mut lost = Vec::new();
-        let grace =
-            io.now.0 + u64::try_from(self.engine.config.limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
-        for (id, mut found) in rows {
-            let asking = found.row.detached_until == 0 && asking.contains(&(found.edge(), found.conn()));
+        let grace = io.now.0 + u64::try_from(limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
+        for (id, mut found) in caught_up.rows {
+            let asking = found.row.detached_until == 0 && caught_up.asking.contains(&(found.edge(), found.conn()));
             if asking {
                 // The connection does not know the session yet, so nothing can be delivered until it repeats its
                 // request.
                 found.row.detached_until = grace;
             }
-            let index = self
-                .engine
-                .sessions
-                .insert(unattached(id, found, io.elapsed), io.elapsed);
+            let session = unattached(id, found, io.elapsed);
+            let index = self.engine.sessions.insert(session, io.elapsed);
             match self.engine.sessions.get(index).and_then(Session::detached_until) {
                 Some(until) => self.engine.sessions.ends_at(index, until),
                 None => lost.push(index),
             }
         }
         if self.engine.sessions.len() > 0 {
-            self.engine
-                .revocations
-                .begin(io.elapsed + self.engine.config.limits.forward_timeout);
+            self.engine.revocations.begin(io.elapsed + limits.forward_timeout);
         }
         if !self.engine.alone {
             self.engine.federation.await_reports(io.elapsed);
@@ -329,30 +280,25 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.read_blocks(io);
         self.administration().read_notices(io);
         self.engine.read_access_lists(io);
-        io.out.push(Output::AllEdges {
-            term: self.engine.term,
-            message: ToEdge::Leading,
-        });
-        io.out.push(Output::AllPeers { term: self.engine.term });
+        let message = ToEdge::Leading;
+        io.out.push(Output::AllEdges { term, message });
+        io.out.push(Output::AllPeers { term });
         for index in lost {
             let Some(session) = self.engine.sessions.get(index) else {
                 continue;
             };
             if session.is_resumable() {
                 let (id, edge, conn) = (session.id, session.edge, session.conn);
-                let here = self
-                    .engine
-                    .carried_over
-                    .attachment(id, edge)
-                    .filter(|known| known.conn == conn);
-                if let Some(attachment) = here.or_else(|| former_leaders.attachment(id, conn)) {
+                let here = self.engine.carried_over.attachment(id, edge);
+                let here = here.filter(|known| known.conn == conn);
+                if let Some(attachment) = here.or_else(|| caught_up.former_leaders.attachment(id, conn)) {
                     self.recover(index, attachment, io);
                     continue;
                 }
             }
             self.end_unattached(index, io);
         }
-        for index in regained {
+        for index in caught_up.regained {
             let Some(session) = self.engine.sessions.get(index) else {
                 continue;
             };
@@ -361,19 +307,19 @@ impl<H: Hooks> Router<'_, H> {
             transaction.put(session_key(&account, session.id), &session.row());
             self.finish(transaction, io);
         }
-        for (full, unreleased) in left {
+        for (full, unreleased) in caught_up.left {
             self.left_at_edge(&full, unreleased, io);
         }
         self.keep_until_committed();
-        for replica in former {
+        for replica in caught_up.former {
             self.report_safe(replica, io);
         }
-        for (account, session) in unavailables {
+        for (account, session) in caught_up.unavailables {
             self.repeat_unavailable(&account, session, io);
         }
         self.engine.capabilities.begin(io.elapsed);
         self.engine.load_departing(io);
-        self.services().begin_term(&asking, io);
+        self.services().begin_term(&caught_up.asking, io);
         self.continue_endings(io);
         self.send_outboxes(io);
         self.resume_drains(io);
@@ -381,13 +327,8 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Continues the drains of a former leader.
     fn resume_drains(&mut self, io: &mut Io<'_>) {
-        let indexes: Vec<_> = self
-            .engine
-            .sessions
-            .iter()
-            .filter(|(_, session)| session.is_attached())
-            .map(|(p, _)| p)
-            .collect();
+        let attached = self.engine.sessions.iter().filter(|(_, session)| session.is_attached());
+        let indexes: Vec<_> = attached.map(|(index, _)| index).collect();
         for index in indexes {
             let Some(session) = self.engine.sessions.get(index) else {
                 continue;
@@ -412,10 +353,8 @@ impl Engine {
         if let Role::CatchingUp(catching_up) = &mut self.role
             && catching_up.waiting.iter().copied().any(lives)
         {
-            let later = catching_up
-                .deadline_max
-                .min(elapsed + self.config.limits.attach_timeout);
-            catching_up.deadline = catching_up.deadline.max(later);
+            let later = elapsed + self.config.limits.attach_timeout;
+            catching_up.deadline = catching_up.deadline.max(later.min(catching_up.deadline_max));
         }
     }
 }
@@ -462,68 +401,49 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
     }
 }
 
-fn for_each_session(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId, Found)) -> Result<(), RowsError> {
-    let prefix = table_prefix(slot, Table::Session);
-    let mut from = prefix.clone();
+/// Visits all rows under a prefix, a page at a time.
+pub(super) fn for_each_row(
+    rows: &dyn Rows,
+    prefix: &[u8],
+    mut visit: impl FnMut(&Key, &Value) -> Result<(), RowsError>,
+) -> Result<(), RowsError> {
+    let mut from = prefix.to_vec();
     loop {
-        let page = rows.scan(&prefix, &from, PAGE)?;
-        for (key, value) in &page {
-            let (account, id) = split_session_key(key).ok_or_else(|| broken(key))?;
-            let row = SessionRow::decode(value.as_ref()).map_err(|_| broken(key))?;
-            let full = BareJid::parse(account)
-                .ok()
-                .and_then(|bare| bare.with_resource(&row.resource).ok());
-            let full = full.ok_or_else(|| broken(key))?;
-            each(id, Found { full, row });
-        }
+        let page = rows.scan(prefix, &from, PAGE)?;
+        page.iter().try_for_each(|(key, value)| visit(key, value))?;
         match page.last() {
-            Some((key, _)) if page.len() == PAGE => from = after(key),
+            Some((key, _)) if page.len() == PAGE => from = [key, &[0][..]].concat(),
             _ => return Ok(()),
         }
     }
 }
 
-fn for_each_unavailable(rows: &dyn Rows, slot: u16, mut each: impl FnMut(BareJid, SessionId)) -> Result<(), RowsError> {
-    let prefix = table_prefix(slot, Table::Unavailable);
-    let mut from = prefix.clone();
-    loop {
-        let page = rows.scan(&prefix, &from, PAGE)?;
-        for (key, _) in &page {
-            let (account, session) = split_session_key(key).ok_or_else(|| broken(key))?;
-            each(BareJid::parse(account).map_err(|_| broken(key))?, session);
-        }
-        match page.last() {
-            Some((key, _)) if page.len() == PAGE => from = after(key),
-            _ => return Ok(()),
-        }
-    }
+/// The session in a row; `None` if the row is damaged.
+fn read_session(key: &[u8], value: &[u8]) -> Option<(SessionId, Found)> {
+    let (account, id) = split_session_key(key)?;
+    let row = SessionRow::decode(value).ok()?;
+    let full = BareJid::parse(account).ok()?.with_resource(&row.resource).ok()?;
+    Some((id, Found { full, row }))
 }
 
-/// Visits each session that has rows in its queue, reading one row of each.
-fn for_each_queue(rows: &dyn Rows, slot: u16, mut each: impl FnMut(SessionId)) -> Result<(), RowsError> {
+/// Adds each session that has rows in its queue to `queued`, reading one row of each.
+fn find_queues(rows: &dyn Rows, slot: u16, queued: &mut BTreeSet<SessionId>) -> Result<(), RowsError> {
     let prefix = table_prefix(slot, Table::Queue);
-    let mut from = prefix.clone();
+    let mut from = prefix.to_vec();
     while let Some((key, _)) = rows.scan(&prefix, &from, 1)?.pop() {
-        let queue = key
-            .len()
-            .checked_sub(8)
-            .and_then(|end| key.get(..end))
-            .ok_or_else(|| broken(&key))?;
+        let (queue, _order) = key.split_last_chunk::<8>().ok_or_else(|| broken(&key))?;
         let (_, id) = split_session_key(queue).ok_or_else(|| broken(&key))?;
-        each(id);
+        queued.insert(id);
         // This key is beyond every order, so the scan continues with the next session's queue.
-        let mut next = BytesMut::from(queue);
-        next.put_slice(&[0xff; 9]);
-        from = next.freeze();
+        from = [queue, &[0xff; 9]].concat();
     }
     Ok(())
 }
 
-fn table_prefix(slot: u16, table: Table) -> Key {
-    let mut prefix = BytesMut::with_capacity(3);
-    prefix.put_u16(slot);
-    prefix.put_u8(table as u8);
-    prefix.freeze()
+/// The prefix of the keys that a table has in a slot.
+pub(super) fn table_prefix(slot: u16, table: Table) -> [u8; 3] {
+    let [high, low] = slot.to_be_bytes();
+    [high, low, table as u8]
 }
 
 fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
@@ -531,12 +451,6 @@ fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
     let end = rest.iter().position(|byte| *byte == 0)?;
     let account = std::str::from_utf8(rest.get(..end)?).ok()?;
     Some((account, SessionId::from_bytes(rest.get(end + 1..)?)?))
-}
-
-fn after(key: &Key) -> Key {
-    let mut next = BytesMut::from(key.as_ref());
-    next.put_u8(0);
-    next.freeze()
 }
 
 fn broken(key: &[u8]) -> RowsError {

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::endings::Subject;
-use super::{BatchNo, Effect, Hooks, Io, Output, Role, Router, SessionIndex, Sessions, Transaction};
+use super::{BatchNo, Effect, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::engine::session::{Queued, Session};
 use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
@@ -67,10 +67,8 @@ impl CarriedOver {
             if !safe.is_empty() {
                 self.under_way.entry(session).or_default().splice(0..0, safe);
             }
-            self.detaching
-                .entry(session)
-                .or_default()
-                .splice(0..0, earlier.iter().cloned());
+            let detaching = self.detaching.entry(session).or_default();
+            detaching.splice(0..0, earlier.iter().cloned());
         }
     }
 
@@ -138,14 +136,8 @@ impl<H: Hooks> Router<'_, H> {
         let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };
-        for delivery in self
-            .engine
-            .carried_over
-            .under_way
-            .get(&session.id)
-            .into_iter()
-            .flatten()
-        {
+        let under_way = self.engine.carried_over.under_way.get(&session.id);
+        for delivery in under_way.into_iter().flatten() {
             session.outbound.restore(delivery.clone());
         }
         if !self.engine.alone {
@@ -176,24 +168,15 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Reports the deliveries in flight to the next leader, once this replica follows.
     pub(super) fn report_to_successor(&mut self, io: &mut Io<'_>) {
-        let successor = self
-            .engine
-            .carried_over
-            .successor
-            .filter(|(_, term)| *term > self.engine.term);
-        let has_state = !self.engine.carried_over.under_way.is_empty() || self.engine.carried_over.sessions.len() > 0;
+        let carried_over = &self.engine.carried_over;
+        let successor = carried_over.successor.filter(|(_, term)| *term > self.engine.term);
+        let has_state = !carried_over.under_way.is_empty() || carried_over.sessions.len() > 0;
         let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_state) else {
             return;
         };
-        let mut send = |sessions, last| {
-            io.out.push(Output::Replica {
-                to: Some(to),
-                term,
-                message: ToReplica::UnderWay { sessions, last },
-            });
-        };
+        let mut send = |sessions, last| io.send_to_replica(Some(to), term, ToReplica::UnderWay { sessions, last });
         let (mut part, mut bytes) = (Vec::new(), 0);
-        for (session, deliveries) in &self.engine.carried_over.under_way {
+        for (session, deliveries) in &carried_over.under_way {
             bytes += deliveries.iter().map(|delivery| delivery.stanza.size()).sum::<usize>();
             part.push(UnderWay {
                 session: *session,

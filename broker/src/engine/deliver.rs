@@ -9,7 +9,7 @@ use crate::engine::account::gateway_inbox::is_for_inbox;
 use crate::engine::account::stored::{is_storable, stored_count_key};
 use crate::engine::session::{Drain, Item, QueueRow, Receipt, WAITING, queue_key};
 use crate::link::address::NodeAddress;
-use crate::link::{Addressee, FrameId, Origin, ToEdge};
+use crate::link::{Addressee, Origin, ToEdge};
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
@@ -28,11 +28,7 @@ impl Engine {
         awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        if self
-            .sessions
-            .get(index)
-            .is_some_and(|session| is_for_inbox(session, &stanza))
-        {
+        if self.sessions.is(index, |session| is_for_inbox(session, &stanza)) {
             return self.put_into_inbox(transaction, index, &stanza, awaited, io);
         }
         let at = self.stamp(io);
@@ -150,15 +146,8 @@ impl Engine {
         } else {
             let at = self.stamp(io);
             self.pushes().wake_session(transaction, index, &stanza, io);
-            self.deliver_from_row(
-                transaction,
-                index,
-                Item {
-                    origin: Origin::None,
-                    at,
-                    stanza,
-                },
-            );
+            let origin = Origin::None;
+            self.deliver_from_row(transaction, index, Item { origin, at, stanza });
         }
     }
 
@@ -173,14 +162,8 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
-        let delivery = session.outbound.push(item, row, receipt);
-        transaction.to_edge(
-            session.edge,
-            ToEdge::Deliver {
-                conn: session.conn,
-                delivery,
-            },
-        );
+        let (conn, delivery) = (session.conn, session.outbound.push(item, row, receipt));
+        transaction.to_edge(session.edge, ToEdge::Deliver { conn, delivery });
     }
 
     fn deliver_from_row(&mut self, transaction: &mut Transaction, index: SessionIndex, mut item: Item) {
@@ -266,17 +249,7 @@ impl Engine {
         let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
             return;
         };
-        self.note_executed(
-            transaction,
-            &account,
-            FrameId {
-                session: receipt.session,
-                frame: receipt.frame,
-                settled,
-            },
-            &[],
-            io,
-        );
+        self.note_executed(transaction, &account, receipt.frame_id(settled), &[], io);
         transaction.answer(receipt, Vec::new());
     }
 
@@ -294,13 +267,8 @@ impl Engine {
             return;
         };
         let text = "the client does not keep up (limits.shard.session_queue_bytes_max)";
-        self.expel(
-            transaction,
-            index,
-            StreamError::resource_constraint().with_text(text),
-            "too-slow",
-            io,
-        );
+        let error = StreamError::resource_constraint().with_text(text);
+        self.expel(transaction, index, error, "too-slow", io);
         let at = self.stamp(io);
         let stored = is_storable(stanza) && self.store(transaction, &account, stanza, at, io);
         if stored {
@@ -310,17 +278,7 @@ impl Engine {
         }
         let Some((receipt, settled)) = awaited else { return };
         if stored {
-            self.note_executed(
-                transaction,
-                &account,
-                FrameId {
-                    session: receipt.session,
-                    frame: receipt.frame,
-                    settled,
-                },
-                &[],
-                io,
-            );
+            self.note_executed(transaction, &account, receipt.frame_id(settled), &[], io);
             transaction.answer(receipt, Vec::new());
         } else {
             let error = stanza.error(&StanzaError::service_unavailable());
@@ -381,10 +339,8 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.sessions.note_given(index, given, io.elapsed);
         }
         let mut transaction = Transaction::of(&account);
-        for receipt in receipts
-            .into_iter()
-            .chain(done.iter().filter_map(|queued| queued.receipt))
-        {
+        let of_released = done.iter().filter_map(|queued| queued.receipt);
+        for receipt in receipts.into_iter().chain(of_released) {
             transaction.answer(receipt, Vec::new());
         }
         let rows: Vec<Key> = done.into_iter().filter_map(|queued| queued.row).collect();
@@ -410,9 +366,7 @@ impl Engine {
         let session = self.sessions.get(index)?;
         let to = addressee(jid, &session.full)?;
         let understands = session.edge.node == self.config.node || self.feature_level >= crate::levels::FANOUT;
-        let held = !self
-            .pipeline
-            .is_committed(self.pipeline.waits_for(Some(jid.bare_str())));
+        let held = !self.is_settled(jid.bare_str());
         let is_slow = session.drain.is_some() || session.outbound.bytes() >= self.config.limits.session_credit_bytes;
         (understands && !held && !is_slow && !session.needs_waking()).then_some(to)
     }

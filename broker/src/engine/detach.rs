@@ -17,7 +17,7 @@ use crate::engine::account::delivery::Disposition;
 use crate::engine::account::last_activity;
 use crate::engine::account::stored::{Lateness, is_storable, lateness};
 use crate::engine::session::{Drain, Item, QueueRow, Queued, Session, Stage, queue_key, queue_prefix, session_key};
-use crate::link::{SessionId, ToEdge};
+use crate::link::ToEdge;
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::is_anonymous;
@@ -30,23 +30,11 @@ const QUEUE_ROWS: usize = 65_536;
 impl<H: Hooks> Router<'_, H> {
     /// Detaches or ends a session whose edge reports that the socket is closed.
     pub(super) fn socket_gone(&mut self, detach: &Detach, io: &mut Io<'_>) {
-        let Detach {
-            edge,
-            conn,
-            session,
-            released,
-            ref voided,
-            clean,
-        } = *detach;
-        let Some(index) = self.engine.sessions.at(session, edge, conn) else {
-            let message = ToEdge::Detached { conn };
-            return io.out.push(Output::Edge {
-                to: edge,
-                term: self.engine.term,
-                message,
-            });
+        let Detach { edge, conn, clean, .. } = *detach;
+        let Some(index) = self.engine.sessions.at(detach.session, edge, conn) else {
+            return io.send_to_edge(edge, self.engine.term, ToEdge::Detached { conn });
         };
-        self.progress(index, 0, released, voided, io);
+        self.progress(index, 0, detach.released, &detach.voided, io);
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
@@ -56,8 +44,8 @@ impl<H: Hooks> Router<'_, H> {
         if survives {
             self.engine.detach(&mut transaction, index, io);
         } else {
-            self.engine
-                .end(&mut transaction, index, if clean { "closed" } else { "lost" }, io);
+            let reason = if clean { "closed" } else { "lost" };
+            self.engine.end(&mut transaction, index, reason, io);
         }
         self.report_departures(&mut transaction, io);
         let (urgent, can_wait) = (self.engine.pipeline.urgent, clean && transaction.effects.is_empty());
@@ -137,40 +125,28 @@ impl Engine {
         let max = session.managed.as_ref().map_or(0, |managed| u64::from(managed.max));
         let until = now + max * 1_000_000;
         let acknowledged = session.outbound.acknowledged();
-        let stored = session
-            .drain
-            .as_ref()
-            .is_some_and(|drain| drain.stored || drain.stage == Stage::Stored || drain.stored_soon > 0);
-        let drain = session.drain.as_ref();
-        let (queued_bytes, uncommitted, stored_soon, last_row_at) = drain.map_or((0, 0, 0, 0), |drain| {
-            (
-                drain.queued_bytes,
-                drain.uncommitted,
-                drain.stored_soon,
-                drain.last_row_at,
-            )
-        });
-        let large_bytes = drain.map_or(0, |drain| drain.large_bytes);
         transaction.effects.extend(until_in_rows(session));
         let under_way = session.outbound.take();
         let sizes = || under_way.iter().map(|queued| queued.delivery.stanza.size());
-        session.drain = Some(Box::new(Drain {
+        let drain = session.drain.get_or_insert_default();
+        **drain = Drain {
             detached_until: Some(until),
-            stored,
+            stored: drain.stored || drain.stage == Stage::Stored || drain.stored_soon > 0,
             // Pending commits will still decrement these counters.
-            uncommitted,
-            stored_soon,
-            last_row_at: if under_way.is_empty() { last_row_at } else { now },
-            queued_bytes: queued_bytes + sizes().sum::<usize>(),
-            large_bytes: large_bytes + sizes().map(Drain::if_large).sum::<usize>(),
+            uncommitted: drain.uncommitted,
+            stored_soon: drain.stored_soon,
+            last_row_at: if under_way.is_empty() { drain.last_row_at } else { now },
+            queued_bytes: drain.queued_bytes + sizes().sum::<usize>(),
+            large_bytes: drain.large_bytes + sizes().map(Drain::if_large).sum::<usize>(),
             ..Drain::default()
-        }));
+        };
         let mut row = session.row();
         row.acknowledged = acknowledged;
         transaction.put(session_key(&session.full.bare(), session.id), &row);
         let (account, full, id) = (session.full.bare(), session.full.clone(), session.id);
+        let superseded = superseded_rows(session, &under_way);
         self.sessions.ends_at(index, until);
-        self.remove_superseded_rows(transaction, &account, &under_way, &full, id, io);
+        self.remove_keys(transaction, &account, &superseded, io);
         self.note_under_way(transaction, &account, &under_way, io);
         for queued in under_way {
             if let Some(receipt) = queued.receipt {
@@ -198,33 +174,6 @@ impl Engine {
         }
         let origins = under_way.iter().map(|queued| queued.delivery.origin);
         self.note_delivered(transaction, account, origins, io);
-    }
-
-    /// Deletes the former rows of deliveries in flight, which are keyed by their delivery numbers from now on.
-    fn remove_superseded_rows(
-        &mut self,
-        transaction: &mut Transaction,
-        account: &BareJid,
-        under_way: &[Queued],
-        full: &heronry_xmpp::jid::FullJid,
-        id: SessionId,
-        io: &Io<'_>,
-    ) {
-        let handed_over = self.sessions.find(id).and_then(|index| self.sessions.get(index));
-        let handed_over = handed_over.map_or(0, |session| session.handed_over);
-        // The session that has taken over may not have read the row yet.
-        let is_awaited = |queued: &Queued, row: &Key| is_stored(row) && queued.delivery.at.0 <= handed_over;
-        let superseded = |queued: &&Queued| {
-            queued.row.as_ref().is_some_and(|row| {
-                (queued.voided || *row != queue_key(full, id, queued.delivery.seq)) && !is_awaited(queued, row)
-            })
-        };
-        let rows: Vec<Key> = under_way
-            .iter()
-            .filter(superseded)
-            .filter_map(|queued| queued.row.clone())
-            .collect();
-        self.remove_keys(transaction, account, &rows, io);
     }
 
     /// Ends a session and sends its device a stream error.
@@ -385,19 +334,11 @@ impl Engine {
     /// The rows of a session's queue, with the transaction's writes applied.
     pub(crate) fn queue_of(&self, transaction: &Transaction, session: &Session, io: &Io<'_>) -> Vec<(Key, QueueRow)> {
         let prefix = queue_prefix(&session.full, session.id);
-        let mut rows = self
-            .overlay
-            .over(io.rows)
-            .scan(&prefix, &prefix, QUEUE_ROWS)
-            .unwrap_or_else(|error| {
-                tracing::error!(%error, "the queue of a session that ends cannot be read");
-                Vec::new()
-            });
-        for write in transaction
-            .writes
-            .iter()
-            .filter(|write| write.key().starts_with(&prefix))
-        {
+        let rows = self.rows(io).scan(&prefix, &prefix, QUEUE_ROWS);
+        let rows = rows.inspect_err(|error| tracing::error!(%error, "the queue of a session that ends cannot be read"));
+        let mut rows = rows.unwrap_or_default();
+        let is_of_queue = |write: &&Write| write.key().starts_with(&prefix);
+        for write in transaction.writes.iter().filter(is_of_queue) {
             rows.retain(|(key, _)| key != write.key());
             if let Write::Put(key, value) = write {
                 rows.push((key.clone(), value.clone()));
@@ -452,12 +393,8 @@ impl Engine {
 
     /// Delivers stored messages to another resource, if one takes them.
     pub(crate) fn offer_stored(&mut self, transaction: &mut Transaction, account: &BareJid) {
-        let indexes = self.sessions.of_account(account.as_str()).to_vec();
-        let taker = indexes
-            .into_iter()
-            .rev()
-            .find(|index| self.sessions.get(*index).is_some_and(|session| session.takes_bare()));
-        if let Some(index) = taker {
+        let mut indexes = self.sessions.of_account(account.as_str()).iter().copied();
+        if let Some(index) = indexes.rfind(|index| self.sessions.is(*index, Session::takes_bare)) {
             self.expect_stored(transaction, index);
         }
     }
@@ -470,6 +407,18 @@ enum Heir {
     Account,
     /// The session that is being bound with the same resource, as soon as it is available.
     SameResource,
+}
+
+/// The former rows of deliveries in flight, which are keyed by their delivery numbers from now on.
+fn superseded_rows(session: &Session, under_way: &[Queued]) -> Vec<Key> {
+    let superseded = |queued: &Queued| {
+        let row = queued.row.as_ref()?;
+        // The session that has taken over may not have read the row yet.
+        let is_awaited = is_stored(row) && queued.delivery.at.0 <= session.handed_over;
+        let is_superseded = queued.voided || *row != queue_key(&session.full, session.id, queued.delivery.seq);
+        (is_superseded && !is_awaited).then(|| row.clone())
+    };
+    under_way.iter().filter_map(superseded).collect()
 }
 
 /// The effect that keeps a session's deliveries in flight until the transaction is committed.

@@ -23,9 +23,8 @@ impl<H: Hooks> Router<'_, H> {
         account: &BareJid,
         io: &mut Io<'_>,
     ) -> bool {
-        while self.engine.sessions.of_account(account.as_str()).len()
-            >= self.engine.config.limits.sessions_per_account_max
-        {
+        let max = self.engine.config.limits.sessions_per_account_max;
+        while self.engine.sessions.of_account(account.as_str()).len() >= max {
             let Some(index) = self.session_to_displace(account, io) else {
                 return false;
             };

@@ -52,11 +52,8 @@ impl Engine {
             return;
         };
         let has_inbox = session.has_inbox();
-        let Some(drain) = session
-            .drain
-            .as_mut()
-            .filter(|drain| !has_inbox || drain.stored_soon > 0)
-        else {
+        let drain = session.drain.as_mut();
+        let Some(drain) = drain.filter(|drain| !has_inbox || drain.stored_soon > 0) else {
             if has_inbox {
                 self.notify_inbox(index, io);
             }
@@ -69,8 +66,7 @@ impl Engine {
 
     /// A row of the session's queue is committed: it can be read.
     pub(super) fn row_waits(&mut self, id: SessionId, io: &mut Io<'_>) {
-        let session = self.sessions.find(id).and_then(|index| self.sessions.get_mut(index));
-        let Some(drain) = session.and_then(|session| session.drain.as_mut()) else {
+        let Some(drain) = self.sessions.find(id).and_then(|index| self.sessions.drain_mut(index)) else {
             return;
         };
         drain.uncommitted = drain.uncommitted.saturating_sub(1);
@@ -110,6 +106,7 @@ impl Engine {
             }
             Stage::Waiting => (queue_prefix(&session.full, id), queue_key(&session.full, id, WAITING)),
         };
+        let successor = |key: &Key| [key, &[0][..]].concat().into();
         let from = drain.read.as_ref().map_or(first, successor);
         io.out.push(Output::Read(Read {
             reader: Reader::Session(id),
@@ -190,14 +187,7 @@ impl Engine {
                     stanza: row.delivered(&session.full.bare())?,
                 })
             }),
-            Stage::UnderWay | Stage::Waiting => QueueRow::decode(value.as_ref()).ok().and_then(|row| {
-                let stanza = Arc::new(row.stanza()?);
-                Some(Item {
-                    origin: row.origin(),
-                    at: Timestamp(row.at),
-                    stanza,
-                })
-            }),
+            Stage::UnderWay | Stage::Waiting => QueueRow::decode(value.as_ref()).ok().and_then(|row| row.item()),
         };
         let Some(item) = read else {
             tracing::error!(key = %key.escape_ascii(), "a queued stanza cannot be read; it is dropped");
@@ -267,12 +257,6 @@ fn next_stage(session: &mut Session) -> Next {
     };
     drain.read = None;
     Next::Read
-}
-
-fn successor(key: &Key) -> Key {
-    let mut next = key.to_vec();
-    next.push(0);
-    next.into()
 }
 
 impl Engine {

@@ -12,7 +12,7 @@ use crate::engine::session::FRAMES_MAX;
 use crate::link::{Forward, FrameId, Origin, SessionId};
 use crate::rows::Deadlines;
 use crate::tables::{Table, account_key, shard_key};
-use heronry_rows::{Key, Rows, Timestamp};
+use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -87,11 +87,8 @@ impl Engine {
     fn noted_replies(&self, key: &Key, frame: u64, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
         let row = self.executed_row(key, io)?;
         let executed = row.frames.into_iter().find(|executed| executed.frame == frame)?;
-        let replies = executed
-            .replies
-            .into_iter()
-            .filter_map(|reply| Stanza::decode(reply).ok());
-        Some(replies.map(Arc::new).collect())
+        let decode = |reply| Stanza::decode(reply).ok().map(Arc::new);
+        Some(executed.replies.into_iter().filter_map(decode).collect())
     }
 
     /// Notes that the transaction executes a frame, with these replies.
@@ -124,30 +121,17 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         let key = archived_key(account, forward.session);
-        self.note(
-            transaction,
-            key,
-            forward.id(),
-            vec![Bytes::copy_from_slice(id.as_bytes())],
-            io,
-        );
+        let id = Bytes::copy_from_slice(id.as_bytes());
+        self.note(transaction, key, forward.id(), vec![id], io);
     }
 
     fn note(&mut self, transaction: &mut Transaction, key: Key, id: FrameId, replies: Vec<Bytes>, io: &mut Io<'_>) {
-        let at = self.stamp(io);
-        let row = self
-            .row_after(transaction, &key, io)
-            .and_then(|row| ExecutedRow::decode(row).ok());
-        if row.is_none() {
-            self.schedule_expiry(transaction, at, &key);
-        }
-        let mut row = row.unwrap_or_default();
+        let mut row = self.renewed_note(transaction, &key, io);
         row.frames.retain(|executed| executed.frame > id.settled);
         row.frames.push(ExecutedFrame {
             frame: id.frame,
             replies,
         });
-        row.at = at.0;
         transaction.put(key, &row);
     }
 
@@ -168,14 +152,7 @@ impl Engine {
         }
         for (session, frames) in senders {
             let key = executed_key(account, session);
-            let at = self.stamp(io);
-            let row = self
-                .row_after(transaction, &key, io)
-                .and_then(|row| ExecutedRow::decode(row).ok());
-            if row.is_none() {
-                self.schedule_expiry(transaction, at, &key);
-            }
-            let mut row = row.unwrap_or_default();
+            let mut row = self.renewed_note(transaction, &key, io);
             for frame in frames {
                 if !row.frames.iter().any(|executed| executed.frame == frame) {
                     row.frames.push(ExecutedFrame {
@@ -188,7 +165,6 @@ impl Engine {
             let last = row.frames.iter().map(|executed| executed.frame).max();
             row.frames
                 .retain(|executed| executed.frame + FRAMES_MAX > last.unwrap_or_default());
-            row.at = at.0;
             transaction.put(key, &row);
         }
     }
@@ -201,9 +177,21 @@ impl Engine {
         ExecutedRow::decode(row).ok()
     }
 
-    fn schedule_expiry(&self, transaction: &mut Transaction, at: Timestamp, key: &Key) {
-        let due = at.0 + u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
-        transaction.put_bytes(self.deadline_key(due, key), Bytes::new());
+    /// The note under a key, dated now, for frames to be added. A new note gets its deadline.
+    fn renewed_note(&mut self, transaction: &mut Transaction, key: &Key, io: &Io<'_>) -> ExecutedRow {
+        let at = self.stamp(io).0;
+        let row = self.row_after(transaction, key, io);
+        let row = row.and_then(|row| ExecutedRow::decode(row).ok());
+        if row.is_none() {
+            transaction.put_bytes(self.deadline_key(at + self.executed_keep_micros(), key), Bytes::new());
+        }
+        let frames = row.unwrap_or_default().frames;
+        ExecutedRow { frames, at }
+    }
+
+    /// The time for which a note is kept.
+    fn executed_keep_micros(&self) -> u64 {
+        u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2)
     }
 
     fn deadline_key(&self, due: u64, key: &[u8]) -> Key {
@@ -220,8 +208,7 @@ impl Engine {
         }
         let mut transaction = Transaction::of_shard();
         for due in deadlines {
-            let key = due.name;
-            let keep = u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2);
+            let (key, keep) = (due.name, self.executed_keep_micros());
             match self.executed_row(&key, io) {
                 Some(row) if row.at.saturating_add(keep) > now => {
                     transaction.put_bytes(self.deadline_key(row.at + keep, &key), Bytes::new());

@@ -8,8 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use super::attach::CatchingUp;
-use super::{Hooks, Io, Output, Role, Router};
+use super::{Hooks, Io, Role, Router};
 use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
 
 /// How long a new term waits for a former leader to report its deliveries in flight.
@@ -62,9 +61,7 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.alone || self.engine.feature_level < crate::levels::LOST_SESSIONS {
             return false;
         }
-        let CatchingUp {
-            former, former_leaders, ..
-        } = &mut **catching_up;
+        let (former, former_leaders) = (&catching_up.former, &catching_up.former_leaders);
         let waits = io.elapsed < former_leaders.until;
         if let Some(unanswered) = former_leaders.unanswered {
             return waits && unanswered > 0;
@@ -94,11 +91,7 @@ impl<H: Hooks> Router<'_, H> {
             let mut parts = parts.peekable();
             while let Some((edge, sessions)) = parts.next() {
                 let last = parts.peek().is_none();
-                io.out.push(Output::Replica {
-                    to: Some(to),
-                    term: self.engine.term,
-                    message: ToReplica::Missing { edge, sessions, last },
-                });
+                io.send_to_replica(Some(to), self.engine.term, ToReplica::Missing { edge, sessions, last });
             }
         }
         true
@@ -114,18 +107,10 @@ impl<H: Hooks> Router<'_, H> {
         last: bool,
         io: &mut Io<'_>,
     ) {
-        let mut send = |sessions, last| {
-            io.out.push(Output::Replica {
-                to: Some(leader),
-                term,
-                message: ToReplica::Attach { sessions, last },
-            });
-        };
+        let mut send = |sessions, last| io.send_to_replica(Some(leader), term, ToReplica::Attach { sessions, last });
         let (mut part, mut bytes) = (Vec::new(), 0);
-        for attachment in missing
-            .iter()
-            .filter_map(|session| self.engine.carried_over.attachment(*session, edge))
-        {
+        let known = |session: &SessionId| self.engine.carried_over.attachment(*session, edge);
+        for attachment in missing.iter().filter_map(known) {
             let under_way = attachment.unreleased.iter().map(|delivery| delivery.stanza.size());
             bytes += under_way.sum::<usize>();
             part.push(attachment);

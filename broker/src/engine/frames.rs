@@ -11,7 +11,7 @@ use crate::engine::account::{amp, anonymous, blocking, commands, multicast, rost
 use crate::engine::session::{Numbered, Receipt};
 use crate::extensions;
 use crate::feature::{self, Consequence, Target};
-use crate::link::{Forward, FrameId, Origin, SessionId, ShardId};
+use crate::link::{Forward, Origin, SessionId, ShardId};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
@@ -46,13 +46,8 @@ impl<H: Hooks> Router<'_, H> {
             }
             Numbered::Wrong => {
                 let mut transaction = Transaction::of(&session.full.bare());
-                self.engine.expel(
-                    &mut transaction,
-                    index,
-                    StreamError::internal_server_error(),
-                    "frames-out-of-order",
-                    io,
-                );
+                let (error, reason) = (StreamError::internal_server_error(), "frames-out-of-order");
+                self.engine.expel(&mut transaction, index, error, reason, io);
                 self.finish(transaction, io);
                 false
             }
@@ -87,9 +82,8 @@ impl<H: Hooks> Router<'_, H> {
         }
         if self.engine.config.bars(&stanza) {
             io.count_refusal(RefusalReason::AccessList);
-            return self
-                .engine
-                .bounce(index, frame, &stanza, StanzaError::not_allowed(), io);
+            let error = StanzaError::not_allowed();
+            return self.engine.bounce(index, frame, &stanza, error, io);
         }
         if session.blocks
             && let Some(to) = &stanza.to
@@ -183,16 +177,12 @@ impl<H: Hooks> Router<'_, H> {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
+        let Some(session) = self.engine.sessions.get(index) else {
+            return;
+        };
+        let (id, account) = (session.id, session.full.bare());
         if !stanza.kind.is_request() {
             // RFC 6120 §10.3.3: an unexpected result is ignored.
-            let Some((id, account)) = self
-                .engine
-                .sessions
-                .get(index)
-                .map(|session| (session.id, session.full.bare()))
-            else {
-                return;
-            };
             let mut transaction = Transaction::of(&account);
             if target == Target::Own {
                 self.capabilities_answered(&mut transaction, index, stanza, io);
@@ -201,11 +191,7 @@ impl<H: Hooks> Router<'_, H> {
             transaction.cause(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
-        let Some(session) = self.engine.sessions.get(index) else {
-            return;
-        };
-        let (id, settled, full) = (session.id, session.inbound.settled, session.full.clone());
-        let account = full.bare();
+        let (frame_id, full) = (session.frame_id(frame), session.full.clone());
         let receipt = Receipt {
             shard: self.engine.id,
             session: id,
@@ -249,24 +235,14 @@ impl<H: Hooks> Router<'_, H> {
         let reply = Arc::new(reply);
         if !writes.is_empty() {
             transaction.writes = writes;
-            self.engine.note_executed(
-                &mut transaction,
-                &account,
-                FrameId {
-                    session: id,
-                    frame,
-                    settled,
-                },
-                std::slice::from_ref(&reply),
-                io,
-            );
+            let noted = std::slice::from_ref(&reply);
+            self.engine
+                .note_executed(&mut transaction, &account, frame_id, noted, io);
         }
         if self.nodes().lose_access(&account, &consequences, io) {
             self.carry_out(&mut transaction, &account, Some(index), consequences, io);
-            let (answer, late) = (
-                Effect::Answer(receipt, vec![reply]),
-                revocation_timed_out(receipt, stanza),
-            );
+            let answer = Effect::Answer(receipt, vec![reply]);
+            let late = revocation_timed_out(receipt, stanza);
             self.engine.answer_after_revocation(&mut transaction, answer, late);
             return self.finish(transaction, io);
         }
@@ -359,7 +335,7 @@ impl Engine {
         if stanza.to.is_none() {
             Arc::make_mut(&mut stanza).to = Some(account.clone().into());
         }
-        let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
+        let (id, from) = (session.frame_id(frame), session.full.bare());
         // All refusals come before the transaction gets effects, which would be lost with it.
         let to = self.config.shard_of_jid(&account.into());
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
@@ -373,17 +349,7 @@ impl Engine {
         };
         let archived = A::sent(self, &mut transaction, index, (frame, repeat), &stanza, io);
         self.carbons_of_sent(&mut transaction, index, frame, archived.as_ref().unwrap_or(&stanza), io);
-        transaction.cause(Effect::Forward(
-            to,
-            Forward {
-                session,
-                frame,
-                settled,
-                repeat,
-                stanza,
-                query: None,
-            },
-        ));
+        transaction.cause(Effect::Forward(to, id.forward(repeat, stanza)));
         if shows_itself {
             self.request_last_items_of_recipient(&mut transaction, index, account.clone(), io);
         }
@@ -402,22 +368,14 @@ impl Engine {
         let Some((session, to)) = self.sessions.get(index).zip(stanza.to.as_ref()) else {
             return;
         };
-        let (session, settled, from) = (session.id, session.inbound.settled, session.full.bare());
+        let (id, from) = (session.frame_id(frame), session.full.bare());
         let to = self.config.shard_of_jid(to);
         if to != self.id && self.peers.forwards() >= self.config.limits.forwards_max {
             io.count_refusal(RefusalReason::ForwardsFull);
             return self.bounce(index, frame, &stanza, StanzaError::resource_constraint(), io);
         }
         let mut transaction = Transaction::of(&from);
-        let forward = Forward {
-            session,
-            frame,
-            settled,
-            repeat,
-            stanza,
-            query: None,
-        };
-        transaction.cause(Effect::Forward(to, forward));
+        transaction.cause(Effect::Forward(to, id.forward(repeat, stanza)));
         self.finish(transaction, io);
     }
 
@@ -489,13 +447,9 @@ impl Engine {
     }
 
     pub(super) fn frame_done(&mut self, session: SessionId, frame: u64) {
-        let Some(index) = self.sessions.find(session) else {
-            return;
-        };
-        if self
-            .sessions
-            .get_mut(index)
-            .is_some_and(|session| session.inbound.done(frame))
+        if let Some(index) = self.sessions.find(session)
+            && let Some(session) = self.sessions.get_mut(index)
+            && session.inbound.done(frame)
         {
             self.accepted.push(index);
         }

@@ -16,7 +16,7 @@ use crate::engine::account::delivery;
 use crate::engine::account::stored::{is_storable, stored_key};
 use crate::engine::session::{Session, SessionRow, session_key};
 use heronry_rows::{Key, Timestamp};
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Engine {
@@ -61,7 +61,7 @@ impl Engine {
         let handed_over = session.handed_over;
         let mut unconfirmed = self.unconfirmed(transaction, session, io);
         unconfirmed.retain(|(at, stanza)| at.0 > handed_over && is_handed_over(stanza));
-        if let Some(drain) = self.sessions.get_mut(from).and_then(|session| session.drain.as_mut()) {
+        if let Some(drain) = self.sessions.drain_mut(from) {
             // The queue rows need not be read again until new ones are written.
             drain.last_row_at = 0;
         }
@@ -141,10 +141,7 @@ impl Engine {
         if at.0 <= session.handed_over {
             return false;
         }
-        let is_for_resource = stanza
-            .to
-            .as_ref()
-            .is_some_and(|to| to.as_str() == session.full.as_str());
+        let is_for_resource = stanza.to.as_ref().map(Jid::as_str) == Some(session.full.as_str());
         if is_succeeded && is_for_resource {
             // The stanza waited for this device alone. Another device may already have later messages of the same
             // sender (RFC 6120 §10.1).

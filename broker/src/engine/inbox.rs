@@ -178,23 +178,11 @@ impl<H: Hooks> Router<'_, H> {
         pending_receipt: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        let origin = Origin::Frame {
-            session: forward.session,
-            frame: forward.frame,
-        };
-        if !(forward.repeat
-            && self
-                .engine
-                .absorb_repeat(transaction, index, origin, pending_receipt, io))
-        {
-            self.engine.enqueue(
-                transaction,
-                index,
-                origin,
-                Arc::clone(&forward.stanza),
-                pending_receipt,
-                io,
-            );
+        let Forward { session, frame, .. } = *forward;
+        let (engine, origin) = (&mut *self.engine, Origin::Frame { session, frame });
+        if !(forward.repeat && engine.absorb_repeat(transaction, index, origin, pending_receipt, io)) {
+            let stanza = Arc::clone(&forward.stanza);
+            engine.enqueue(transaction, index, origin, stanza, pending_receipt, io);
         }
     }
 
@@ -207,11 +195,8 @@ impl<H: Hooks> Router<'_, H> {
         receipt: Receipt,
         io: &mut Io<'_>,
     ) {
-        let foreign = forward
-            .stanza
-            .from
-            .as_ref()
-            .filter(|from| self.engine.config.is_foreign(from));
+        let sender = forward.stanza.from.as_ref();
+        let foreign = sender.filter(|from| self.engine.config.is_foreign(from));
         if foreign.is_some() {
             self.engine.copy_contact_presence(&to.to_bare(), &forward.stanza, io);
         }
@@ -268,12 +253,7 @@ impl<H: Hooks> Router<'_, H> {
         match addressed.filter(may_be_asked) {
             // The reply acknowledges an IQ between devices, so it is accepted once the recipient's shard has it.
             Some(index) => {
-                if self
-                    .engine
-                    .sessions
-                    .get(index)
-                    .is_some_and(|session| session.drain.is_some())
-                {
+                if self.engine.sessions.is(index, |session| session.drain.is_some()) {
                     self.give(transaction, index, forward, Some((receipt, forward.settled)), io);
                 } else {
                     self.give(transaction, index, forward, None, io);
@@ -290,11 +270,7 @@ impl<H: Hooks> Router<'_, H> {
     fn takes_from_strangers(&self, index: SessionIndex, request: &Stanza) -> bool {
         self.engine.config.iq_from_strangers == IqFromStrangers::Deliver
             && !last_activity::is_asked(request)
-            && self
-                .engine
-                .sessions
-                .get(index)
-                .is_some_and(|session| session.presence.is_some())
+            && self.engine.sessions.is(index, |session| session.presence.is_some())
     }
 
     /// The error for a request to a resource that does not exist or is hidden from the sender (RFC 6121 §8.5.3).

@@ -22,6 +22,18 @@ pub struct Io<'a> {
     pub out: &'a mut Vec<Output>,
 }
 
+impl Io<'_> {
+    /// Puts out a message to an edge, which waits for no commit.
+    pub(super) fn send_to_edge(&mut self, to: EdgeId, term: Term, message: ToEdge) {
+        self.out.push(Output::Edge { to, term, message });
+    }
+
+    /// Puts out a message to another replica of the shard, or with `None` to all of them.
+    pub(super) fn send_to_replica(&mut self, to: Option<EdgeId>, term: Term, message: ToReplica) {
+        self.out.push(Output::Replica { to, term, message });
+    }
+}
+
 /// An action for the caller to perform. Messages to edges, shards and replicas carry a term.
 #[derive(Debug)]
 pub enum Output {

@@ -7,8 +7,8 @@
 
 use super::{Hooks, Io, Router, SessionIndex, Transaction};
 use crate::engine::account::stored::stored_key;
-use crate::engine::session::{Drain, Item, QueueRow, Session, WAITING, queue_key};
-use crate::link::{Attachment, Conn, Delivery, EdgeId, Origin, ResumeRefused, SessionId, ToEdge};
+use crate::engine::session::{Item, QueueRow, Session, WAITING, queue_key};
+use crate::link::{Attachment, Binding, Conn, Delivery, EdgeId, Origin, ResumeRefused, SessionId, ToEdge};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stanza::StanzaError;
@@ -22,6 +22,19 @@ pub(super) struct Resumption {
     pub(super) version: u64,
     pub(super) previd: Box<str>,
     pub(super) h: u32,
+}
+
+impl Resumption {
+    /// Answers the request once the transaction is committed.
+    pub(super) fn answer(&self, transaction: &mut Transaction, result: Result<Box<Binding>, ResumeRefused>) {
+        let conn = self.conn;
+        transaction.to_edge(self.edge, ToEdge::Resumed { conn, result });
+    }
+}
+
+/// The refusal of a resumption without a count of handled stanzas.
+pub(super) fn refusal(error: StanzaError) -> ResumeRefused {
+    ResumeRefused { error, h: None }
 }
 
 impl<H: Hooks> Router<'_, H> {
@@ -58,12 +71,10 @@ impl<H: Hooks> Router<'_, H> {
         session.uses = lost.uses;
         session.handed_over = lost.handed_over;
         session.bound_at = lost.bound_at;
-        session.drain = lost.drain.map(|drain| {
-            Box::new(Drain {
-                detached_until: None,
-                ..*drain
-            })
-        });
+        session.drain = lost.drain;
+        if let Some(drain) = &mut session.drain {
+            drain.detached_until = None;
+        }
         let (id, full) = (session.id, session.full.clone());
         let mut transaction = Transaction::of(&full.bare());
         session
@@ -111,12 +122,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn resume_lost(&mut self, index: SessionIndex, resumption: &Resumption, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(&resumption.account);
         self.engine.end(&mut transaction, index, "edge-lost", io);
-        let refused = ResumeRefused {
-            error: StanzaError::item_not_found(),
-            h: None,
-        };
-        let (conn, result) = (resumption.conn, Err(refused));
-        transaction.to_edge(resumption.edge, ToEdge::Resumed { conn, result });
+        resumption.answer(&mut transaction, Err(refusal(StanzaError::item_not_found())));
         self.finish(transaction, io);
     }
 }

@@ -9,16 +9,16 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::lost::Resumption;
+use super::lost::{Resumption, refusal};
 use super::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::engine::account::anonymous::is_admitted;
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::account::management::{AccountRow, key};
 use crate::engine::session::{
-    Inbound, Item, ManagedRow, Outbound, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix, session_key,
+    Inbound, ManagedRow, Outbound, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix, session_key,
 };
 use crate::link::{Binding, Conn, EdgeId, Managed, ResumeRefused, SessionFlags, SessionId, ToEdge};
-use heronry_rows::{Rows, Timestamp};
+use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::random::{self, Random};
 use heronry_xmpp::sasl::{Credentials, ScramHash, ScramKeys, is_anonymous};
@@ -122,11 +122,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Attaches a session that was bound for this connection in a former term, whose reply never arrived.
     fn attach_again(&mut self, index: SessionIndex) {
-        let drain = self
-            .engine
-            .sessions
-            .get_mut(index)
-            .and_then(|session| session.drain.as_mut());
+        let drain = self.engine.sessions.drain_mut(index);
         if let Some(until) = drain.and_then(|drain| drain.detached_until.take()) {
             self.engine.sessions.goes_on(index, until);
         }
@@ -149,12 +145,8 @@ impl<H: Hooks> Router<'_, H> {
 
     fn bound_already(&self, edge: EdgeId, conn: Conn, account: &BareJid) -> Option<SessionIndex> {
         let mut indexes = self.engine.sessions.of_account(account.as_str()).iter().copied();
-        indexes.find(|index| {
-            self.engine
-                .sessions
-                .get(*index)
-                .is_some_and(|session| session.edge == edge && session.conn == conn)
-        })
+        let is_at_conn = |session: &Session| session.edge == edge && session.conn == conn;
+        indexes.find(|index| self.engine.sessions.is(*index, is_at_conn))
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
@@ -267,13 +259,8 @@ impl<H: Hooks> Router<'_, H> {
         let account = session.full.bare();
         let mut transaction = Transaction::of(&account);
         transaction.put(session_key(&account, session.id), &session.row());
-        transaction.to_edge(
-            session.edge,
-            ToEdge::Managed {
-                conn: session.conn,
-                managed,
-            },
-        );
+        let conn = session.conn;
+        transaction.to_edge(session.edge, ToEdge::Managed { conn, managed });
         self.finish(transaction, io);
     }
 
@@ -287,17 +274,8 @@ impl<H: Hooks> Router<'_, H> {
             Err(refused) => Some(refused),
         };
         if let Some(refused) = refused {
-            let Resumption {
-                edge, conn, account, ..
-            } = resumption;
-            let mut transaction = Transaction::of(&account);
-            transaction.to_edge(
-                edge,
-                ToEdge::Resumed {
-                    conn,
-                    result: Err(refused),
-                },
-            );
+            let mut transaction = Transaction::of(&resumption.account);
+            resumption.answer(&mut transaction, Err(refused));
             self.finish(transaction, io);
         }
     }
@@ -305,20 +283,16 @@ impl<H: Hooks> Router<'_, H> {
     /// The session an SM-ID names, if it is this account's and may be resumed, or could be if it were not lost.
     fn resumable(&self, resumption: &Resumption, io: &Io<'_>) -> Result<SessionIndex, ResumeRefused> {
         let Resumption { account, previd, .. } = resumption;
-        self.check_version(account, resumption.version, io)
-            .map_err(|error| ResumeRefused { error, h: None })?;
-        let index = session_of(previd)
-            .and_then(|id| self.engine.sessions.find(id))
-            .filter(|index| {
-                self.engine.sessions.get(*index).is_some_and(|session| {
-                    let hash = Sha256::digest(previd.as_bytes());
-                    session.full.bare_str() == account.as_str()
-                        && session.managed.as_ref().is_some_and(|managed| {
-                            (managed.resumable || managed.lost)
-                                && bool::from(managed.id_hash.as_slice().ct_eq(hash.as_slice()))
-                        })
-                })
-            });
+        self.check_version(account, resumption.version, io).map_err(refusal)?;
+        let is_proven = |managed: &ManagedRow| {
+            let hash = Sha256::digest(previd.as_bytes());
+            (managed.resumable || managed.lost) && bool::from(managed.id_hash.as_slice().ct_eq(hash.as_slice()))
+        };
+        let may_resume = |session: &Session| {
+            session.full.bare_str() == account.as_str() && session.managed.as_deref().is_some_and(is_proven)
+        };
+        let named = session_of(previd).and_then(|id| self.engine.sessions.find(id));
+        let index = named.filter(|index| self.engine.sessions.is(*index, may_resume));
         index.ok_or_else(|| ResumeRefused {
             error: StanzaError::item_not_found(),
             h: self.engine.gone.handled(account, previd),
@@ -331,37 +305,21 @@ impl<H: Hooks> Router<'_, H> {
         resumption: &Resumption,
         io: &mut Io<'_>,
     ) -> Result<(), ResumeRefused> {
-        let Resumption {
-            edge,
-            conn,
-            ref account,
-            ref previd,
-            h,
-            ..
-        } = *resumption;
-        let gone = || ResumeRefused {
-            error: StanzaError::item_not_found(),
-            h: None,
-        };
+        let Resumption { account, previd, .. } = resumption;
+        let Resumption { edge, conn, h, .. } = *resumption;
+        let gone = || refusal(StanzaError::item_not_found());
         let former = self.engine.sessions.get(index).ok_or_else(gone)?;
         let held_elsewhere = former.is_attached() && (former.edge, former.conn) != (edge, conn);
         if held_elsewhere {
             // XEP-0198 §5: the former stream is closed; its state is committed before the new stream continues the
             // session.
             let mut transaction = Transaction::of(account);
-            transaction.to_edge(
-                former.edge,
-                ToEdge::Close {
-                    conn: former.conn,
-                    error: StreamError::conflict(),
-                },
-            );
+            let (conn, error) = (former.conn, StreamError::conflict());
+            transaction.to_edge(former.edge, ToEdge::Close { conn, error });
             self.engine.detach(&mut transaction, index, io);
             self.finish(transaction, io);
         }
-        let under_way = self
-            .under_way(index, io)
-            .map_err(|error| ResumeRefused { error, h: None })?;
+        let under_way = self.under_way(index, io).map_err(refusal)?;
         let session = self.engine.sessions.get_mut(index).ok_or_else(gone)?;
         // A former leader gave these to the device and had no time to remove their rows.
         let released = session.outbound.released();
@@ -370,7 +328,7 @@ impl<H: Hooks> Router<'_, H> {
         let counted = under_way.iter().filter(|(_, row)| row.counted).count();
         if handled as usize > counted {
             let error = StanzaError::unexpected_request().with_text("h is higher than what was sent");
-            return Err(ResumeRefused { error, h: None });
+            return Err(refusal(error));
         }
         let until = session.detached_until();
         let last = session.outbound.last();
@@ -399,14 +357,7 @@ impl<H: Hooks> Router<'_, H> {
             base: managed.frame_base,
             acknowledged: session.outbound.acknowledged(),
         });
-        let resumed = Box::new(binding(session, managed));
-        transaction.to_edge(
-            edge,
-            ToEdge::Resumed {
-                conn,
-                result: Ok(resumed),
-            },
-        );
+        resumption.answer(&mut transaction, Ok(Box::new(binding(session, managed))));
         if let Some(until) = until {
             self.engine.sessions.goes_on(index, until);
         }
@@ -416,16 +367,10 @@ impl<H: Hooks> Router<'_, H> {
         self.resend(&mut transaction, index, under_way, handled);
         self.engine.take_back_stored(&mut transaction, index, io);
         self.engine.pushes().note_awake(&mut transaction, index, io);
-        let takes =
-            self.engine.sessions.get(index).is_some_and(Session::takes_bare) && !self.engine.retrieves_stored(index);
+        let takes = self.engine.sessions.is(index, Session::takes_bare) && !self.engine.retrieves_stored(index);
         if takes && self.engine.stored_count(&mut transaction, account, io).messages > 0 {
             // A former leader may have been delivering the stored messages. They precede the stanzas queued since.
-            if let Some(drain) = self
-                .engine
-                .sessions
-                .get_mut(index)
-                .and_then(|session| session.drain.as_mut())
-            {
+            if let Some(drain) = self.engine.sessions.drain_mut(index) {
                 drain.stage = Stage::Stored;
             }
             self.engine.expect_stored(&mut transaction, index);
@@ -439,11 +384,7 @@ impl<H: Hooks> Router<'_, H> {
     /// The deliveries that were in flight when the session lost its socket, oldest first, each with its number in the
     /// queue.
     fn under_way(&self, index: SessionIndex, io: &Io<'_>) -> Result<Vec<(u64, QueueRow)>, StanzaError> {
-        let session = self
-            .engine
-            .sessions
-            .get(index)
-            .ok_or_else(StanzaError::item_not_found)?;
+        let session = self.engine.session(index).ok_or_else(StanzaError::item_not_found)?;
         let prefix = queue_prefix(&session.full, session.id);
         let rows = self.engine.overlay.over(io.rows).scan(&prefix, &prefix, UNDER_WAY_ROWS);
         let rows = rows.map_err(|error| {
@@ -454,11 +395,8 @@ impl<H: Hooks> Router<'_, H> {
             let order = u64::from_be_bytes(*key.last_chunk::<8>()?);
             Some((order, prost::Message::decode(value).ok()?))
         };
-        Ok(rows
-            .into_iter()
-            .filter_map(row)
-            .take_while(|(order, _)| *order < WAITING)
-            .collect())
+        let rows = rows.into_iter().filter_map(row);
+        Ok(rows.take_while(|(order, _)| *order < WAITING).collect())
     }
 
     /// Drops the first `handled` of the counted deliveries, and sends the rest again.
@@ -467,9 +405,8 @@ impl<H: Hooks> Router<'_, H> {
         transaction: &mut Transaction,
         index: SessionIndex,
         under_way: Vec<(u64, QueueRow)>,
-        handled: u32,
+        mut handled: u32,
     ) {
-        let mut handled = handled;
         for (order, row) in under_way {
             let Some(session) = self.engine.sessions.get_mut(index) else {
                 return;
@@ -479,23 +416,11 @@ impl<H: Hooks> Router<'_, H> {
                 handled -= 1;
                 continue;
             }
-            let Some(stanza) = row.stanza() else { continue };
-            let item = Item {
-                origin: row.origin(),
-                at: Timestamp(row.at),
-                stanza: stanza.into(),
-            };
+            let Some(item) = row.item() else { continue };
             // The row of a delivery in flight is keyed by the delivery's number.
             let key = queue_key(&session.full, session.id, session.outbound.last() + 1);
             transaction.put(key.clone(), &row);
-            let delivery = session.outbound.push(item, Some(key), None);
-            transaction.to_edge(
-                session.edge,
-                ToEdge::Deliver {
-                    conn: session.conn,
-                    delivery,
-                },
-            );
+            self.engine.deliver(transaction, index, item, Some(key), None);
         }
     }
 }

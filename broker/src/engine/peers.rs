@@ -74,11 +74,11 @@ enum Ephemeral {
 }
 
 impl Ephemeral {
-    /// The message as it is sent again to a new leader.
-    fn again(&self) -> ToPeer {
+    /// The message as it is sent; `again` marks a stanza as a possible repeat, for a new leader.
+    fn to_peer(&self, again: bool) -> ToPeer {
         match self {
             Self::Forward(forward) => ToPeer::Forward(Forward {
-                repeat: true,
+                repeat: forward.repeat || again,
                 ..forward.clone()
             }),
             Self::PresenceBroadcast(broadcast, _) => ToPeer::PresenceBroadcast(broadcast.clone()),
@@ -89,9 +89,14 @@ impl Ephemeral {
 }
 
 impl Peers {
+    /// The state of a shard, which is known from now on.
+    pub(super) fn entry(&mut self, peer: ShardId) -> &mut Peer {
+        self.known.entry(peer).or_default()
+    }
+
     /// Whether a message of that term is accepted. Notes the term if it is newer.
     pub(super) fn admits(&mut self, peer: ShardId, term: Term) -> bool {
-        let known = self.known.entry(peer).or_default();
+        let known = self.entry(peer);
         if term > known.term {
             known.term = term;
             known.leads = false;
@@ -107,7 +112,7 @@ impl Peers {
     /// Notes that a shard has caught up in its newest term. This is noted in any role, because it is announced only
     /// once.
     pub(super) fn leads(&mut self, peer: ShardId) {
-        self.known.entry(peer).or_default().leads = true;
+        self.entry(peer).leads = true;
     }
 
     /// Whether that shard has announced that it leads its newest term.
@@ -180,22 +185,9 @@ impl<H: Hooks> Router<'_, H> {
     /// Forwards a stanza to another shard. A repeat of a frame that is still unanswered is not forwarded: one answer
     /// settles both.
     pub(super) fn forward(&mut self, to: ShardId, forward: Forward, io: &mut Io<'_>) {
-        let peer = self.engine.peers.known.entry(to).or_default();
-        if forward.repeat
-            && peer
-                .forwards
-                .iter()
-                .any(|unanswered| unanswered.is_of(forward.session, forward.frame))
-        {
-            return;
-        }
-        let message = peer.leads.then(|| ToPeer::Forward(forward.clone()));
-        peer.forwards.push_back(Unanswered {
-            message: Ephemeral::Forward(forward),
-            since: io.elapsed,
-        });
-        if let Some(message) = message {
-            self.to_peer(to, message, io);
+        let is_same = |unanswered: &Unanswered| unanswered.is_of(forward.session, forward.frame);
+        if !(forward.repeat && self.engine.peers.entry(to).forwards.iter().any(is_same)) {
+            self.send_until_answered(to, Ephemeral::Forward(forward), io);
         }
     }
 
@@ -214,15 +206,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             return;
         }
-        let peer = self.engine.peers.known.entry(to).or_default();
-        let message = peer.leads.then(|| ToPeer::PresenceBroadcast(broadcast.clone()));
-        peer.forwards.push_back(Unanswered {
-            message: Ephemeral::PresenceBroadcast(broadcast, pending),
-            since: io.elapsed,
-        });
-        if let Some(message) = message {
-            self.to_peer(to, message, io);
-        }
+        self.send_until_answered(to, Ephemeral::PresenceBroadcast(broadcast, pending), io);
     }
 
     /// Requests the last items of accounts of another shard. At `forwards_max` the request is dropped, and the resource
@@ -231,27 +215,21 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.peers.forwards() >= self.engine.config.limits.forwards_max {
             return io.count_refusal(RefusalReason::ForwardsFull);
         }
-        let peer = self.engine.peers.known.entry(to).or_default();
-        let message = peer.leads.then(|| ToPeer::LastItemsRequest(Box::new(request.clone())));
-        peer.forwards.push_back(Unanswered {
-            message: Ephemeral::LastItemsRequest(request),
-            since: io.elapsed,
-        });
-        if let Some(message) = message {
-            self.to_peer(to, message, io);
-        }
+        self.send_until_answered(to, Ephemeral::LastItemsRequest(request), io);
     }
 
     /// Sends a relation query to an account of another shard.
     pub(super) fn forward_query(&mut self, to: ShardId, query: RelationQuery, io: &mut Io<'_>) {
-        let peer = self.engine.peers.known.entry(to).or_default();
-        let message = peer.leads.then(|| ToPeer::RelationQuery(Box::new(query.clone())));
-        peer.forwards.push_back(Unanswered {
-            message: Ephemeral::RelationQuery(query),
-            since: io.elapsed,
-        });
-        if let Some(message) = message {
-            self.to_peer(to, message, io);
+        self.send_until_answered(to, Ephemeral::RelationQuery(query), io);
+    }
+
+    /// Keeps a message until it is answered, and sends it now if the shard has a leader.
+    fn send_until_answered(&mut self, to: ShardId, message: Ephemeral, io: &mut Io<'_>) {
+        let (peer, since) = (self.engine.peers.entry(to), io.elapsed);
+        let sent = peer.leads.then(|| message.to_peer(false));
+        peer.forwards.push_back(Unanswered { message, since });
+        if let Some(sent) = sent {
+            self.to_peer(to, sent, io);
         }
     }
 
@@ -260,12 +238,8 @@ impl<H: Hooks> Router<'_, H> {
         // The outbox goes first, so that an account's removal arrives before any stanza of a new account with its
         // address.
         self.send_outbox(to, io);
-        let peer = self.engine.peers.known.entry(to).or_default();
-        let again: Vec<ToPeer> = peer
-            .forwards
-            .iter()
-            .map(|unanswered| unanswered.message.again())
-            .collect();
+        let forwards = self.engine.peers.entry(to).forwards.iter();
+        let again: Vec<ToPeer> = forwards.map(|unanswered| unanswered.message.to_peer(true)).collect();
         for message in again {
             self.to_peer(to, message, io);
         }
@@ -281,16 +255,11 @@ impl<H: Hooks> Router<'_, H> {
         replies: Vec<Arc<Stanza>>,
         io: &mut Io<'_>,
     ) {
-        let peer = self.engine.peers.known.entry(from).or_default();
-        let Some(position) = peer
-            .forwards
-            .iter()
-            .position(|unanswered| unanswered.is_of(session, frame))
-        else {
-            return;
-        };
-        peer.forwards.remove(position);
-        self.answered(session, frame, replies, io);
+        let forwards = &mut self.engine.peers.entry(from).forwards;
+        if let Some(position) = forwards.iter().position(|unanswered| unanswered.is_of(session, frame)) {
+            forwards.remove(position);
+            self.answered(session, frame, replies, io);
+        }
     }
 
     /// Gives up messages that a shard, for example one without a leader, has not answered within `forward_timeout`.
@@ -304,28 +273,17 @@ impl<H: Hooks> Router<'_, H> {
         }
         for message in expired {
             io.count_refusal(RefusalReason::ForwardTimeout);
-            let forward = match message {
-                Ephemeral::Forward(forward) => forward,
-                Ephemeral::PresenceBroadcast(_, pending) => {
-                    if let Some(pending) = pending {
-                        self.engine.broadcast_expired(pending, io);
-                    }
-                    continue;
+            match message {
+                Ephemeral::Forward(forward) => {
+                    let error = forward.stanza.error(&StanzaError::recipient_unavailable());
+                    let replies = error.map(Arc::new).into_iter().collect();
+                    self.answered(forward.session, forward.frame, replies, io);
                 }
-                Ephemeral::LastItemsRequest(_) => continue,
+                Ephemeral::PresenceBroadcast(_, Some(pending)) => self.engine.broadcast_expired(pending, io),
+                Ephemeral::PresenceBroadcast(_, None) | Ephemeral::LastItemsRequest(_) => {}
                 // The requester's shard gives up the request at the same time.
-                Ephemeral::RelationQuery(query) => {
-                    self.nodes().query_expired(query.number);
-                    continue;
-                }
-            };
-            let error = forward.stanza.error(&StanzaError::recipient_unavailable());
-            self.answered(
-                forward.session,
-                forward.frame,
-                error.map(Arc::new).into_iter().collect(),
-                io,
-            );
+                Ephemeral::RelationQuery(query) => self.nodes().query_expired(query.number),
+            }
         }
     }
 }

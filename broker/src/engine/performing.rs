@@ -96,13 +96,9 @@ impl<H: Hooks> Router<'_, H> {
     fn perform(&mut self, effect: Effect, io: &mut Io<'_>) {
         let term = self.engine.term;
         match effect {
-            Effect::Edge(to, message) => io.out.push(Output::Edge { to, term, message }),
+            Effect::Edge(to, message) => io.send_to_edge(to, term, message),
             Effect::InRows(..) => {}
-            Effect::Safe(replica) => io.out.push(Output::Replica {
-                to: Some(replica),
-                term,
-                message: ToReplica::Safe,
-            }),
+            Effect::Safe(replica) => io.send_to_replica(Some(replica), term, ToReplica::Safe),
             Effect::Peer(to, message) if to == self.engine.id => self.peer_message(to, message, io),
             Effect::Peer(to, message) => self.to_peer(to, message, io),
             Effect::Forward(to, forward) if to == self.engine.id => self.forwarded(to, forward, io),
@@ -122,10 +118,8 @@ impl<H: Hooks> Router<'_, H> {
             Effect::LastItemsRequest(to, request) => self.forward_last_items_request(to, request, io),
 
             Effect::Answer(receipt, mut replies) if receipt.session == operator::SESSION => {
-                let (ticket, result) = (
-                    receipt.frame,
-                    replies.pop().map_or(Administered::Done, Administered::Reply),
-                );
+                let ticket = receipt.frame;
+                let result = replies.pop().map_or(Administered::Done, Administered::Reply);
                 io.out.push(Output::Administered { ticket, result });
             }
             Effect::Answer(receipt, _) if receipt.session == unconfirmed::SESSION => {

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use prost::Message;
 
+use self::NotRestored::Damaged;
+use super::attach::table_prefix;
 use super::{Administered, Effect, Hooks, Io, Router, Service, Transaction};
 use crate::engine::account::management::AccountRow;
 use crate::engine::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};
@@ -209,7 +211,7 @@ impl<H: Hooks> Router<'_, H> {
         match self.restore_chunk(transaction, phase, rows, io) {
             Ok(()) => Ok(Administered::Restoring(phase)),
             Err(NotRestored::Unreadable(error)) => Err(error),
-            Err(NotRestored::Damaged) => {
+            Err(Damaged) => {
                 transaction.take_back(&self.restored_key());
                 Ok(Administered::NotRows)
             }
@@ -229,7 +231,7 @@ impl<H: Hooks> Router<'_, H> {
         if !rows.iter().all(
             |(key, value)| matches!(place_of(key, value, &self.engine.config.map), Ok(Some(place)) if is_ours(place)),
         ) {
-            return Err(NotRestored::Damaged);
+            return Err(Damaged);
         }
         let sent_through = self.note_effects(transaction, rows, io)?;
         // A chunk may come twice, and an effect is sent once.
@@ -240,23 +242,20 @@ impl<H: Hooks> Router<'_, H> {
         self.services().restore(transaction, &mut rows, io)?;
         let (mut seen, mut stored) = (HashSet::new(), BTreeMap::new());
         for (key, value) in rows {
-            let restored = match phase {
-                Phase::Belongings if is_queued_for_component(key) => Some(()),
+            match phase {
+                Phase::Belongings if is_queued_for_component(key) => {}
                 Phase::Belongings => self.restore_belonging(transaction, &mut stored, &mut seen, key, value, io)?,
                 Phase::Accounts => self.restore_account(transaction, key, value, io)?,
-                Phase::Effects => self.restore_afterwards(transaction, key, value, io),
-                Phase::Done => None,
-            };
-            restored.ok_or(NotRestored::Damaged)?;
+                Phase::Effects => self.restore_afterwards(transaction, key, value, io).ok_or(Damaged)?,
+                Phase::Done => return Err(Damaged),
+            }
         }
         for (account, more) in stored {
             let key = stored_count_key(&account);
             let row = self.engine.overlay.over(io.rows).row(&key)?;
             let row = row.and_then(|row| StoredCountRow::decode(row).ok()).unwrap_or_default();
-            let (messages, bytes) = (
-                row.messages.saturating_add(more.messages),
-                row.bytes.saturating_add(more.bytes),
-            );
+            let messages = row.messages.saturating_add(more.messages);
+            let bytes = row.bytes.saturating_add(more.bytes);
             transaction.put(key, &StoredCountRow { messages, bytes });
         }
         Ok(())
@@ -281,7 +280,7 @@ impl<H: Hooks> Router<'_, H> {
         Ok(before)
     }
 
-    /// Returns `None` if the row is not valid in this phase.
+    /// Restores a row that an account owns. A queued message goes to the account's store.
     fn restore_belonging(
         &mut self,
         transaction: &mut Transaction,
@@ -290,41 +289,24 @@ impl<H: Hooks> Router<'_, H> {
         key: &Key,
         value: &Value,
         io: &mut Io<'_>,
-    ) -> Result<Option<()>, RowsError> {
-        let Some(account) = restored_account(key) else {
-            return Ok(None);
-        };
-        let table = key.get(2).copied();
-
-        let message = if table == Some(Table::Queue as u8) {
-            let Ok(row) = QueueRow::decode(value.clone()) else {
-                return Ok(None);
-            };
-            let Some(stanza) = row.stanza() else { return Ok(None) };
-            if !is_storable(&stanza) {
-                // The sender's session has ended too, so no error is returned.
-                return Ok(Some(()));
+    ) -> Result<(), NotRestored> {
+        let account = restored_account(key).ok_or(Damaged)?;
+        let (key, row) = match Table::of_key(key) {
+            Some(Table::Queue) => {
+                let row = QueueRow::decode(value.clone()).map_err(|_| Damaged)?;
+                let stanza = row.stanza().ok_or(Damaged)?;
+                if !is_storable(&stanza) {
+                    // The sender's session has ended too, so no error is returned.
+                    return Ok(());
+                }
+                let (stanza, at, id) = (stanza.encode(), row.at, random::token(io.random));
+                (stored_key(&account, Timestamp(at)), StoredRow { stanza, at, id })
             }
-            let stanza = stanza.encode();
-            Some((
-                stored_key(&account, Timestamp(row.at)),
-                StoredRow {
-                    stanza,
-                    at: row.at,
-                    id: random::token(io.random),
-                },
-            ))
-        } else if table == Some(Table::Stored as u8) {
-            let Ok(row) = StoredRow::decode(value.clone()) else {
-                return Ok(None);
-            };
-            Some((key.clone(), row))
-        } else {
-            None
-        };
-        let Some((key, row)) = message else {
-            transaction.put_bytes(key.clone(), value.clone());
-            return Ok(Some(()));
+            Some(Table::Stored) => (key.clone(), StoredRow::decode(value.clone()).map_err(|_| Damaged)?),
+            _ => {
+                transaction.put_bytes(key.clone(), value.clone());
+                return Ok(());
+            }
         };
         // Later messages are stored behind this one.
         self.engine.clock = self.engine.clock.max(row.at);
@@ -334,7 +316,7 @@ impl<H: Hooks> Router<'_, H> {
             count.bytes += row.size();
             transaction.put(key, &row);
         }
-        Ok(Some(()))
+        Ok(())
     }
 
     fn restore_account(
@@ -343,19 +325,15 @@ impl<H: Hooks> Router<'_, H> {
         key: &Key,
         value: &Value,
         io: &Io<'_>,
-    ) -> Result<Option<()>, RowsError> {
-        let Some(account) = restored_account(key) else {
-            return Ok(None);
-        };
-        let Ok(row) = AccountRow::decode(value.clone()) else {
-            return Ok(None);
-        };
+    ) -> Result<(), NotRestored> {
+        let account = restored_account(key).ok_or(Damaged)?;
+        let row = AccountRow::decode(value.clone()).map_err(|_| Damaged)?;
         if self.engine.account(&account, io)?.is_none() {
             self.engine.clock = self.engine.clock.max(row.version);
             self.engine.pipeline.will_write(account.as_str());
             transaction.put(key.clone(), &row);
         }
-        Ok(Some(()))
+        Ok(())
     }
 
     /// Returns `None` if the row is not valid in this phase.
@@ -399,17 +377,14 @@ impl<H: Hooks> Router<'_, H> {
             let backup = u128::from_be_bytes(row.backup.try_into().ok()?);
             Some((backup, Phase::from_number(row.phase)?))
         };
-        match read() {
-            Some(read) => Ok(Some(read)),
-            None => Err(RowsError("what is restored cannot be read".to_owned())),
-        }
+        let unreadable = || RowsError("what is restored cannot be read".to_owned());
+        read().map(Some).ok_or_else(unreadable)
     }
 
     fn has_accounts(&self, io: &Io<'_>) -> Result<bool, RowsError> {
         let view = self.engine.overlay.over(io.rows);
         for slot in self.engine.config.map.slots_of(self.engine.id) {
-            let mut prefix = slot.to_be_bytes().to_vec();
-            prefix.push(Table::Account as u8);
+            let prefix = table_prefix(slot, Table::Account);
             // Gateways create their account by themselves.
             let is_gateway = |key: &[u8]| {
                 restored_account(key).is_some_and(|account| self.engine.config.is_gateway(&account.into()))

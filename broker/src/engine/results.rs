@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
-
 use super::{Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
 use crate::engine::account::stored::is_result;
+use crate::engine::foreign::hash;
 use crate::engine::session::Drain;
 use crate::link::Origin;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -29,11 +28,8 @@ impl Engine {
         if !answer.kind.is_iq() || !is_result(first) {
             return replies;
         }
-        if self
-            .sessions
-            .get(index)
-            .is_some_and(|session| session.has_had(Origin::Answer { frame }))
-        {
+        let origin = Origin::Answer { frame };
+        if self.session(index).is_some_and(|session| session.has_had(origin)) {
             // The request is a repeat, and its page has ended.
             return Vec::new();
         }
@@ -50,10 +46,8 @@ impl Engine {
         if mam::is_result(first) {
             io.out.push(Output::Count(Event::Archive("retrieved", results as u64)));
         }
-        for (number, result) in numbers(frame, &replies[..results])
-            .into_iter()
-            .zip(replies.drain(..results))
-        {
+        let numbers = numbers(frame, &replies[..results]);
+        for (number, result) in numbers.into_iter().zip(replies.drain(..results)) {
             self.answer_to(transaction, index, number, result, io);
         }
         replies
@@ -71,12 +65,6 @@ impl Engine {
 /// The numbers by which an edge recognizes repeats of results. A request that is evaluated again after a failover may
 /// find more messages, so a number comes from the result itself and not from its position.
 fn numbers(frame: u64, results: &[Arc<Stanza>]) -> Vec<u64> {
-    let number = |result: &Arc<Stanza>| {
-        let hash = Sha256::new()
-            .chain_update(frame.to_be_bytes())
-            .chain_update(result.encode())
-            .finalize();
-        hash.first_chunk().map_or(0, |number| u64::from_be_bytes(*number)) | 1 << 63
-    };
+    let number = |result: &Arc<Stanza>| hash(&frame.to_be_bytes(), &result.encode()) | 1 << 63;
     results.iter().map(number).collect()
 }

@@ -55,18 +55,14 @@ impl Engine {
     /// access.
     pub(crate) fn note_query(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
         let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
-        while self
-            .revocations
-            .queries
-            .pop_front_if(|query| query.at < forgotten)
-            .is_some()
-        {}
-        if self.revocations.queries.len() >= self.config.limits.forwards_max {
+        let queries = &mut self.revocations.queries;
+        while queries.pop_front_if(|query| query.at < forgotten).is_some() {}
+        if queries.len() >= self.config.limits.forwards_max {
             // Too many queries to remember: all shards count as having queried.
-            self.revocations.queries.clear();
+            queries.clear();
             self.revocations.inherited_until = io.elapsed + self.config.limits.forward_timeout;
         }
-        self.revocations.queries.push_back(Query {
+        queries.push_back(Query {
             account: account.clone(),
             about: about.clone(),
             by,
@@ -86,13 +82,8 @@ impl Engine {
             return (0..self.config.map.shards()).map(ShardId).collect();
         }
         let is_match = |query: &&Query| query.account == *account && query.about == *about;
-        let mut shards: Vec<ShardId> = self
-            .revocations
-            .queries
-            .iter()
-            .filter(is_match)
-            .map(|query| query.by)
-            .collect();
+        let queries = self.revocations.queries.iter().filter(is_match);
+        let mut shards: Vec<ShardId> = queries.map(|query| query.by).collect();
         // The account's own nodes read the roster without a query.
         shards.extend(has_nodes.then_some(self.id));
         shards.sort_unstable();
@@ -148,18 +139,15 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
         for mut waiting in std::mem::take(&mut self.engine.revocations.waiting) {
-            waiting
-                .after
-                .retain(|shard, number| !self.engine.has_done(*shard, *number));
+            let engine = &*self.engine;
+            let is_awaited = |shard: &ShardId, number: &mut u64| !engine.has_done(*shard, *number);
+            waiting.after.retain(is_awaited);
             if waiting.after.is_empty()
                 && let Some(shards) = waiting.again.take()
             {
-                let latest = shards
-                    .into_iter()
-                    .map(|shard| (shard, self.engine.last_durable(shard, io)));
-                waiting.after = latest
-                    .filter(|(shard, number)| !self.engine.has_done(*shard, *number))
-                    .collect();
+                let latest = shards.into_iter().map(|shard| (shard, engine.last_durable(shard, io)));
+                waiting.after.extend(latest);
+                waiting.after.retain(is_awaited);
             }
             if waiting.after.is_empty() {
                 self.engine.ready.push_back(waiting.answer);
@@ -173,12 +161,8 @@ impl<H: Hooks> Router<'_, H> {
     /// Replaces answers that have waited for `forward_timeout`: a shard may be without a leader for long.
     pub(super) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
-        while let Some(waiting) = self
-            .engine
-            .revocations
-            .waiting
-            .pop_front_if(|waiting| waiting.since < oldest)
-        {
+        let held = &mut self.engine.revocations.waiting;
+        while let Some(waiting) = held.pop_front_if(|waiting| waiting.since < oldest) {
             io.count_refusal(RefusalReason::NodesNotTold);
             self.engine.ready.push_back(waiting.late);
         }

@@ -56,11 +56,9 @@ impl<'a, H: Hooks> Router<'a, H> {
 impl<H: Hooks> Router<'_, H> {
     /// See [`Shard::lead`](crate::shard::Shard::lead).
     pub(crate) fn lead(&mut self, term: u64, io: &mut Io<'_>) -> Result<(), RowsError> {
-        let round = if self.engine.term.term == term && self.engine.term != Term::default() {
-            self.engine.term.round + 1
-        } else {
-            0
-        };
+        let last = self.engine.term;
+        let is_same_term = last.term == term && last != Term::default();
+        let round = if is_same_term { last.round + 1 } else { 0 };
         self.begin(Term { term, round }, io)
     }
 
@@ -70,13 +68,8 @@ impl<H: Hooks> Router<'_, H> {
             return Ok(());
         }
         io.out.push(Output::Count(Event::StartedOver));
-        self.begin(
-            Term {
-                term: self.engine.term.term,
-                round: self.engine.term.round + 1,
-            },
-            io,
-        )
+        let (term, round) = (self.engine.term.term, self.engine.term.round + 1);
+        self.begin(Term { term, round }, io)
     }
 
     /// See [`Shard::follow`](crate::shard::Shard::follow).
@@ -148,14 +141,10 @@ impl<H: Hooks> Router<'_, H> {
                 session,
                 base,
                 resume,
-                max,
+                max: max_seconds,
             } => {
                 if let Some(index) = self.engine.sessions.at(session, edge, conn) {
-                    let enable = Enable {
-                        resume,
-                        max_seconds: max,
-                    };
-                    self.enable(index, base, enable, io);
+                    self.enable(index, base, Enable { resume, max_seconds }, io);
                 }
             }
             ToShard::Submit {
@@ -292,13 +281,11 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See [`Shard::committed`](crate::shard::Shard::committed).
     pub(crate) fn committed(&mut self, no: BatchNo, io: &mut Io<'_>) {
-        self.engine.overlay.settle(no.0);
-        let released = self.engine.pipeline.committed(no);
-        self.engine.carried_over.committed(no);
-        self.engine
-            .overload
-            .committed(no, &self.engine.config.limits, io.elapsed);
-        self.engine.ready.extend(released);
+        let engine = &mut *self.engine;
+        engine.overlay.settle(no.0);
+        engine.ready.extend(engine.pipeline.committed(no));
+        engine.carried_over.committed(no);
+        engine.overload.committed(no, &engine.config.limits, io.elapsed);
         self.perform_ready(io);
         self.endings_committed(io);
     }
@@ -380,11 +367,8 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.accepted.sort_unstable();
         self.engine.accepted.dedup();
         let mut by_edge: SmallVec<[(EdgeId, Vec<_>); 1]> = SmallVec::new();
-        let sessions = self
-            .engine
-            .accepted
-            .drain(..)
-            .filter_map(|index| self.engine.sessions.get(index));
+        let indexes = self.engine.accepted.drain(..);
+        let sessions = indexes.filter_map(|index| self.engine.sessions.get(index));
         for session in sessions.filter(|session| session.is_attached()) {
             let accepted = (session.conn, session.inbound.accepted());
             match by_edge.binary_search_by_key(&session.edge, |(edge, _)| *edge) {
@@ -393,11 +377,7 @@ impl<H: Hooks> Router<'_, H> {
             }
         }
         for (to, accepted) in by_edge {
-            io.out.push(Output::Edge {
-                to,
-                term: self.engine.term,
-                message: ToEdge::Accepted(accepted),
-            });
+            io.send_to_edge(to, self.engine.term, ToEdge::Accepted(accepted));
         }
     }
 

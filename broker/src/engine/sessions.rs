@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
-use crate::engine::session::Session;
+use crate::engine::session::{Drain, Session};
 use crate::link::{Conn, EdgeId, Origin, SessionId};
 
 /// The index of a session in the slab.
@@ -77,10 +77,8 @@ impl Sessions {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SessionIndex, &Session)> {
         // A slab never holds more than u32::MAX sessions: see `insert`.
-        self.slab
-            .iter()
-            .enumerate()
-            .filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
+        let slab = self.slab.iter().enumerate();
+        slab.filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
     }
 
     /// The sessions whose slab indexes are in this range ([`is_beyond`](Self::is_beyond) finds the end).
@@ -105,6 +103,16 @@ impl Sessions {
         #[cfg(test)]
         self.touched.get_mut().insert(index);
         self.slab.get_mut(index.0 as usize)?.as_deref_mut()
+    }
+
+    /// The drain of a session, if it has one.
+    pub(super) fn drain_mut(&mut self, index: SessionIndex) -> Option<&mut Drain> {
+        self.get_mut(index)?.drain.as_deref_mut()
+    }
+
+    /// Whether the session exists and has a property.
+    pub(super) fn is(&self, index: SessionIndex, property: impl FnOnce(&Session) -> bool) -> bool {
+        self.get(index).is_some_and(property)
     }
 
     pub(crate) fn find(&self, id: SessionId) -> Option<SessionIndex> {
@@ -159,18 +167,14 @@ impl Sessions {
     /// The session of an account with this resource.
     pub(crate) fn of_resource(&self, bare: &str, resource: &str) -> Option<SessionIndex> {
         let mut indexes = self.of_account(bare).iter().copied();
-        indexes.find(|index| {
-            self.get(*index)
-                .is_some_and(|session| session.full.resource() == resource)
-        })
+        indexes.find(|index| self.is(*index, |session| session.full.resource() == resource))
     }
 
     /// The sessions an edge holds, with their connections.
     pub(super) fn of_edge(&self, edge: EdgeId) -> Vec<(SessionId, Conn)> {
-        let held = self
-            .iter()
-            .filter(|(_, session)| session.edge == edge && session.is_attached());
-        held.map(|(_, session)| (session.id, session.conn)).collect()
+        let sessions = self.iter().map(|(_, session)| session);
+        let held = sessions.filter(|session| session.edge == edge && session.is_attached());
+        held.map(|session| (session.id, session.conn)).collect()
     }
 
     /// Remembers deliveries that the session's device has confirmed.
@@ -252,9 +256,7 @@ impl Sessions {
 
     /// A detached session whose time is over.
     pub(super) fn overdue(&self, now: u64) -> Option<SessionIndex> {
-        self.until
-            .first()
-            .filter(|(until, _)| *until <= now)
-            .map(|(_, index)| *index)
+        let (until, index) = *self.until.first()?;
+        (until <= now).then_some(index)
     }
 }

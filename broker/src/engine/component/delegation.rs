@@ -88,13 +88,10 @@ impl Delegation {
 /// `<delegation/>` for a component that has connected (§4.2); `None` when nothing is delegated to it.
 pub(super) fn advertisement(component: &Component) -> Option<Element> {
     let delegated = component.delegations.iter().map(|delegation| {
-        let attributes = delegation
-            .attributes
-            .iter()
-            .map(|name| Element::new("attribute", NS).with_attr("name", name));
+        let attribute = |name| Element::new("attribute", NS).with_attr("name", name);
         Element::new("delegated", NS)
             .with_attr("namespace", &delegation.namespace)
-            .with_children(attributes)
+            .with_children(delegation.attributes.iter().map(attribute))
     });
     (!component.delegations.is_empty()).then(|| Element::new("delegation", NS).with_children(delegated))
 }
@@ -106,12 +103,8 @@ pub(crate) fn wrap(config: &Config, request: &Stanza) -> Option<Arc<Stanza>> {
     }
     let (from, ns) = (request.from.as_ref()?, request.payload()?.ns);
     let mut components = config.components_of(request.to.as_ref().unwrap_or(from).domain());
-    let component = components.find(|component| {
-        component
-            .delegations
-            .iter()
-            .any(|delegation| delegation.covers(request, ns))
-    })?;
+    let covers = |delegation: &Delegation| delegation.covers(request, ns);
+    let component = components.find(|component| component.delegations.iter().any(covers))?;
     // §4.3.1.
     if from.domain() == component.domain.as_str() || relay::is_for(config, component, request) {
         return None;

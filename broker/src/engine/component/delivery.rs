@@ -22,10 +22,8 @@ impl OpenRequests {
         if self.newer.len() >= max / 2 {
             self.older = std::mem::take(&mut self.newer);
         }
-        self.newer.insert(
-            request_key(request.from.as_ref(), request.to.as_ref(), request),
-            session,
-        );
+        let key = request_key(request.from.as_ref(), request.to.as_ref(), request);
+        self.newer.insert(key, session);
     }
 
     fn take(&mut self, response: &Stanza) -> Option<SessionId> {
@@ -37,10 +35,8 @@ impl OpenRequests {
 fn request_key(requester: Option<&Jid>, responder: Option<&Jid>, iq: &Stanza) -> u64 {
     let [requester, responder] = [requester, responder].map(|jid| jid.map_or("", Jid::as_str));
     let addresses = hash(requester.as_bytes(), responder.as_bytes());
-    hash(
-        &addresses.to_be_bytes(),
-        iq.id.as_deref().unwrap_or_default().as_bytes(),
-    )
+    let id = iq.id.as_deref().unwrap_or_default();
+    hash(&addresses.to_be_bytes(), id.as_bytes())
 }
 
 impl Engine {
@@ -65,11 +61,8 @@ impl Engine {
         } = outgoing;
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let mut connections = self.sessions.of_account(domain).to_vec();
-        if repeat
-            && connections
-                .iter()
-                .any(|index| self.absorb_repeat(transaction, *index, origin, owed, io))
-        {
+        let absorbs = |index: &SessionIndex| self.absorb_repeat(transaction, *index, origin, owed, io);
+        if repeat && connections.iter().any(absorbs) {
             return;
         }
         if connections.is_empty() {

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::privilege::PresenceAccess;
 use crate::engine::{Config, Engine, Io, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
-use heronry_xmpp::stanza::{Kind, PresenceType, Stanza};
+use heronry_xmpp::stanza::PresenceType::{Available, Unavailable};
+use heronry_xmpp::stanza::{Kind, Stanza};
 
 /// Sessions that are looked at for one component in one tick.
 const SESSIONS: u32 = 256;
@@ -37,14 +38,13 @@ impl Engine {
         };
         let mut watchers = self.config.presence_watchers(account, PresenceAccess::Roster);
         watchers.retain(|watcher| watcher.domain() != from.domain());
-        if !watchers.is_empty()
-            && matches!(
-                presence.kind,
-                Kind::Presence(PresenceType::Available | PresenceType::Unavailable)
-            )
-            && self
-                .state_between(account, from, io)
+        let receives = || {
+            self.state_between(account, from, io)
                 .is_ok_and(|state| state.receives())
+        };
+        if !watchers.is_empty()
+            && matches!(presence.kind, Kind::Presence(Available | Unavailable))
+            && receives()
             && !self.blocks(account, from, io)
         {
             let mut transaction = Transaction::of(account);
@@ -57,27 +57,17 @@ impl Engine {
     pub(crate) fn tick_components(&mut self, io: &mut Io<'_>) {
         for (domain, first) in std::mem::take(&mut self.components.presence_cursors) {
             let end = first.saturating_add(SESSIONS);
-            let host = self
-                .config
-                .component(domain.as_str())
-                .map(|component| component.host.as_str());
-            let managed = self
-                .sessions
-                .numbered(first..end)
-                .filter(|session| Some(session.full.domain()) == host);
-            let available: Vec<_> = managed
+            let component = self.config.component(domain.as_str());
+            let host = component.map(|component| component.host.as_str());
+            let sessions = self.sessions.numbered(first..end);
+            let available: Vec<_> = sessions
+                .filter(|session| Some(session.full.domain()) == host)
                 .filter_map(|session| Some((session.full.bare(), session.presence.clone()?)))
                 .collect();
             for (account, presence) in available {
                 let mut transaction = Transaction::of(&account);
-                self.send_presence(
-                    &mut transaction,
-                    presence,
-                    vec![Jid::from(&domain)],
-                    Vec::new(),
-                    None,
-                    io,
-                );
+                let to = vec![Jid::from(&domain)];
+                self.send_presence(&mut transaction, presence, to, Vec::new(), None, io);
                 self.finish(transaction, io);
             }
             if self.sessions.is_beyond(end) {

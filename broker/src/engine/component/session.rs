@@ -70,13 +70,8 @@ impl Engine {
         let row = stanza.encode();
         for shard in (0..self.config.map.shards()).map(ShardId) {
             let mut transaction = Transaction::of(&component.domain);
-            self.enqueue_durable(
-                &mut transaction,
-                shard,
-                Durable::Stanza(Arc::clone(&stanza)),
-                row.clone(),
-                io,
-            );
+            let effect = Durable::Stanza(Arc::clone(&stanza));
+            self.enqueue_durable(&mut transaction, shard, effect, row.clone(), io);
             self.finish(transaction, io);
         }
     }
@@ -84,10 +79,8 @@ impl Engine {
     /// Takes a durable stanza if it is from a component to its host: a probe for the presence of all accounts, or
     /// disco#info to nest. Returns whether it was one.
     pub(crate) fn take_from_component(&mut self, transaction: &mut Transaction, stanza: &Stanza) -> bool {
-        let component = stanza
-            .from
-            .as_ref()
-            .and_then(|from| self.config.component(from.as_str()));
+        let from = stanza.from.as_ref();
+        let component = from.and_then(|from| self.config.component(from.as_str()));
         let Some(component) = component.filter(|component| stanza.to == Some((&component.host).into())) else {
             return false;
         };

@@ -109,7 +109,7 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         let number = self.last_durable(to, io) + 1;
-        self.peers.known.entry(to).or_default().outbox.last = Some(number);
+        self.peers.entry(to).outbox.last = Some(number);
         if self.feature_level < levels::UNNOTED_ENDS {
             transaction.put(self.outbox_last_key(to), &LastRow { number });
         }
@@ -126,14 +126,19 @@ impl Engine {
     /// The lane of the outbox for that shard. An effect counts as done when its row is removed.
     pub(in super::super) fn outbox_lane(&self, to: ShardId, io: &Io<'_>) -> Lane {
         Lane {
-            done: self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed),
+            done: self.last_removed(to),
             last: self.last_durable(to, io),
         }
     }
 
     /// Whether the row of that effect has not been removed.
     pub(crate) fn is_in_outbox(&self, to: ShardId, number: u64) -> bool {
-        self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed) < number
+        self.last_removed(to) < number
+    }
+
+    /// The number up to which the rows of the effects for that shard are removed.
+    fn last_removed(&self, to: ShardId) -> u64 {
+        self.peers.known.get(&to).map_or(0, |peer| peer.outbox.removed)
     }
 
     /// Whether that shard has acknowledged the effects up to `number`.
@@ -153,19 +158,13 @@ impl Engine {
 
     /// Removes the rows of durable effects that are done.
     pub(in super::super) fn forget_done_effects(&mut self, io: &mut Io<'_>) {
-        let mut shards: Vec<ShardId> = self
-            .peers
-            .known
-            .iter()
-            .filter(|(_, peer)| peer.outbox.done > peer.outbox.removed)
-            .map(|(id, _)| *id)
-            .collect();
+        let peers = self.peers.known.iter();
+        let with_done_rows = peers.filter(|(_, peer)| peer.outbox.done > peer.outbox.removed);
+        let mut shards: Vec<ShardId> = with_done_rows.map(|(id, _)| *id).collect();
         shards.sort_unstable();
         let mut transaction = Transaction::of_shard();
         for shard in shards {
-            let Some(outbox) = self.peers.known.get_mut(&shard).map(|peer| &mut peer.outbox) else {
-                continue;
-            };
+            let outbox = &mut self.peers.entry(shard).outbox;
             let through = outbox.done.min(outbox.removed + REMOVED);
             let numbers = outbox.removed + 1..=through;
             outbox.removed = through;
@@ -185,12 +184,7 @@ impl Engine {
         let page = |shard: u16| {
             let prefix = outbox_prefix(self.id, ShardId(shard));
             // A scan from the prefix would step over the tombstones of all removed rows.
-            let removed = self
-                .peers
-                .known
-                .get(&ShardId(shard))
-                .map_or(0, |peer| peer.outbox.removed);
-            let from = outbox_key(self.id, ShardId(shard), removed + 1);
+            let from = outbox_key(self.id, ShardId(shard), self.last_removed(ShardId(shard)) + 1);
             let rows = self.overlay.over(io.rows).scan(&prefix, &from, OUTBOX_ROWS).ok()?;
             let full = rows.len() == OUTBOX_ROWS;
             Some((rows.into_iter().map(|(_, row)| row).collect(), full))
@@ -209,7 +203,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(in super::super) fn send_durable(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
         let window = self.window();
         let here = to == self.engine.id;
-        let peer = self.engine.peers.known.entry(to).or_default();
+        let peer = self.engine.peers.entry(to);
         let (leads, outbox) = (peer.leads, &mut peer.outbox);
         if number <= outbox.sent {
             // The effect was already sent from its row.
@@ -241,7 +235,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Takes a shard's acknowledgement of the effects up to `number`. `behind` is the delay of its oldest notification.
     pub(in super::super) fn durables_done(&mut self, peer: ShardId, number: u64, behind: Duration, io: &mut Io<'_>) {
         let window = self.window();
-        let known = &mut self.engine.peers.known.entry(peer).or_default().outbox;
+        let known = &mut self.engine.peers.entry(peer).outbox;
         known.behind = (behind, io.elapsed);
         if number <= known.done {
             return;
@@ -266,7 +260,7 @@ impl<H: Hooks> Router<'_, H> {
                 Some((key, _)) => number_of(&key).saturating_sub(1),
                 None => last_number(io.rows, &self.engine.outbox_last_key(shard)),
             };
-            let peer = self.engine.peers.known.entry(shard).or_default();
+            let peer = self.engine.peers.entry(shard);
             (peer.outbox.done, peer.outbox.removed) = (done, done);
             if peer.leads || shard == self.engine.id {
                 self.send_outbox(shard, io);
@@ -276,7 +270,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Sends all unacknowledged effects for a shard again.
     pub(in super::super) fn send_outbox(&mut self, to: ShardId, io: &mut Io<'_>) {
-        let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
+        let outbox = &mut self.engine.peers.entry(to).outbox;
         (outbox.sent, outbox.awaited) = (outbox.done, 0);
         self.send_rest(to, io);
     }
@@ -287,7 +281,7 @@ impl<H: Hooks> Router<'_, H> {
         let window = self.window();
         let (prefix, mut bytes) = (outbox_prefix(self.engine.id, to), 0);
         loop {
-            let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
+            let outbox = &mut self.engine.peers.entry(to).outbox;
             let room = (outbox.done + window).saturating_sub(outbox.sent);
             let limit = usize::try_from(room).map_or(RESENT_ROWS, |room| room.min(RESENT_ROWS));
             if limit == 0 || outbox.done < outbox.awaited {
@@ -300,7 +294,7 @@ impl<H: Hooks> Router<'_, H> {
                 Err(error) => return tracing::error!(%error, "durable effects cannot be read"),
             };
             for (key, value) in &page {
-                let outbox = &mut self.engine.peers.known.entry(to).or_default().outbox;
+                let outbox = &mut self.engine.peers.entry(to).outbox;
                 if bytes >= RESENT_BYTES {
                     (outbox.unsent, outbox.awaited) = (true, outbox.sent);
                     return;
@@ -313,7 +307,7 @@ impl<H: Hooks> Router<'_, H> {
                 return;
             }
             // There may be more.
-            self.engine.peers.known.entry(to).or_default().outbox.unsent = true;
+            self.engine.peers.entry(to).outbox.unsent = true;
         }
     }
 
@@ -342,7 +336,6 @@ fn outbox_prefix(from: ShardId, to: ShardId) -> Key {
 }
 
 fn outbox_key(from: ShardId, to: ShardId, number: u64) -> Key {
-    let mut rest = to.0.to_be_bytes().to_vec();
-    rest.extend_from_slice(&number.to_be_bytes());
+    let rest = [&to.0.to_be_bytes()[..], &number.to_be_bytes()].concat();
     shard_key(Table::Outbox, from.0, &rest)
 }

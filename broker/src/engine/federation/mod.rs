@@ -13,6 +13,7 @@ use std::time::Duration;
 use prost::Message as _;
 
 use super::Engine;
+use super::attach::for_each_row;
 use crate::engine::foreign::Outgoing;
 use crate::engine::session::{Item, QueueRow};
 use crate::engine::{Effect, Event, Io, Output, Transaction};
@@ -27,7 +28,7 @@ use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
 /// How long a sender waits for the remote server before its stanza is stored.
 const STORE_AFTER: Duration = Duration::from_millis(250);
 
-/// Entries that are stored or returned in one step, and rows that are read at once.
+/// Entries that are stored or returned in one step.
 const SLICE: usize = 1024;
 
 /// Bounds on the queues of one shard.
@@ -219,23 +220,17 @@ impl Engine {
         let federates = self.config.federation && self.feature_level >= crate::levels::FEDERATION;
         let pair = Pair::of_outgoing(stanza).filter(|_| federates);
         let pair = pair.ok_or_else(StanzaError::remote_server_not_found)?;
-        let bytes_max = self.config.limits.federation.stanza_bytes_max;
-        if stanza.size() > bytes_max {
-            let bound = Bound::new(
-                "a stanza to another server",
-                "limits.federation.stanza_bytes_max",
-                bytes_max,
-            );
+        let limits = &self.config.limits.federation;
+        if stanza.size() > limits.stanza_bytes_max {
+            let key = "limits.federation.stanza_bytes_max";
+            let bound = Bound::new("a stanza to another server", key, limits.stanza_bytes_max);
             return Err(StanzaError::policy_violation().with_text(bound.to_string()));
         }
         let queue = self.federation.pairs.get(&pair);
         if let Some(failure) = queue.and_then(|queue| queue.cached_failure(io.elapsed)) {
             return Err(Bounce::NotFound.error(Some(failure), io));
         }
-        if !self
-            .federation
-            .has_room(&pair, weight(stanza), &self.config.limits.federation)
-        {
+        if !self.federation.has_room(&pair, weight(stanza), limits) {
             return Err(Bounce::Full.error(None, io));
         }
         Ok(pair)
@@ -257,8 +252,7 @@ impl Engine {
         };
         if let Some((to, conn)) = queue.carrier {
             while let Some(delivery) = queue.entries.next_delivery(limits.window_bytes) {
-                let message = ToEdge::Deliver { conn, delivery };
-                io.out.push(Output::Edge { to, term, message });
+                io.send_to_edge(to, term, ToEdge::Deliver { conn, delivery });
             }
         } else if !queue.entries.is_empty() && io.elapsed >= queue.dial_at.max(self.federation.quiet_until) {
             (queue.dialing, queue.dial_at) = (true, io.elapsed + limits.timeout);
@@ -287,14 +281,9 @@ impl Engine {
         // Remembered failures must not take the places of pairs that have stanzas.
         let is_crowded = self.federation.pairs.len() > limits.pairs_max / 2;
         let keep = if is_crowded { Duration::ZERO } else { limits.timeout };
-        self.federation
-            .pairs
-            .retain(|_, queue| !queue.is_idle(io.elapsed, keep));
-        let waiting = self
-            .federation
-            .pairs
-            .iter()
-            .filter(|(_, queue)| !queue.entries.is_empty());
+        let pairs = &mut self.federation.pairs;
+        pairs.retain(|_, queue| !queue.is_idle(io.elapsed, keep));
+        let waiting = pairs.iter().filter(|(_, queue)| !queue.entries.is_empty());
         let waiting: Vec<Pair> = waiting.map(|(pair, _)| pair.clone()).collect();
         let share = SLICE.div_ceil(waiting.len().max(1));
         for pair in waiting {
@@ -350,54 +339,36 @@ impl Engine {
     /// Reads the queues when a term begins. Deadlines begin anew: nothing was tried while there was no leader.
     pub(crate) fn read_federation_queues(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         let prefix = shard_key(Table::FederationQueue, self.id.0, &[]);
-        let mut from = prefix.to_vec();
-        loop {
-            let page = io.rows.scan(&prefix, &from, SLICE)?;
-            for (key, value) in &page {
-                let Some((pair, entry)) = read_entry(value, io.elapsed) else {
-                    tracing::error!(key = %key.escape_ascii(), "a stanza for another server cannot be read");
-                    continue;
-                };
-                self.clock = self.clock.max(entry.item.at.0);
+        for_each_row(io.rows, &prefix, |key, value| {
+            if let Some((pair, entry)) = read_entry(value, io.elapsed) {
+                self.advance_clock(entry.item.at.0);
                 self.federation.push(pair, entry);
+            } else {
+                tracing::error!(key = %key.escape_ascii(), "a stanza for another server cannot be read");
             }
-            match page.last() {
-                Some((key, _)) if page.len() == SLICE => from = [key, &[0][..]].concat(),
-                _ => return Ok(()),
-            }
-        }
+            Ok(())
+        })
+    }
+
+    /// The state of each domain pair's queue.
+    pub(crate) fn federation_status(&self) -> Vec<PairStatus> {
+        self.federation.status()
     }
 }
 
 fn read_entry(row: &[u8], since: Duration) -> Option<(Pair, Entry)> {
-    let row = QueueRow::decode(row).ok()?;
-    let item = Item {
-        origin: row.origin(),
-        at: Timestamp(row.at),
-        stanza: row.stanza()?.into(),
+    let entry = Entry {
+        item: QueueRow::decode(row).ok()?.item()?,
+        owed: None,
+        since,
+        stored: true,
+        ready: true,
     };
-    let pair = Pair::of_outgoing(&item.stanza)?;
-    Some((
-        pair,
-        Entry {
-            item,
-            owed: None,
-            since,
-            stored: true,
-            ready: true,
-        },
-    ))
+    Some((Pair::of_outgoing(&entry.item.stanza)?, entry))
 }
 
 /// Whether it is presence of the kinds that the broker broadcasts for a device, which a failover may lose.
 fn is_ephemeral(stanza: &Stanza) -> bool {
     use PresenceType::{Available, Probe, Unavailable};
     matches!(stanza.kind, Kind::Presence(Available | Unavailable | Probe))
-}
-
-impl Engine {
-    /// The state of each domain pair's queue.
-    pub(crate) fn federation_status(&self) -> Vec<PairStatus> {
-        self.federation.status()
-    }
 }

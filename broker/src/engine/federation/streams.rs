@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Queue, Queues, SLICE};
-use crate::engine::{Engine, Io, Output};
+use crate::engine::{Engine, Io};
 use crate::federation::{Failure, Report, Step, StreamEvent, StreamInfo};
 use crate::link::{Conn, EdgeId, ToEdge};
 use heronry_rows::Timestamp;
@@ -97,12 +97,7 @@ impl Engine {
         match event {
             StreamEvent::Open(info) => {
                 if queue.opened((edge, conn), info) {
-                    let message = ToEdge::Declined { conn };
-                    io.out.push(Output::Edge {
-                        to: edge,
-                        term,
-                        message,
-                    });
+                    io.send_to_edge(edge, term, ToEdge::Declined { conn });
                 }
             }
             StreamEvent::Acknowledged(stamp) if carries => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::row::is_waiting;
 use crate::lazy_box::{Idle, LazyBox};
-use crate::link::{Addressee, Delivery, Origin, Serial, SessionId, ShardId, shared};
+use crate::link::{Addressee, Delivery, FrameId, Origin, Serial, SessionId, ShardId, shared};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::stanza::Stanza;
@@ -106,6 +106,18 @@ pub(crate) struct Receipt {
     pub(crate) session: SessionId,
     /// Its frame.
     pub(crate) frame: u64,
+}
+
+impl Receipt {
+    /// The frame that it acknowledges, of a sender whose frames are settled up to `settled`.
+    pub(crate) fn frame_id(self, settled: u64) -> FrameId {
+        let Self { session, frame, .. } = self;
+        FrameId {
+            session,
+            frame,
+            settled,
+        }
+    }
 }
 
 impl Outbound {

@@ -228,6 +228,12 @@ pub(crate) struct QueueRow {
 }
 
 impl QueueRow {
+    /// The item in the row; `None` if its stanza is damaged.
+    pub(crate) fn item(&self) -> Option<Item> {
+        let (origin, at, stanza) = (self.origin(), Timestamp(self.at), self.stanza()?.into());
+        Some(Item { origin, at, stanza })
+    }
+
     pub(crate) fn new(item: &Item, counted: bool) -> Self {
         let (origin_session, origin_frame) = match item.origin {
             Origin::Frame { session, frame } => (session.to_bytes().to_vec(), frame),
