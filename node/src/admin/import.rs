@@ -3,7 +3,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures::{StreamExt as _, TryFutureExt as _, future::BoxFuture, stream::FuturesUnordered};
 use heronry_broker::shard::{Account, Existing, Imported};
 use heronry_proto::admin::{
     ExistingUsers, ImportedUser, UserImportRefusal, UserImportReply, UserImportRequest, imported_user,
@@ -31,22 +31,13 @@ const TRY_AGAIN: Duration = Duration::from_millis(250);
 /// Bytes an account counts besides its keys and its address.
 const ACCOUNT_BYTES: usize = 64;
 
-/// Bounds on an import.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ImportLimits {
-    /// Bytes of accounts that are committed together.
-    pub(super) batch_bytes: usize,
-    /// Batches under way. Full: the stream is not read.
-    pub(super) batches_max: usize,
-}
-
 /// One import.
 pub(super) struct Import<B> {
     service: AdminService<B>,
-    limits: ImportLimits,
     existing: Existing,
     lanes: Vec<Lane>,
     preparing: FuturesUnordered<BoxFuture<'static, Result<Vec<Prepared>, Status>>>,
+    /// Batches under way, `limits.import_batches_max` at most. Full: the stream is not read.
     committing: FuturesUnordered<BoxFuture<'static, Committed>>,
     replies: mpsc::Sender<Result<UserImportReply, Status>>,
 }
@@ -77,14 +68,9 @@ struct Committed {
 }
 
 impl<B: Broker> Import<B> {
-    pub(super) fn new(
-        service: AdminService<B>,
-        limits: ImportLimits,
-        replies: mpsc::Sender<Result<UserImportReply, Status>>,
-    ) -> Self {
+    pub(super) fn new(service: AdminService<B>, replies: mpsc::Sender<Result<UserImportReply, Status>>) -> Self {
         Self {
             service,
-            limits,
             existing: Existing::default(),
             lanes: Vec::new(),
             preparing: FuturesUnordered::new(),
@@ -156,11 +142,8 @@ impl<B: Broker> Import<B> {
             };
             users.into_iter().map(prepare).collect()
         });
-        self.preparing.push(Box::pin(async {
-            prepared
-                .await
-                .map_err(|error| Status::internal(format!("accounts could not be checked: {error}")))
-        }));
+        let failed = |error| Status::internal(format!("accounts could not be checked: {error}"));
+        self.preparing.push(Box::pin(prepared.map_err(failed)));
         Ok(())
     }
 
@@ -181,7 +164,7 @@ impl<B: Broker> Import<B> {
         lane.bytes += size(&account);
         lane.users.push(prepared.user);
         lane.accounts.push(account);
-        if lane.bytes >= self.limits.batch_bytes {
+        if lane.bytes >= self.service.config().limits.import_batch_bytes {
             self.commit(place).await?;
         }
         Ok(())
@@ -192,7 +175,7 @@ impl<B: Broker> Import<B> {
         if accounts.is_empty() {
             return Ok(());
         }
-        while self.committing.len() >= self.limits.batches_max {
+        while self.committing.len() >= usize::from(self.service.config().limits.import_batches_max) {
             if let Some(committed) = self.committing.next().await {
                 self.report(committed).await?;
             }

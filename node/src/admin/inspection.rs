@@ -1,9 +1,6 @@
 //! Inspection of sessions and subscribers: the calls behind `heronry session` and `heronry pubsub show`.
 
-use futures::{
-    StreamExt as _, TryStreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::{
     link::{Conn, ShardId},
     shard::{Administer, Administered, Findings, Inspect, SessionInfo, SubscribersOf, Subscription},
@@ -16,7 +13,7 @@ use tonic::{Code, Status};
 
 use super::{
     Broker, BrokerError, SessionCursor,
-    service::{AdminService, status},
+    service::{AdminService, Replies},
 };
 
 /// Sessions whose details are asked for at the same time.
@@ -65,7 +62,7 @@ impl<B: Broker> AdminService<B> {
                 Ok(_) if found.is_some() => return Ok(None),
                 Ok(_) => found = Some(account),
                 Err(BrokerError::NotFound(_)) => {}
-                Err(error) => return Err(status(error)),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(found)
@@ -88,14 +85,14 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// The sessions at an address, or all; a page is asked for when the one before has been sent.
-    pub(super) fn session_pages(&self, at: Option<Jid>) -> BoxStream<'static, Result<Vec<SessionInfo>, Status>> {
+    pub(super) fn session_pages(&self, at: Option<Jid>) -> Replies<Vec<SessionInfo>> {
         let admin = self.clone();
         let pages = stream::try_unfold(Some(None::<SessionCursor>), move |after| {
             let (admin, at) = (admin.clone(), at.clone());
             async move {
                 let Some(after) = after else { return Ok(None) };
                 let account = at.as_ref().map(Jid::to_bare);
-                let (mut sessions, next) = admin.broker().session_list(account, after).await.map_err(status)?;
+                let (mut sessions, next) = admin.broker().session_list(account, after).await?;
                 if let Some(full) = at.filter(|at| !at.is_bare()) {
                     sessions.retain(|session| session.full.as_str() == full.as_str());
                 }
@@ -153,7 +150,7 @@ impl<B: Broker> AdminService<B> {
     pub(super) fn subscriber_pages(
         &self,
         request: &PubsubSubscribersRequest,
-    ) -> Result<BoxStream<'static, Result<PubsubSubscribersReply, Status>>, Status> {
+    ) -> Result<Replies<PubsubSubscribersReply>, Status> {
         let topic = format!("{}/{}", self.pubsub_service(&request.service)?, request.node);
         let (admin, shards) = (self.clone(), self.shards()?);
         let pages = stream::try_unfold((0, 0), move |(shard, from)| {

@@ -8,44 +8,38 @@ use heronry_proto::keys as proto;
 use heronry_xmpp::jid;
 use tonic::Status;
 
-use super::{Broker, service::status};
+use super::{Broker, service::AdminService};
 use crate::{
     config::{Inviters, Registration},
     telemetry::{OPERATOR, audit},
     wire,
 };
 
-pub(super) async fn execute(
-    broker: &impl Broker,
-    settings: &Registration,
-    command: proto::KeyCommand,
-) -> Result<proto::KeyList, Status> {
-    let command = wire::keys::decode_command(command).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    match &command {
-        KeyCommand::Add(keys) if keys.len() > KEYS_AT_ONCE_MAX => {
-            return Err(Status::invalid_argument(format!(
-                "at most {KEYS_AT_ONCE_MAX} keys are added at once"
-            )));
+impl<B: Broker> AdminService<B> {
+    /// The keys with which the operator's shard answers a command that has been checked and audited.
+    pub(super) async fn execute_key_command(&self, command: proto::KeyCommand) -> Result<proto::KeyList, Status> {
+        let settings = &self.config().registration;
+        let command =
+            wire::keys::decode_command(command).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        match &command {
+            KeyCommand::Add(keys) if keys.len() > KEYS_AT_ONCE_MAX => {
+                return Err(Status::invalid_argument(format!(
+                    "at most {KEYS_AT_ONCE_MAX} keys are added at once"
+                )));
+            }
+            KeyCommand::Add(keys) => {
+                keys.iter().try_for_each(|key| check(key, settings))?;
+                keys.iter().for_each(|key| audit(OPERATOR, "add-key", &key.id));
+            }
+            KeyCommand::Revoke(id) => audit(OPERATOR, "revoke-key", id),
+            KeyCommand::SetQuota(id, _) => audit(OPERATOR, "change-key", id),
+            KeyCommand::List(_) => {}
         }
-        KeyCommand::Add(keys) => {
-            keys.iter().try_for_each(|key| check(key, settings))?;
-            keys.iter().for_each(|key| audit(OPERATOR, "add-key", &key.id));
+        let shard = self.shard_of(jid::slot(operator().as_str()))?;
+        match self.ask_shard(shard, Administer::Keys(command)).await? {
+            Administered::Keys(keys) => Ok(wire::keys::encode_list(&keys)),
+            _ => Err(Status::internal("the shard has not answered with keys")),
         }
-        KeyCommand::Revoke(id) => audit(OPERATOR, "revoke-key", id),
-        KeyCommand::SetQuota(id, _) => audit(OPERATOR, "change-key", id),
-        KeyCommand::List(_) => {}
-    }
-    let shard = broker
-        .shard_map()
-        .map_err(status)?
-        .shard_of(jid::slot(operator().as_str()));
-    match broker
-        .ask_shard(shard, Administer::Keys(command))
-        .await
-        .map_err(status)?
-    {
-        Administered::Keys(keys) => Ok(wire::keys::encode_list(&keys)),
-        _ => Err(Status::internal("the shard has not answered with keys")),
     }
 }
 

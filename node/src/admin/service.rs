@@ -1,12 +1,11 @@
 //! The Admin service: requests are checked here, then asked of the broker.
 
 use std::{
-    pin::Pin,
     sync::Arc,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::shard::{HeldToken, Inspect, Listed};
 use heronry_proto::admin::{
     BackupReply, BackupRequest, BackupSettleReply, BackupSettleRequest, BackupShardReply, BackupShardRequest,
@@ -36,9 +35,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{
-    BanChange, Broker, BrokerError, Cursor, NoNetwork, Until, UserFilter, credentials,
-    import::{Import, ImportLimits},
-    metrics,
+    BanChange, Broker, BrokerError, Cursor, Network, NoNetwork, Until, UserFilter, credentials, import::Import, metrics,
 };
 use crate::{
     config::{self, Config},
@@ -60,6 +57,12 @@ const STOP_AFTER: Duration = Duration::from_millis(100);
 /// Replies of an import that wait for its caller.
 const REPLIES_WAITING: usize = 16;
 
+/// The result of a call.
+type Answer<T> = Result<Response<T>, Status>;
+
+/// The replies of a call that has several.
+pub(super) type Replies<T> = stream::BoxStream<'static, Result<T, Status>>;
+
 /// The service; clones share everything.
 pub(super) struct AdminService<B>(Arc<Inner<B>>);
 
@@ -67,11 +70,9 @@ struct Inner<B> {
     broker: Arc<B>,
     config: Config,
     hashes: Vec<ScramHash>,
-    registration: crate::config::Registration,
     started: Instant,
     /// Deriving keys costs a core some 20 ms: two at a time, the rest wait.
     derivations: Semaphore,
-    import_limits: ImportLimits,
     /// One import at a time; the next waits.
     imports: Semaphore,
 }
@@ -94,13 +95,8 @@ impl<B: Broker> AdminService<B> {
             broker,
             config: config.clone(),
             hashes: config.auth.scram_hashes(),
-            registration: config.registration.clone(),
             started: Instant::now(),
             derivations: Semaphore::new(2),
-            import_limits: ImportLimits {
-                batch_bytes: config.limits.import_batch_bytes,
-                batches_max: usize::from(config.limits.import_batches_max),
-            },
             imports: Semaphore::new(1),
         }))
     }
@@ -136,12 +132,17 @@ impl<B: Broker> AdminService<B> {
         !text.is_empty() && !text.contains(['@', '/', '.', ':']) && !self.0.config.domains.iter().any(is_domain)
     }
 
+    /// The keys of an account. Those of a password are derived on another thread, for every enabled SCRAM hash.
     async fn keys(&self, credentials: Option<Credentials>) -> Result<Vec<ScramKeys>, Status> {
-        match credentials {
-            Some(Credentials::Password(password)) => self.derive(&password).await,
-            Some(Credentials::Keys(set)) => credentials::keys(set).map_err(Status::invalid_argument),
-            None => Err(Status::invalid_argument("a password or keys are needed")),
-        }
+        let Some(Credentials::Password(password)) = credentials else {
+            return self.keys_now(credentials);
+        };
+        let password = prepared(&password)?;
+        let permit = self.0.derivations.acquire().await;
+        let _permit = permit.map_err(|_| Status::unavailable("the broker is stopping"))?;
+        let hashes = self.0.hashes.clone();
+        let derived = tokio::task::spawn_blocking(move || derive(&hashes, &password)).await;
+        derived.unwrap_or_else(|error| Err(Status::internal(format!("keys were not derived: {error}"))))
     }
 
     /// As [`Self::keys`], on a thread that may be busy for as long as deriving takes.
@@ -153,50 +154,32 @@ impl<B: Broker> AdminService<B> {
         }
     }
 
-    /// Keys for every enabled SCRAM hash.
-    async fn derive(&self, password: &str) -> Result<Vec<ScramKeys>, Status> {
-        let password = prepared(password)?;
-        let _permit = self
-            .0
-            .derivations
-            .acquire()
-            .await
-            .map_err(|_| Status::unavailable("the broker is stopping"))?;
-        let hashes = self.0.hashes.clone();
-        let derived = tokio::task::spawn_blocking(move || derive(&hashes, &password)).await;
-        derived.unwrap_or_else(|error| Err(Status::internal(format!("keys were not derived: {error}"))))
-    }
-
     /// Bans networks, or ends that, and notes it.
     async fn ban(&self, changes: Vec<BanChange>) -> Result<(), Status> {
         let Some(first) = changes.first() else {
             return Ok(());
         };
-        let act = if first.banned.is_some() {
-            "ban-address"
-        } else {
-            "unban-address"
-        };
+        let act = first.banned.map_or("unban-address", |_| "ban-address");
         let subject = match changes.len() {
             1 => first.network.to_string(),
             count => format!("{} and {} more", first.network, count - 1),
         };
         audit(OPERATOR, act, &subject);
-        self.broker().ban(changes).await.map_err(status)
+        Ok(self.broker().ban(changes).await?)
     }
 
     /// The networks that are banned; a page is asked for when the one before has been sent.
-    fn ban_pages(&self) -> impl Stream<Item = Result<Vec<BanChange>, Status>> + Send + 'static {
+    fn ban_pages(&self) -> Replies<Vec<BanChange>> {
         let broker = Arc::clone(&self.0.broker);
-        stream::try_unfold(Some(None), move |after| {
+        Box::pin(stream::try_unfold(Some(None), move |after| {
             let broker = Arc::clone(&broker);
             async move {
                 let Some(after) = after else { return Ok(None) };
-                let (bans, more) = broker.banned(after).await.map_err(status)?;
+                let (bans, more) = broker.banned(after).await?;
                 let next = bans.last().filter(|_| more).map(|ban| Some(ban.network));
                 Ok(Some((bans, next)))
             }
-        })
+        }))
     }
 
     /// Waits until no other import is under way.
@@ -206,21 +189,15 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// Accounts, a page at a time; a page is asked for when the one before has been sent.
-    fn pages<T: Send + 'static>(
-        &self,
-        request: UserListRequest,
-        reply: impl Fn(Vec<Listed>) -> T + Copy + Send + 'static,
-    ) -> Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>> {
+    fn user_pages(&self, request: UserListRequest) -> Replies<Vec<Listed>> {
         let broker = Arc::clone(&self.0.broker);
         let filter = filter(request);
-        Box::pin(stream::try_unfold(Some(None::<Cursor>), move |position| {
+        Box::pin(stream::try_unfold(Some(None::<Cursor>), move |after| {
             let (broker, filter) = (Arc::clone(&broker), filter.clone());
             async move {
-                let Some(after) = position else {
-                    return Ok::<_, Status>(None);
-                };
-                let page = broker.user_list(filter, after, PAGE).await.map_err(status)?;
-                Ok(Some((reply(page.accounts), page.next.map(Some))))
+                let Some(after) = after else { return Ok(None) };
+                let page = broker.user_list(filter, after, PAGE).await?;
+                Ok(Some((page.accounts, page.next.map(Some))))
             }
         }))
     }
@@ -295,21 +272,28 @@ fn told(tokens: &[HeldToken]) -> UserTokensReply {
     }
 }
 
-pub(super) fn status(error: BrokerError) -> Status {
-    let sentence = error.to_string();
-    match error {
-        BrokerError::AlreadyExists(_) => Status::already_exists(sentence),
-        BrokerError::NotFound(_) => Status::not_found(sentence),
-        BrokerError::NoNode(_) => Status::invalid_argument(sentence),
-        BrokerError::Refused(_) => Status::failed_precondition(sentence),
-        BrokerError::Unavailable(_) => Status::unavailable(sentence),
-        BrokerError::Failed(_) => Status::internal(sentence),
+fn network(text: &str) -> Result<Network, Status> {
+    let network = text.parse();
+    network.map_err(|error: NoNetwork| Status::invalid_argument(error.to_string()))
+}
+
+impl From<BrokerError> for Status {
+    fn from(error: BrokerError) -> Self {
+        let sentence = error.to_string();
+        match error {
+            BrokerError::AlreadyExists(_) => Self::already_exists(sentence),
+            BrokerError::NotFound(_) => Self::not_found(sentence),
+            BrokerError::NoNode(_) => Self::invalid_argument(sentence),
+            BrokerError::Refused(_) => Self::failed_precondition(sentence),
+            BrokerError::Unavailable(_) => Self::unavailable(sentence),
+            BrokerError::Failed(_) => Self::internal(sentence),
+        }
     }
 }
 
 #[async_trait]
 impl<B: Broker> admin_server::Admin for AdminService<B> {
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
+    async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusReply> {
         let status = self.broker().status().await;
         let health = if status.problems.is_empty() {
             Health::Healthy
@@ -331,7 +315,7 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         }))
     }
 
-    async fn user_add(&self, request: Request<UserAddRequest>) -> Result<Response<UserAddReply>, Status> {
+    async fn user_add(&self, request: Request<UserAddRequest>) -> Answer<UserAddReply> {
         let request = request.into_inner();
         let account = self.account(&request.jid)?;
         let credentials = request.credentials.map(|credentials| match credentials {
@@ -341,43 +325,45 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         let keys = self.keys(credentials).await?;
         audit(OPERATOR, "add-account", account.as_str());
         let jid = account.as_str().to_owned();
-        self.broker().user_add(account, keys).await.map_err(status)?;
+        self.broker().user_add(account, keys).await?;
         Ok(Response::new(UserAddReply { jid }))
     }
 
-    type UserListStream = Pin<Box<dyn Stream<Item = Result<UserListReply, Status>> + Send>>;
+    type UserListStream = Replies<UserListReply>;
 
-    async fn user_list(&self, request: Request<UserListRequest>) -> Result<Response<Self::UserListStream>, Status> {
+    async fn user_list(&self, request: Request<UserListRequest>) -> Answer<Self::UserListStream> {
         let reply = |accounts: Vec<Listed>| UserListReply {
             users: accounts.into_iter().map(listed).collect(),
         };
-        Ok(Response::new(self.pages(request.into_inner(), reply)))
+        let pages = self.user_pages(request.into_inner());
+        Ok(Response::new(pages.map_ok(reply).boxed()))
     }
 
-    async fn user_count(&self, request: Request<UserListRequest>) -> Result<Response<UserCountReply>, Status> {
-        let pages = self.pages(request.into_inner(), |accounts| accounts.len() as u64);
+    async fn user_count(&self, request: Request<UserListRequest>) -> Answer<UserCountReply> {
+        let pages = self.user_pages(request.into_inner()).map_ok(|page| page.len() as u64);
         let users = pages.try_fold(0, async |sum, page| Ok(sum + page)).await?;
         Ok(Response::new(UserCountReply { users }))
     }
 
-    type UserExportStream = Pin<Box<dyn Stream<Item = Result<UserExportReply, Status>> + Send>>;
+    type UserExportStream = Replies<UserExportReply>;
 
-    async fn user_export(&self, request: Request<UserListRequest>) -> Result<Response<Self::UserExportStream>, Status> {
+    async fn user_export(&self, request: Request<UserListRequest>) -> Answer<Self::UserExportStream> {
         audit(OPERATOR, "export-accounts", "*");
         let reply = |accounts: Vec<Listed>| UserExportReply {
             users: accounts.iter().map(exported).collect(),
         };
-        Ok(Response::new(self.pages(request.into_inner(), reply)))
+        let pages = self.user_pages(request.into_inner());
+        Ok(Response::new(pages.map_ok(reply).boxed()))
     }
 
-    async fn user_delete(&self, request: Request<UserDeleteRequest>) -> Result<Response<UserDeleteReply>, Status> {
+    async fn user_delete(&self, request: Request<UserDeleteRequest>) -> Answer<UserDeleteReply> {
         let account = self.known_account(&request.into_inner().jid).await?;
         audit(OPERATOR, "delete-account", account.as_str());
-        self.broker().user_delete(account).await.map_err(status)?;
+        self.broker().user_delete(account).await?;
         Ok(Response::new(UserDeleteReply {}))
     }
 
-    async fn user_passwd(&self, request: Request<UserPasswdRequest>) -> Result<Response<UserPasswdReply>, Status> {
+    async fn user_passwd(&self, request: Request<UserPasswdRequest>) -> Answer<UserPasswdReply> {
         let request = request.into_inner();
         let account = self.known_account(&request.jid).await?;
         let credentials = request.credentials.map(|credentials| match credentials {
@@ -386,26 +372,26 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         });
         let keys = self.keys(credentials).await?;
         audit(OPERATOR, "set-password", account.as_str());
-        self.broker().user_passwd(account, keys).await.map_err(status)?;
+        self.broker().user_passwd(account, keys).await?;
         Ok(Response::new(UserPasswdReply {}))
     }
 
-    async fn user_disable(&self, request: Request<UserDisableRequest>) -> Result<Response<UserDisableReply>, Status> {
+    async fn user_disable(&self, request: Request<UserDisableRequest>) -> Answer<UserDisableReply> {
         let UserDisableRequest { jid, disabled } = request.into_inner();
         let account = self.known_account(&jid).await?;
         let act = if disabled { "disable-account" } else { "enable-account" };
         audit(OPERATOR, act, account.as_str());
-        self.broker().user_disable(account, disabled).await.map_err(status)?;
+        self.broker().user_disable(account, disabled).await?;
         Ok(Response::new(UserDisableReply {}))
     }
 
-    async fn user_tokens(&self, request: Request<UserTokensRequest>) -> Result<Response<UserTokensReply>, Status> {
+    async fn user_tokens(&self, request: Request<UserTokensRequest>) -> Answer<UserTokensReply> {
         let account = self.known_account(&request.into_inner().jid).await?;
-        let tokens = self.broker().user_tokens(account).await.map_err(status)?;
+        let tokens = self.broker().user_tokens(account).await?;
         Ok(Response::new(told(&tokens)))
     }
 
-    async fn user_revoke(&self, request: Request<UserRevokeRequest>) -> Result<Response<UserTokensReply>, Status> {
+    async fn user_revoke(&self, request: Request<UserRevokeRequest>) -> Answer<UserTokensReply> {
         let UserRevokeRequest { jid, client } = request.into_inner();
         let account = self.known_account(&jid).await?;
         let named = |_| Status::invalid_argument(format!("no client is named `{client}`"));
@@ -413,43 +399,30 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
             .then(|| client.parse().map_err(named))
             .transpose()?;
         audit(OPERATOR, "revoke-tokens", account.as_str());
-        let tokens = self.broker().user_revoke(account, client).await.map_err(status)?;
+        let tokens = self.broker().user_revoke(account, client).await?;
         Ok(Response::new(told(&tokens)))
     }
 
-    async fn registration_keys(&self, request: Request<KeyCommand>) -> Result<Response<KeyList>, Status> {
-        super::keys::execute(&*self.0.broker, &self.0.registration, request.into_inner())
-            .await
-            .map(Response::new)
+    async fn registration_keys(&self, request: Request<KeyCommand>) -> Answer<KeyList> {
+        self.execute_key_command(request.into_inner()).await.map(Response::new)
     }
 
-    async fn user_messages(
-        &self,
-        request: Request<UserMessagesRequest>,
-    ) -> Result<Response<UserMessagesReply>, Status> {
+    async fn user_messages(&self, request: Request<UserMessagesRequest>) -> Answer<UserMessagesReply> {
         let UserMessagesRequest { jid, drop } = request.into_inner();
         let account = self.known_account(&jid).await?;
         if drop {
             audit(OPERATOR, "drop-messages", account.as_str());
         }
-        let (messages, bytes) = self
-            .broker()
-            .user_messages(account.clone(), drop)
-            .await
-            .map_err(status)?;
-        let found = self
-            .inspect_account(account.as_str(), Inspect::Account(account.to_string()))
-            .await?;
+        let (messages, bytes) = self.broker().user_messages(account.clone(), drop).await?;
+        let question = Inspect::Account(account.to_string());
+        let found = self.inspect_account(account.as_str(), question).await?;
         let lost = found.unwrap_or_default().lost_by_account;
         Ok(Response::new(UserMessagesReply { messages, bytes, lost }))
     }
 
-    type SessionListStream = Pin<Box<dyn Stream<Item = Result<SessionListReply, Status>> + Send>>;
+    type SessionListStream = Replies<SessionListReply>;
 
-    async fn session_list(
-        &self,
-        request: Request<SessionListRequest>,
-    ) -> Result<Response<Self::SessionListStream>, Status> {
+    async fn session_list(&self, request: Request<SessionListRequest>) -> Answer<Self::SessionListStream> {
         let SessionListRequest { jid, details } = request.into_inner();
         let at = match jid.is_empty() {
             true => None,
@@ -459,21 +432,20 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         let pages = self.session_pages(at).and_then(move |sessions| {
             let admin = admin.clone();
             async move {
-                Ok(SessionListReply {
-                    sessions: admin.described(sessions, details).await?,
-                })
+                let sessions = admin.described(sessions, details).await?;
+                Ok(SessionListReply { sessions })
             }
         });
         Ok(Response::new(Box::pin(pages)))
     }
 
-    async fn session_end(&self, request: Request<SessionEndRequest>) -> Result<Response<SessionEndReply>, Status> {
+    async fn session_end(&self, request: Request<SessionEndRequest>) -> Answer<SessionEndReply> {
         let jid = self.address(&request.into_inner().jid).await?;
         audit(OPERATOR, "end-sessions", jid.as_str());
         let sessions: Vec<_> = self.session_pages(Some(jid.clone())).try_concat().await?;
         let ends = stream::iter(sessions).map(|session| {
             let admin = self.clone();
-            async move { admin.broker().session_end(session.full).await.map_err(status) }
+            async move { admin.broker().session_end(session.full).await }
         });
         let ends: Vec<bool> = ends.buffer_unordered(ENDED_AT_ONCE).try_collect().await?;
         let ended: u32 = ends.into_iter().map(u32::from).sum();
@@ -483,21 +455,18 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         }
     }
 
-    async fn send_message(&self, request: Request<SendMessageRequest>) -> Result<Response<SendMessageReply>, Status> {
+    async fn send_message(&self, request: Request<SendMessageRequest>) -> Answer<SendMessageReply> {
         let id = self.send(request.into_inner()).await?;
         Ok(Response::new(SendMessageReply { id }))
     }
 
-    type PubsubListStream = stream::BoxStream<'static, Result<PubsubListReply, Status>>;
+    type PubsubListStream = Replies<PubsubListReply>;
 
-    async fn pubsub_list(
-        &self,
-        request: Request<PubsubListRequest>,
-    ) -> Result<Response<Self::PubsubListStream>, Status> {
+    async fn pubsub_list(&self, request: Request<PubsubListRequest>) -> Answer<Self::PubsubListStream> {
         self.node_pages(&request.get_ref().service).map(Response::new)
     }
 
-    async fn pubsub_query(&self, request: Request<PubsubQueryRequest>) -> Result<Response<PubsubQueryReply>, Status> {
+    async fn pubsub_query(&self, request: Request<PubsubQueryRequest>) -> Answer<PubsubQueryReply> {
         let mut xml = String::new();
         if let Some(content) = self.query_node(request.into_inner()).await? {
             content.write_str(&mut xml, "");
@@ -505,28 +474,28 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         Ok(Response::new(PubsubQueryReply { xml }))
     }
 
-    type PubsubSubscribersStream = stream::BoxStream<'static, Result<PubsubSubscribersReply, Status>>;
+    type PubsubSubscribersStream = Replies<PubsubSubscribersReply>;
 
     async fn pubsub_subscribers(
         &self,
         request: Request<PubsubSubscribersRequest>,
-    ) -> Result<Response<Self::PubsubSubscribersStream>, Status> {
+    ) -> Answer<Self::PubsubSubscribersStream> {
         self.subscriber_pages(request.get_ref()).map(Response::new)
     }
 
-    type TraceStream = stream::BoxStream<'static, Result<TraceReply, Status>>;
+    type TraceStream = Replies<TraceReply>;
 
-    async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<Self::TraceStream>, Status> {
-        self.trace_steps(self.traced_address(&request.get_ref().jid).await?)
-            .map(Response::new)
+    async fn trace(&self, request: Request<TraceRequest>) -> Answer<Self::TraceStream> {
+        let jid = self.traced_address(&request.get_ref().jid).await?;
+        self.trace_steps(jid).map(Response::new)
     }
 
-    async fn configuration(&self, _: Request<ConfigurationRequest>) -> Result<Response<ConfigurationReply>, Status> {
+    async fn configuration(&self, _: Request<ConfigurationRequest>) -> Answer<ConfigurationReply> {
         let keys = config::without_secrets(self.config());
         Ok(Response::new(ConfigurationReply { keys }))
     }
 
-    async fn log_filter(&self, request: Request<LogFilterRequest>) -> Result<Response<LogFilterReply>, Status> {
+    async fn log_filter(&self, request: Request<LogFilterRequest>) -> Answer<LogFilterReply> {
         if let Some(filter) = request.into_inner().filter {
             telemetry::set_log_filter(&filter).map_err(|error| Status::invalid_argument(error.to_string()))?;
             audit(OPERATOR, "log-filter", &filter);
@@ -535,7 +504,7 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         Ok(Response::new(LogFilterReply { filter }))
     }
 
-    async fn stop(&self, _: Request<StopRequest>) -> Result<Response<StopReply>, Status> {
+    async fn stop(&self, _: Request<StopRequest>) -> Answer<StopReply> {
         audit(OPERATOR, "stop", "*");
         tokio::spawn(async {
             // The answer first.
@@ -548,68 +517,51 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         Ok(Response::new(StopReply {}))
     }
 
-    async fn ban_change(&self, request: Request<BanChangeRequest>) -> Result<Response<BanChangeReply>, Status> {
+    async fn ban_change(&self, request: Request<BanChangeRequest>) -> Answer<BanChangeReply> {
         let BanChangeRequest { network, banned } = request.into_inner();
-        let network = network
-            .parse()
-            .map_err(|error: NoNetwork| Status::invalid_argument(error.to_string()))?;
+        let network = self::network(&network)?;
         let banned = banned.then_some(Until::EVER);
         self.ban(vec![BanChange { network, banned }]).await?;
         Ok(Response::new(BanChangeReply {}))
     }
 
-    async fn ban_change_many(
-        &self,
-        request: Request<BanChangeManyRequest>,
-    ) -> Result<Response<BanChangeManyReply>, Status> {
+    async fn ban_change_many(&self, request: Request<BanChangeManyRequest>) -> Answer<BanChangeManyReply> {
         let request = request.into_inner();
         if request.networks.len() > BANS_AT_ONCE_MAX {
             return Err(Status::invalid_argument(format!(
                 "a request has {BANS_AT_ONCE_MAX} networks at most"
             )));
         }
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
-        let ends = (request.seconds > 0).then(|| Until(now.saturating_add(request.seconds)));
-        let change = |BannedNetwork { network, until }: BannedNetwork| {
-            let network = network
-                .parse()
-                .map_err(|error: NoNetwork| Status::invalid_argument(error.to_string()))?;
-            let until = if until > 0 {
-                Until(until)
-            } else {
-                ends.unwrap_or(Until::EVER)
-            };
-            Ok::<_, Status>(BanChange {
-                network,
-                banned: request.banned.then_some(until),
-            })
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let ends = match request.seconds {
+            0 => Until::EVER,
+            seconds => Until(now.as_secs().saturating_add(seconds)),
+        };
+        let change = |ban: BannedNetwork| {
+            let until = if ban.until > 0 { Until(ban.until) } else { ends };
+            let banned = request.banned.then_some(until);
+            network(&ban.network).map(|network| BanChange { network, banned })
         };
         let changes = request.networks.into_iter().map(change).collect::<Result<_, _>>()?;
         self.ban(changes).await?;
         Ok(Response::new(BanChangeManyReply {}))
     }
 
-    async fn ban_list(&self, _: Request<BanListRequest>) -> Result<Response<BanListReply>, Status> {
-        let networks = self.ban_pages().try_fold(Vec::new(), async |mut all, page| {
-            all.extend(page.into_iter().map(|ban| ban.network.to_string()));
-            Ok(all)
-        });
-        let networks = networks.await?;
+    async fn ban_list(&self, _: Request<BanListRequest>) -> Answer<BanListReply> {
+        let names = |page: Vec<BanChange>| page.iter().map(|ban| ban.network.to_string()).collect::<Vec<_>>();
+        let networks = self.ban_pages().map_ok(names).try_concat().await?;
         Ok(Response::new(BanListReply { networks }))
     }
 
-    type BanExportStream = Pin<Box<dyn Stream<Item = Result<BanExportReply, Status>> + Send>>;
+    type BanExportStream = Replies<BanExportReply>;
 
-    async fn ban_export(&self, _: Request<BanListRequest>) -> Result<Response<Self::BanExportStream>, Status> {
+    async fn ban_export(&self, _: Request<BanListRequest>) -> Answer<Self::BanExportStream> {
         let banned = |ban: BanChange| BannedNetwork {
             network: ban.network.to_string(),
-            until: ban
-                .banned
-                .filter(|until| *until != Until::EVER)
-                .map_or(0, |until| until.0),
+            until: match ban.banned {
+                Some(until) if until != Until::EVER => until.0,
+                _ => 0,
+            },
         };
         let pages = self.ban_pages().map_ok(move |page| BanExportReply {
             networks: page.into_iter().map(banned).collect(),
@@ -619,177 +571,116 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     type UserImportStream = ReceiverStream<Result<UserImportReply, Status>>;
 
-    async fn user_import(
-        &self,
-        request: Request<Streaming<UserImportRequest>>,
-    ) -> Result<Response<Self::UserImportStream>, Status> {
+    async fn user_import(&self, request: Request<Streaming<UserImportRequest>>) -> Answer<Self::UserImportStream> {
         audit(OPERATOR, "import-accounts", "*");
         let (replies, answers) = mpsc::channel(REPLIES_WAITING);
-        let import = Import::new(self.clone(), self.0.import_limits, replies);
+        let import = Import::new(self.clone(), replies);
         tokio::spawn(import.run(request.into_inner()));
         Ok(Response::new(ReceiverStream::new(answers)))
     }
 
-    async fn federation_status(
-        &self,
-        _: Request<federation::StatusRequest>,
-    ) -> Result<Response<federation::StatusReply>, Status> {
-        self.broker()
-            .federation_status()
-            .await
-            .map(Response::new)
-            .map_err(status)
+    async fn federation_status(&self, _: Request<federation::StatusRequest>) -> Answer<federation::StatusReply> {
+        Ok(Response::new(self.broker().federation_status().await?))
     }
 
-    async fn federation_test(
-        &self,
-        request: Request<federation::Pair>,
-    ) -> Result<Response<federation::TestReply>, Status> {
+    async fn federation_test(&self, request: Request<federation::Pair>) -> Answer<federation::TestReply> {
         let mut pair = request.into_inner();
         if pair.local.is_empty() {
             pair.local = self.0.config.domains.first().cloned().unwrap_or_default();
         }
         let pair =
             crate::wire::federation::pair(&pair).map_err(|_| Status::invalid_argument("that is not a domain"))?;
-        self.broker()
-            .federation_test(pair)
-            .await
-            .map(Response::new)
-            .map_err(status)
+        Ok(Response::new(self.broker().federation_test(pair).await?))
     }
 
-    async fn backup(&self, _: Request<BackupRequest>) -> Result<Response<BackupReply>, Status> {
+    async fn backup(&self, _: Request<BackupRequest>) -> Answer<BackupReply> {
         audit(OPERATOR, "backup", "*");
-        let reply = self.broker().backup().await.map_err(status)?;
-        Ok(Response::new(reply))
+        Ok(Response::new(self.broker().backup().await?))
     }
 
-    async fn backup_settle(&self, _: Request<BackupSettleRequest>) -> Result<Response<BackupSettleReply>, Status> {
+    async fn backup_settle(&self, _: Request<BackupSettleRequest>) -> Answer<BackupSettleReply> {
         self.settle().await.map(|()| Response::new(BackupSettleReply {}))
     }
 
-    type BackupShardStream = Pin<Box<dyn Stream<Item = Result<BackupShardReply, Status>> + Send>>;
+    type BackupShardStream = Replies<BackupShardReply>;
 
-    async fn backup_shard(
-        &self,
-        request: Request<BackupShardRequest>,
-    ) -> Result<Response<Self::BackupShardStream>, Status> {
+    async fn backup_shard(&self, request: Request<BackupShardRequest>) -> Answer<Self::BackupShardStream> {
         let shard = request.into_inner().shard;
         let shard = u16::try_from(shard).map_err(|_| Status::invalid_argument(format!("there is no shard {shard}")))?;
-        let chunks = self.broker().backup_shard(shard).await.map_err(status)?;
-        let replies = chunks.map(|chunk| match chunk {
-            Ok(chunk) => {
-                metrics::backed_up(chunk.len());
-                Ok(BackupShardReply { chunks: vec![chunk] })
-            }
-            Err(error) => Err(status(error)),
+        let chunks = self.broker().backup_shard(shard).await?;
+        let replies = chunks.map_ok(|chunk| {
+            metrics::backed_up(chunk.len());
+            BackupShardReply { chunks: vec![chunk] }
         });
-        Ok(Response::new(replies.boxed()))
+        Ok(Response::new(replies.err_into().boxed()))
     }
 
-    async fn restore_begin(
-        &self,
-        request: Request<RestoreBeginRequest>,
-    ) -> Result<Response<RestoreBeginReply>, Status> {
+    async fn restore_begin(&self, request: Request<RestoreBeginRequest>) -> Answer<RestoreBeginReply> {
         audit(OPERATOR, "restore", "*");
-        let phase = self
-            .broker()
-            .restore_begin(request.into_inner())
-            .await
-            .map_err(status)?;
+        let phase = self.broker().restore_begin(request.into_inner()).await?;
         Ok(Response::new(RestoreBeginReply { phase: phase.into() }))
     }
 
-    async fn restore_rows(&self, request: Request<RestoreRowsRequest>) -> Result<Response<RestoreRowsReply>, Status> {
+    async fn restore_rows(&self, request: Request<RestoreRowsRequest>) -> Answer<RestoreRowsReply> {
         let request = request.into_inner();
         let rows = request.rows.len();
-        self.broker().restore_rows(request).await.map_err(status)?;
+        self.broker().restore_rows(request).await?;
         metrics::restored(rows);
         Ok(Response::new(RestoreRowsReply {}))
     }
 
-    async fn restore_advance(
-        &self,
-        request: Request<RestoreAdvanceRequest>,
-    ) -> Result<Response<RestoreAdvanceReply>, Status> {
-        self.broker()
-            .restore_advance(request.into_inner())
-            .await
-            .map_err(status)?;
+    async fn restore_advance(&self, request: Request<RestoreAdvanceRequest>) -> Answer<RestoreAdvanceReply> {
+        self.broker().restore_advance(request.into_inner()).await?;
         Ok(Response::new(RestoreAdvanceReply {}))
     }
 
-    async fn cluster_status(&self, _: Request<ClusterStatusRequest>) -> Result<Response<ClusterStatusReply>, Status> {
-        let reply = self.broker().cluster_status().await.map_err(status)?;
-        Ok(Response::new(reply))
+    async fn cluster_status(&self, _: Request<ClusterStatusRequest>) -> Answer<ClusterStatusReply> {
+        Ok(Response::new(self.broker().cluster_status().await?))
     }
 
-    async fn cluster_init(&self, request: Request<ClusterInitRequest>) -> Result<Response<ClusterInitReply>, Status> {
+    async fn cluster_init(&self, request: Request<ClusterInitRequest>) -> Answer<ClusterInitReply> {
         let force = request.into_inner().force;
         audit(OPERATOR, "cluster", "init");
-        let reply = self.broker().cluster_init(force).await.map_err(status)?;
-        Ok(Response::new(reply))
+        Ok(Response::new(self.broker().cluster_init(force).await?))
     }
 
-    async fn cluster_drain(
-        &self,
-        request: Request<ClusterDrainRequest>,
-    ) -> Result<Response<ClusterDrainReply>, Status> {
+    async fn cluster_drain(&self, request: Request<ClusterDrainRequest>) -> Answer<ClusterDrainReply> {
         let node = request.into_inner().node;
         audit(OPERATOR, "cluster", &format!("drain {node}"));
-        let reply = self.broker().cluster_drain(node).await.map_err(status)?;
-        Ok(Response::new(reply))
+        Ok(Response::new(self.broker().cluster_drain(node).await?))
     }
 
-    async fn cluster_cancel_drain(
-        &self,
-        request: Request<ClusterDrainRequest>,
-    ) -> Result<Response<ClusterDrainReply>, Status> {
+    async fn cluster_cancel_drain(&self, request: Request<ClusterDrainRequest>) -> Answer<ClusterDrainReply> {
         let node = request.into_inner().node;
         audit(OPERATOR, "cluster", &format!("cancel drain {node}"));
-        let reply = self.broker().cluster_cancel_drain(node).await.map_err(status)?;
-        Ok(Response::new(reply))
+        Ok(Response::new(self.broker().cluster_cancel_drain(node).await?))
     }
 
-    async fn cluster_evict(
-        &self,
-        request: Request<ClusterEvictRequest>,
-    ) -> Result<Response<ClusterEvictReply>, Status> {
+    async fn cluster_evict(&self, request: Request<ClusterEvictRequest>) -> Answer<ClusterEvictReply> {
         let ClusterEvictRequest { node, force } = request.into_inner();
         audit(OPERATOR, "cluster", &format!("evict {node}"));
-        let reply = self.broker().cluster_evict(node, force).await.map_err(status)?;
-        Ok(Response::new(reply))
+        Ok(Response::new(self.broker().cluster_evict(node, force).await?))
     }
 
-    async fn cluster_upgrade(
-        &self,
-        _: Request<ClusterUpgradeRequest>,
-    ) -> Result<Response<ClusterUpgradeReply>, Status> {
+    async fn cluster_upgrade(&self, _: Request<ClusterUpgradeRequest>) -> Answer<ClusterUpgradeReply> {
         audit(OPERATOR, "cluster", "upgrade");
-        let reply = self.broker().cluster_upgrade().await.map_err(status)?;
-        Ok(Response::new(reply))
+        Ok(Response::new(self.broker().cluster_upgrade().await?))
     }
 
-    async fn cluster_settings(
-        &self,
-        request: Request<ClusterSettingsRequest>,
-    ) -> Result<Response<ClusterSettingsReply>, Status> {
+    async fn cluster_settings(&self, request: Request<ClusterSettingsRequest>) -> Answer<ClusterSettingsReply> {
         let ClusterSettingsRequest { name, value } = request.into_inner();
         let change = (!name.is_empty()).then_some((name, value));
         if let Some((name, value)) = &change {
             let value = value.as_deref().unwrap_or("its default");
             audit(OPERATOR, "cluster", &format!("set {name} to {value}"));
         }
-        let settings = self.broker().cluster_settings(change).await.map_err(status)?;
+        let settings = self.broker().cluster_settings(change).await?;
         Ok(Response::new(ClusterSettingsReply { settings }))
     }
 
-    async fn cluster_rebalance(
-        &self,
-        _: Request<ClusterRebalanceRequest>,
-    ) -> Result<Response<ClusterRebalanceReply>, Status> {
+    async fn cluster_rebalance(&self, _: Request<ClusterRebalanceRequest>) -> Answer<ClusterRebalanceReply> {
         audit(OPERATOR, "cluster", "rebalance");
-        self.broker().cluster_rebalance().await.map_err(status)?;
+        self.broker().cluster_rebalance().await?;
         Ok(Response::new(ClusterRebalanceReply {}))
     }
 }

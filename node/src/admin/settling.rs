@@ -30,10 +30,8 @@ impl<B: Broker> AdminService<B> {
         for shard in (0..shards).map(ShardId) {
             let mut next = Some(0);
             while let Some(from) = next {
-                next = self
-                    .inspect_patiently(shard, Inspect::KeepUnconfirmed(from))
-                    .await?
-                    .next;
+                let found = self.inspect_patiently(shard, Inspect::KeepUnconfirmed(from)).await?;
+                next = found.next;
             }
         }
         Ok(())

@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{
-    StreamExt as _, future,
-    stream::{self, BoxStream},
-};
+use futures::{StreamExt as _, future, stream};
 use heronry_broker::{
     link::ShardId,
     pubsub::address::{NodeAddress, NodeId},
@@ -24,7 +21,7 @@ use tonic::Status;
 
 use super::{
     Broker, BrokerError,
-    service::{AdminService, status},
+    service::{AdminService, Replies},
 };
 use crate::telemetry::{OPERATOR, audit};
 
@@ -43,10 +40,8 @@ impl<B: Broker> AdminService<B> {
         let account = self.known_account(account).await?;
         let to = address(&format!("{account}{resource}"))?;
         // Read again, so that the limits of a device's stanza hold.
-        let body = element(
-            &Element::new("body", CLIENT).with_text(request.text).to_bytes(),
-            &Limits::default(),
-        )?;
+        let body = Element::new("body", CLIENT).with_text(request.text);
+        let body = element(&body.to_bytes(), &Limits::default())?;
         let id = format!("{:016x}", random()?);
         let message = Stanza::message(MessageType::Chat, [&body])
             .with_id(id.as_str())
@@ -59,7 +54,7 @@ impl<B: Broker> AdminService<B> {
             Administered::Full => Err(Status::failed_precondition(format!(
                 "{account} is offline and stores no more messages: see `heronry messages`"
             ))),
-            _ => Err(status(BrokerError::NotFound(account))),
+            _ => Err(BrokerError::NotFound(account).into()),
         }
     }
 
@@ -85,10 +80,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// The nodes of a service, shard by shard; a page is asked for when the one before has been sent.
-    pub(super) fn node_pages(
-        &self,
-        service: &str,
-    ) -> Result<BoxStream<'static, Result<PubsubListReply, Status>>, Status> {
+    pub(super) fn node_pages(&self, service: &str) -> Result<Replies<PubsubListReply>, Status> {
         let (admin, service, shards) = (self.clone(), self.pubsub_service(service)?, self.shards()?);
         let pages = stream::try_unfold((0, Position::First), move |(shard, position)| {
             let (admin, service) = (admin.clone(), service.clone());
@@ -108,7 +100,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// The steps of stanzas from and to an address, until the stream is dropped. With the first reply the trace has begun.
-    pub(super) fn trace_steps(&self, jid: Jid) -> Result<BoxStream<'static, Result<TraceReply, Status>>, Status> {
+    pub(super) fn trace_steps(&self, jid: Jid) -> Result<Replies<TraceReply>, Status> {
         audit(OPERATOR, "trace", jid.as_str());
         let (admin, request) = (self.clone(), Administer::Trace { id: random()?, jid });
         let replies = stream::try_unfold(Duration::ZERO, move |pause| {
@@ -209,15 +201,15 @@ impl<B: Broker> AdminService<B> {
     }
 
     pub(super) async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, Status> {
-        self.broker().ask_shard(shard, request).await.map_err(status)
+        Ok(self.broker().ask_shard(shard, request).await?)
     }
 
     pub(super) fn shard_of(&self, slot: u16) -> Result<ShardId, Status> {
-        Ok(self.broker().shard_map().map_err(status)?.shard_of(slot))
+        Ok(self.broker().shard_map()?.shard_of(slot))
     }
 
     pub(super) fn shards(&self) -> Result<u16, Status> {
-        Ok(self.broker().shard_map().map_err(status)?.shards())
+        Ok(self.broker().shard_map()?.shards())
     }
 }
 
