@@ -24,14 +24,8 @@ use heronry_xmpp::{
 };
 use prost::Message;
 
-use super::{WireError, decode, encode, federation, keys};
+use super::{Read, WireError, decode, encode, federation, form, keys, no};
 use crate::admin::UserFilter;
-
-type Read<T> = Result<T, WireError>;
-
-const fn no<T>(what: &'static str) -> Read<T> {
-    Err(WireError::Content(what))
-}
 
 /// What a node asks.
 #[derive(Clone, Debug)]
@@ -151,41 +145,8 @@ impl Ask {
 impl Answer {
     /// As it is sent.
     pub(crate) fn encode(&self) -> Bytes {
-        let outcome = |outcome: proto::Outcome| answer::What::Outcome(outcome.into());
         let what = match self {
-            Self::Administered(Administered::Done) => outcome(proto::Outcome::Done),
-            Self::Administered(Administered::Exists) => outcome(proto::Outcome::Exists),
-            Self::Administered(Administered::Full) => outcome(proto::Outcome::Full),
-            Self::Administered(Administered::Unknown) => outcome(proto::Outcome::Unknown),
-            Self::Administered(Administered::Unavailable) => outcome(proto::Outcome::Unavailable),
-            Self::Administered(Administered::HasAccounts) => outcome(proto::Outcome::HasAccounts),
-            Self::Administered(Administered::OtherRestore) => outcome(proto::Outcome::OtherRestore),
-            Self::Administered(Administered::NotRows) => outcome(proto::Outcome::NotRows),
-            Self::Administered(Administered::Restoring(phase)) => answer::What::Restoring(*phase as u32),
-            Self::Administered(Administered::Federation(pairs)) => {
-                answer::What::Federation(federation::status_of(pairs))
-            }
-            Self::Administered(Administered::Keys(list)) => answer::What::Keys(keys::encode_list(list)),
-            Self::Administered(Administered::Tokens(tokens)) => answer::What::Tokens(proto::Tokens {
-                tokens: tokens.iter().map(token_of).collect(),
-            }),
-            Self::Administered(Administered::Sessions { sessions, next }) => answer::What::Sessions(proto::Sessions {
-                sessions: sessions.iter().map(session_of).collect(),
-                next: *next,
-            }),
-            Self::Administered(Administered::Messages { messages, bytes }) => answer::What::Stored(proto::Stored {
-                messages: *messages,
-                bytes: *bytes,
-            }),
-            Self::Administered(Administered::Imported(results)) => answer::What::Imported(proto::Imported {
-                fates: results.iter().map(|result| fate_of(*result).into()).collect(),
-            }),
-            Self::Administered(Administered::Reply(reply)) => answer::What::Reply(reply.encode()),
-            Self::Administered(Administered::Traced { steps, dropped }) => answer::What::Traced(proto::Traced {
-                steps: steps.iter().cloned().map(trace_step_of).collect(),
-                dropped: *dropped,
-            }),
-            Self::Administered(Administered::Findings(found)) => answer::What::Findings(found.encode_to_vec().into()),
+            Self::Administered(administered) => administered_of(administered),
             Self::Connection(connection) => answer::What::Connection(connection.clone()),
             Self::Listing(listing) => answer::What::Listing(listing_of(listing)),
             Self::NotLed { elsewhere } => answer::What::NotLed(proto::NotLed { elsewhere: *elsewhere }),
@@ -199,8 +160,8 @@ impl Answer {
     /// Reads what [`Self::encode`] wrote.
     pub(crate) fn decode(bytes: Bytes) -> Read<Self> {
         let answer = proto::Answer::decode(bytes).map_err(form)?;
-        Ok(match answer.what {
-            Some(answer::What::Outcome(outcome)) => Self::Administered(match proto::Outcome::try_from(outcome) {
+        Ok(Self::Administered(match answer.what {
+            Some(answer::What::Outcome(outcome)) => match proto::Outcome::try_from(outcome) {
                 Ok(proto::Outcome::Done) => Administered::Done,
                 Ok(proto::Outcome::Exists) => Administered::Exists,
                 Ok(proto::Outcome::Full) => Administered::Full,
@@ -210,49 +171,38 @@ impl Answer {
                 Ok(proto::Outcome::OtherRestore) => Administered::OtherRestore,
                 Ok(proto::Outcome::NotRows) => Administered::NotRows,
                 Err(_) => return no("an outcome that is not known"),
-            }),
+            },
             Some(answer::What::Imported(imported)) => {
-                let results: Read<_> = imported.fates.into_iter().map(fate).collect();
-                Self::Administered(Administered::Imported(results?))
+                Administered::Imported(imported.fates.into_iter().map(fate).collect::<Read<_>>()?)
             }
-            Some(answer::What::Federation(pairs)) => {
-                Self::Administered(Administered::Federation(federation::status(pairs)?))
-            }
-            Some(answer::What::Keys(list)) => Self::Administered(Administered::Keys(keys::decode_list(list))),
+            Some(answer::What::Federation(pairs)) => Administered::Federation(federation::status(pairs)?),
+            Some(answer::What::Keys(list)) => Administered::Keys(keys::decode_list(list)),
             Some(answer::What::Tokens(tokens)) => {
-                let tokens: Read<_> = tokens.tokens.into_iter().map(token).collect();
-                Self::Administered(Administered::Tokens(tokens?))
+                Administered::Tokens(tokens.tokens.into_iter().map(token).collect::<Read<_>>()?)
             }
-            Some(answer::What::Sessions(page)) => {
-                let sessions: Read<_> = page.sessions.into_iter().map(session).collect();
-                Self::Administered(Administered::Sessions {
-                    sessions: sessions?,
-                    next: page.next,
-                })
-            }
-            Some(answer::What::Stored(stored)) => Self::Administered(Administered::Messages {
-                messages: stored.messages,
-                bytes: stored.bytes,
-            }),
-            Some(answer::What::Reply(reply)) => Self::Administered(Administered::Reply(stanza(reply)?)),
-            Some(answer::What::Traced(traced)) => Self::Administered(Administered::Traced {
+            Some(answer::What::Sessions(page)) => Administered::Sessions {
+                sessions: page.sessions.into_iter().map(session).collect::<Read<_>>()?,
+                next: page.next,
+            },
+            Some(answer::What::Stored(proto::Stored { messages, bytes })) => Administered::Messages { messages, bytes },
+            Some(answer::What::Reply(reply)) => Administered::Reply(stanza(reply)?),
+            Some(answer::What::Traced(traced)) => Administered::Traced {
                 steps: traced.steps.into_iter().map(trace_step).collect(),
                 dropped: traced.dropped,
-            }),
-            Some(answer::What::Findings(found)) => {
-                Self::Administered(Administered::Findings(Box::new(Findings::decode(found).map_err(form)?)))
-            }
-            Some(answer::What::Connection(connection)) => Self::Connection(connection),
-            Some(answer::What::Listing(listing)) => Self::Listing(self::listing(listing)?),
-            Some(answer::What::NotLed(not_led)) => Self::NotLed {
-                elsewhere: not_led.elsewhere,
             },
-            Some(answer::What::Failed(sentence)) => Self::Failed(sentence),
-            Some(answer::What::Restoring(number)) => Self::Administered(Administered::Restoring(phase(number)?)),
-            Some(answer::What::Coming(_)) => Self::Coming,
-            Some(answer::What::NoAnswer(_)) => Self::Silent,
+            Some(answer::What::Findings(found)) => {
+                Administered::Findings(Box::new(Findings::decode(found).map_err(form)?))
+            }
+            Some(answer::What::Restoring(number)) => Administered::Restoring(phase(number)?),
+            // The others are answers of the node, not of a shard.
+            Some(answer::What::Connection(connection)) => return Ok(Self::Connection(connection)),
+            Some(answer::What::Listing(page)) => return listing(page).map(Self::Listing),
+            Some(answer::What::NotLed(proto::NotLed { elsewhere })) => return Ok(Self::NotLed { elsewhere }),
+            Some(answer::What::Failed(sentence)) => return Ok(Self::Failed(sentence)),
+            Some(answer::What::Coming(_)) => return Ok(Self::Coming),
+            Some(answer::What::NoAnswer(_)) => return Ok(Self::Silent),
             None => return no("an answer that says nothing"),
-        })
+        }))
     }
 }
 
@@ -271,14 +221,8 @@ pub(crate) fn listed_bytes(account: &Listed) -> usize {
     listed_of(account).encoded_len()
 }
 
-fn form(error: prost::DecodeError) -> WireError {
-    WireError::Form(error.to_string())
-}
-
 fn shard(number: u32) -> Read<ShardId> {
-    u16::try_from(number)
-        .map(ShardId)
-        .map_err(|_| WireError::Content("a shard that cannot be"))
+    u16::try_from(number).map_or(no("a shard that cannot be"), |number| Ok(ShardId(number)))
 }
 
 fn phase(number: u32) -> Read<Phase> {
@@ -328,6 +272,43 @@ fn restore(step: proto::Restore) -> Read<Restore> {
 
 fn number(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+fn administered_of(administered: &Administered) -> answer::What {
+    let outcome = |outcome: proto::Outcome| answer::What::Outcome(outcome.into());
+    match administered {
+        Administered::Done => outcome(proto::Outcome::Done),
+        Administered::Exists => outcome(proto::Outcome::Exists),
+        Administered::Full => outcome(proto::Outcome::Full),
+        Administered::Unknown => outcome(proto::Outcome::Unknown),
+        Administered::Unavailable => outcome(proto::Outcome::Unavailable),
+        Administered::HasAccounts => outcome(proto::Outcome::HasAccounts),
+        Administered::OtherRestore => outcome(proto::Outcome::OtherRestore),
+        Administered::NotRows => outcome(proto::Outcome::NotRows),
+        Administered::Restoring(phase) => answer::What::Restoring(*phase as u32),
+        Administered::Federation(pairs) => answer::What::Federation(federation::status_of(pairs)),
+        Administered::Keys(list) => answer::What::Keys(keys::encode_list(list)),
+        Administered::Tokens(tokens) => answer::What::Tokens(proto::Tokens {
+            tokens: tokens.iter().map(token_of).collect(),
+        }),
+        Administered::Sessions { sessions, next } => answer::What::Sessions(proto::Sessions {
+            sessions: sessions.iter().map(session_of).collect(),
+            next: *next,
+        }),
+        Administered::Messages { messages, bytes } => answer::What::Stored(proto::Stored {
+            messages: *messages,
+            bytes: *bytes,
+        }),
+        Administered::Imported(results) => answer::What::Imported(proto::Imported {
+            fates: results.iter().map(|result| fate_of(*result).into()).collect(),
+        }),
+        Administered::Reply(reply) => answer::What::Reply(reply.encode()),
+        Administered::Traced { steps, dropped } => answer::What::Traced(proto::Traced {
+            steps: steps.iter().cloned().map(trace_step_of).collect(),
+            dropped: *dropped,
+        }),
+        Administered::Findings(found) => answer::What::Findings(found.encode_to_vec().into()),
+    }
 }
 
 fn administer_of(request: &Administer) -> administer::What {

@@ -26,13 +26,7 @@ use heronry_xmpp::{
     xml::{Element, Limits},
 };
 
-use super::{Item, WireError, federation, mqtt};
-
-type Read<T> = Result<T, WireError>;
-
-const fn no<T>(what: &'static str) -> Read<T> {
-    Err(WireError::Content(what))
-}
+use super::{Item, Read, federation, mqtt, no};
 
 pub(super) fn item(item: proto::Item) -> Read<Item> {
     let shard = shard(item.shard)?;
@@ -522,22 +516,19 @@ fn fanout(fanout: to_edge::Fanout) -> Read<Fanout> {
     if conns.len() != seqs.len() || conns.len() != to_resources.len() {
         return no("deliveries to nobody");
     }
-    let recipients = conns.into_iter().zip(seqs).zip(to_resources);
+    let recipient = |((conn, seq), to_resource)| Recipient {
+        conn: Conn(conn),
+        seq,
+        to: match to_resource {
+            true => Addressee::Resource,
+            false => Addressee::Account,
+        },
+    };
     Ok(Fanout {
         stamp: fanout.stamp,
         serial: fanout.serial.map(serial),
         stanza: stanza(&fanout.stanza)?,
-        recipients: recipients
-            .map(|((conn, seq), to_resource)| Recipient {
-                conn: Conn(conn),
-                seq,
-                to: if to_resource {
-                    Addressee::Resource
-                } else {
-                    Addressee::Account
-                },
-            })
-            .collect(),
+        recipients: conns.into_iter().zip(seqs).zip(to_resources).map(recipient).collect(),
     })
 }
 

@@ -279,23 +279,18 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
                 Credentials::Unavailable => Is::Unavailable(proto::Empty {}),
             };
             let credentials = Some(credentials);
-            (
-                conn.0,
-                to_edge::Message::Credentials(to_edge::Credentials { credentials }),
-            )
+            let message = to_edge::Credentials { credentials };
+            (conn.0, to_edge::Message::Credentials(message))
         }
         ToEdge::Token { conn, result } => {
             use to_edge::token::{Granted, Result as Is};
+            let token = result.as_ref().ok().and_then(|granted| granted.token.as_ref());
             let result = match result {
                 Ok(granted) => Is::Granted(Granted {
                     version: granted.version,
                     answer: granted.answer.map(|answer| answer.to_vec().into()).unwrap_or_default(),
-                    secret: granted
-                        .token
-                        .as_ref()
-                        .map(|token| token.secret.to_string())
-                        .unwrap_or_default(),
-                    expires: granted.token.as_ref().map(|token| token.expires).unwrap_or_default(),
+                    secret: token.map(|token| token.secret.to_string()).unwrap_or_default(),
+                    expires: token.map(|token| token.expires).unwrap_or_default(),
                 }),
                 Err(condition) => Is::Refused(condition.name().to_owned()),
             };
@@ -495,6 +490,7 @@ fn fanout_of(fanout: &Fanout) -> to_edge::Fanout {
 }
 
 fn flags_of(flags: &SessionFlags) -> proto::Memory {
+    let nodes = flags.interests.iter().flat_map(|interests| interests.nodes.iter());
     proto::Memory {
         roster: flags.roster,
         blocklist: flags.blocklist,
@@ -503,12 +499,7 @@ fn flags_of(flags: &SessionFlags) -> proto::Memory {
         inactive: flags.inactive,
         carbons: flags.carbons,
         directed: flags.directed.iter().map(|jid: &Jid| jid.as_str().to_owned()).collect(),
-        interests: flags
-            .interests
-            .iter()
-            .flat_map(|interests| interests.nodes.iter())
-            .map(ToString::to_string)
-            .collect(),
+        interests: nodes.map(ToString::to_string).collect(),
         interested_since: flags.interests.as_ref().map_or(0, |interests| interests.since.0),
     }
 }
@@ -522,10 +513,6 @@ fn managed_of(managed: &Managed) -> proto::Managed {
     }
 }
 
-fn presence_of(presence: Option<&Stanza>) -> Option<Bytes> {
-    presence.map(Stanza::encode)
-}
-
 fn binding(binding: &Binding) -> proto::Binding {
     proto::Binding {
         session: Some(session_of(binding.session)),
@@ -533,7 +520,7 @@ fn binding(binding: &Binding) -> proto::Binding {
         accepted: binding.accepted,
         released: binding.released,
         managed: binding.managed.as_ref().map(managed_of),
-        presence: presence_of(binding.presence.as_deref()),
+        presence: binding.presence.as_deref().map(Stanza::encode),
         flags: binding.flags.as_deref().map(flags_of),
         given: binding.given.iter().filter_map(|origin| origin_of(*origin)).collect(),
     }
@@ -550,7 +537,7 @@ fn attachment(attachment: &Attachment) -> proto::Attachment {
         acknowledged: attachment.acknowledged,
         seen: attachment.seen.iter().filter_map(|origin| origin_of(*origin)).collect(),
         unreleased: attachment.unreleased.iter().map(delivery_of).collect(),
-        presence: presence_of(attachment.presence.as_deref()),
+        presence: attachment.presence.as_deref().map(Stanza::encode),
         flags: attachment.flags.as_deref().map(flags_of),
     }
 }

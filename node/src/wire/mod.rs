@@ -99,6 +99,19 @@ pub(crate) enum WireError {
     Content(&'static str),
 }
 
+/// The result of decoding.
+type Read<T> = Result<T, WireError>;
+
+/// The refusal of a frame that has the form, and in which there is `what`.
+const fn no<T>(what: &'static str) -> Read<T> {
+    Err(WireError::Content(what))
+}
+
+/// The refusal of bytes that have not the form.
+fn form(error: prost::DecodeError) -> WireError {
+    WireError::Form(error.to_string())
+}
+
 /// A frame to which items are added.
 #[derive(Debug, Default)]
 pub(crate) struct Writer(BytesMut);
@@ -134,7 +147,7 @@ impl Writer {
 
 /// Reads a frame: the start of the process it is for, and what it says.
 pub(crate) fn read(frame: Bytes) -> Result<(u64, Vec<Item>), WireError> {
-    let frame = proto::Frame::decode(frame).map_err(|error| WireError::Form(error.to_string()))?;
+    let frame = proto::Frame::decode(frame).map_err(form)?;
     let items: Result<_, _> = frame.items.into_iter().map(decode::item).collect();
     Ok((frame.to, items?))
 }
