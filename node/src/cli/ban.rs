@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 use super::{
     Failure,
     client::{self, Client},
-    failure, networks, progress, say,
+    networks, progress, say,
 };
 use crate::config::Config;
 
@@ -93,7 +93,7 @@ pub(super) async fn each(admin: &mut Client, mut take: impl FnMut(BannedNetwork)
 fn change(networks: Networks, banned: bool, seconds: u64, config: &Config) -> Result<(), Failure> {
     let Networks { networks, file } = networks;
     let listed = match &file {
-        Some(file) => networks::read(file).map_err(|problem| Failure::new(failure::USAGE, problem))?,
+        Some(file) => networks::read(file).map_err(Failure::usage)?,
         None => Vec::new(),
     };
     let began = Instant::now();

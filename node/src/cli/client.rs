@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use heronry_proto::admin::admin_client::AdminClient;
 use tonic::{
-    Code, Request, Status,
+    Code, Request, Response, Status,
     metadata::{Ascii, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
@@ -35,6 +35,35 @@ impl Interceptor for ShowToken {
     }
 }
 
+/// The reason why work that needs both the broker and this machine has ended early.
+pub(super) enum Interruption {
+    /// The broker has refused, or is gone.
+    Broker(Status),
+    /// A file cannot be used.
+    Local(Failure),
+}
+
+impl From<Status> for Interruption {
+    fn from(status: Status) -> Self {
+        Self::Broker(status)
+    }
+}
+
+impl From<Failure> for Interruption {
+    fn from(failure: Failure) -> Self {
+        Self::Local(failure)
+    }
+}
+
+/// The reply to one request, as by [`ask`]: `call(config, Client::user_add, request)`.
+pub(super) fn call<R, T>(
+    config: &Config,
+    method: impl AsyncFnOnce(&mut Client, R) -> Result<Response<T>, Status>,
+    request: R,
+) -> Result<T, Failure> {
+    ask(config, async |admin| method(admin, request).await).map(Response::into_inner)
+}
+
 /// Asks the broker that the configuration describes. Failures say what to do.
 pub(super) fn ask<T>(
     config: &Config,
@@ -51,10 +80,11 @@ pub(super) fn ask_for_long<T>(
     ask_within(config, None, question)
 }
 
-fn ask_within<T>(
+/// The result of a question that has `timeout` for each answer, and may fail on this machine too.
+pub(super) fn ask_within<T, E: Into<Interruption>>(
     config: &Config,
     timeout: Option<Duration>,
-    question: impl AsyncFnOnce(&mut Client) -> Result<T, Status>,
+    question: impl AsyncFnOnce(&mut Client) -> Result<T, E>,
 ) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -62,19 +92,17 @@ fn ask_within<T>(
         .map_err(|error| Failure::new(1, format!("no runtime: {error}")))?;
     runtime.block_on(async {
         let mut client = connect(config, timeout).await?;
-        question(&mut client).await.map_err(|status| failed(config, &status))
+        question(&mut client).await.map_err(|error| match error.into() {
+            Interruption::Broker(status) => failed(config, &status),
+            Interruption::Local(failure) => failure,
+        })
     })
 }
 
 async fn connect(config: &Config, timeout: Option<Duration>) -> Result<Client, Failure> {
     let address = config.admin_address();
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| {
-            Failure::new(
-                failure::USAGE,
-                format!("admin.listen {address} cannot be an address: {error}"),
-            )
-        })?
+        .map_err(|error| Failure::usage(format!("admin.listen {address} cannot be an address: {error}")))?
         .connect_timeout(CONNECT_TIMEOUT)
         // A broker that is gone is noticed, however long its answer may take.
         .http2_keep_alive_interval(CONNECT_TIMEOUT)
@@ -86,13 +114,12 @@ async fn connect(config: &Config, timeout: Option<Duration>) -> Result<Client, F
     let channel = endpoint.connect().await.map_err(|_| unreachable_at(config))?;
     // Only now: without a broker its token is not missed.
     let token = Token::of_client(config.data()).map_err(|error| {
-        Failure::new(
-            failure::TOKEN,
-            format!(
-                "the token {} cannot be read ({error}): name the broker's data directory with --data DIR, or set HERONRY_ADMIN_TOKEN",
-                config.data().join(crate::admin::token::FILE).display()
-            ),
-        )
+        let file = config.data().join(crate::admin::token::FILE);
+        let sentence = format!(
+            "the token {} cannot be read ({error}): name the broker's data directory with --data DIR, or set HERONRY_ADMIN_TOKEN",
+            file.display()
+        );
+        Failure::new(failure::TOKEN, sentence)
     })?;
     let shown = token
         .authorization()
@@ -113,25 +140,22 @@ fn unreachable_at(config: &Config) -> Failure {
 
 fn failed(config: &Config, status: &Status) -> Failure {
     let address = config.admin_address();
-    let code = match status.code() {
-        Code::Unauthenticated => {
-            return Failure::new(
-                failure::TOKEN,
-                format!(
-                    "the broker at {address} does not accept the token: name its data directory with --data DIR, or set HERONRY_ADMIN_TOKEN"
-                ),
-            );
+    match status.code() {
+        Code::Unauthenticated => Failure::new(
+            failure::TOKEN,
+            format!(
+                "the broker at {address} does not accept the token: name its data directory with --data DIR, or set HERONRY_ADMIN_TOKEN"
+            ),
+        ),
+        Code::AlreadyExists | Code::NotFound | Code::InvalidArgument | Code::FailedPrecondition => {
+            Failure::refused(status.message())
         }
-        Code::AlreadyExists | Code::NotFound | Code::InvalidArgument | Code::FailedPrecondition => failure::REFUSED,
-        Code::DeadlineExceeded | Code::Cancelled => {
-            return Failure::new(
-                failure::UNREACHABLE,
-                format!("the broker at {address} does not answer in time: try again"),
-            );
-        }
+        Code::DeadlineExceeded | Code::Cancelled => Failure::new(
+            failure::UNREACHABLE,
+            format!("the broker at {address} does not answer in time: try again"),
+        ),
         // The connection broke, or the broker says that it cannot do it now.
-        Code::Unavailable => failure::UNREACHABLE,
-        _ => 1,
-    };
-    Failure::new(code, status.message())
+        Code::Unavailable => Failure::new(failure::UNREACHABLE, status.message()),
+        _ => Failure::new(1, status.message()),
+    }
 }

@@ -113,17 +113,15 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
         ClusterCommand::Drain { node, wait, .. } => drain(node.unwrap_or_default(), wait, config),
         ClusterCommand::Evict { node, force } => {
             let request = ClusterEvictRequest { node: node.node, force };
-            let evicted = client::ask(config, async |admin| admin.cluster_evict(request).await)?;
-            say(format_args!("node {} is evicted", name(evicted.into_inner().node_id)));
+            let evicted = client::call(config, Client::cluster_evict, request)?;
+            say(format_args!("node {} is evicted", name(evicted.node_id)));
             Ok(())
         }
         ClusterCommand::Settings(FormArgs { json }) => settings(ClusterSettingsRequest::default(), json, config),
         ClusterCommand::Set { name, value } => settings(ClusterSettingsRequest { name, value }, false, config),
         ClusterCommand::Upgrade => {
-            let reply = client::ask(config, async |admin| {
-                admin.cluster_upgrade(ClusterUpgradeRequest {}).await
-            })?;
-            let ClusterUpgradeReply { before, after } = reply.into_inner();
+            let ClusterUpgradeReply { before, after } =
+                client::call(config, Client::cluster_upgrade, ClusterUpgradeRequest {})?;
             say(match before == after {
                 true => format!(
                     "the cluster is at feature level {after} already, the highest that this node's program knows"
@@ -133,9 +131,7 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
             Ok(())
         }
         ClusterCommand::Rebalance => {
-            client::ask(config, async |admin| {
-                admin.cluster_rebalance(ClusterRebalanceRequest {}).await
-            })?;
+            client::call(config, Client::cluster_rebalance, ClusterRebalanceRequest {})?;
             say("replicas are moved until they are balanced: `heronry cluster status` says what is to do");
             Ok(())
         }
@@ -148,7 +144,7 @@ pub(super) async fn ask(admin: &mut Client) -> Result<ClusterStatusReply, Status
 
 fn init(force: bool, config: &Config) -> Result<(), Failure> {
     let request = ClusterInitRequest { force };
-    let reply = client::ask(config, async |admin| admin.cluster_init(request).await)?.into_inner();
+    let reply = client::call(config, Client::cluster_init, request)?;
     let (name, cluster) = (&reply.name, &reply.cluster);
     say(match reply.founded {
         true => format!("cluster {name} ({cluster}) begins at this node"),
@@ -161,10 +157,9 @@ fn init(force: bool, config: &Config) -> Result<(), Failure> {
 pub(super) fn of_member(status: ClusterStatusReply) -> Result<ClusterStatusReply, Failure> {
     match status.waits_for.as_str() {
         "" => Ok(status),
-        waits_for => Err(Failure::new(
-            failure::REFUSED,
-            format!("this node belongs to no cluster yet: {waits_for}"),
-        )),
+        waits_for => Err(Failure::refused(format!(
+            "this node belongs to no cluster yet: {waits_for}"
+        ))),
     }
 }
 
@@ -180,8 +175,7 @@ fn shards(json: bool, config: &Config) -> Result<(), Failure> {
 /// Changes a setting, if the request names one, and prints it; otherwise all.
 fn settings(request: ClusterSettingsRequest, json: bool, config: &Config) -> Result<(), Failure> {
     let changed = request.name.clone();
-    let reply = client::ask(config, async |admin| admin.cluster_settings(request).await)?;
-    let settings = reply.into_inner().settings;
+    let settings = client::call(config, Client::cluster_settings, request)?.settings;
     if json {
         let shown = settings
             .iter()
@@ -207,7 +201,7 @@ fn settings(request: ClusterSettingsRequest, json: bool, config: &Config) -> Res
 
 pub(super) fn drain(node: String, wait: bool, config: &Config) -> Result<(), Failure> {
     let request = ClusterDrainRequest { node };
-    let reply = client::ask(config, async |admin| admin.cluster_drain(request).await)?.into_inner();
+    let reply = client::call(config, Client::cluster_drain, request)?;
     let node = reply.node_id;
     if !reply.notice.is_empty() {
         say(&reply.notice);
@@ -223,8 +217,8 @@ pub(super) fn drain(node: String, wait: bool, config: &Config) -> Result<(), Fai
 
 fn cancel_drain(node: String, config: &Config) -> Result<(), Failure> {
     let request = ClusterDrainRequest { node };
-    let reply = client::ask(config, async |admin| admin.cluster_cancel_drain(request).await)?;
-    say(format_args!("node {} stays", name(reply.into_inner().node_id)));
+    let reply = client::call(config, Client::cluster_cancel_drain, request)?;
+    say(format_args!("node {} stays", name(reply.node_id)));
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::{io::Write as _, path::PathBuf};
 
 use clap::Subcommand;
 
-use super::{ConfigurationArgs, Failure, failure, say};
+use super::{ConfigurationArgs, Failure, say};
 use crate::{
     StartError,
     config::{Config, Loaded, Sources, toml},
@@ -27,10 +27,7 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
     match command {
         ConfigCommand::Check { file } => {
             if args.config.as_ref().is_some_and(|other| other != file) {
-                return Err(Failure::new(
-                    failure::USAGE,
-                    "name the file once: as FILE or with --config",
-                ));
+                return Err(Failure::usage("name the file once: as FILE or with --config"));
             }
             let sources = Sources {
                 file: Some(file.clone()),
@@ -38,8 +35,7 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
             };
             let loaded = Loaded::load(&sources)?;
             loaded.check_runnable()?;
-            crate::gateways::check(&loaded.config.gateway)
-                .map_err(|sentence| Failure::new(failure::USAGE, sentence))?;
+            crate::gateways::check(&loaded.config.gateway).map_err(Failure::usage)?;
             for warning in certificates(&loaded.config)?
                 .iter()
                 .map(String::as_str)

@@ -10,7 +10,7 @@ use std::{
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::{ConfigurationArgs, Failure, failure, say};
+use super::{ConfigurationArgs, Failure, say};
 use crate::{
     admin::token,
     config::{Loaded, Sources},
@@ -80,12 +80,7 @@ pub(super) fn current() -> Option<String> {
 
 /// The configuration file of a context that exists.
 pub(super) fn file_of(name: &str) -> Result<PathBuf, Failure> {
-    let unknown = || {
-        Failure::new(
-            failure::USAGE,
-            format!("there is no context {name}: see `heronry context list`"),
-        )
-    };
+    let unknown = || Failure::usage(format!("there is no context {name}: see `heronry context list`"));
     Some(directory_of(name)?.join(FILE))
         .filter(|file| file.is_file())
         .ok_or_else(unknown)
@@ -155,7 +150,7 @@ fn list(json: bool) -> Result<(), Failure> {
 fn directory_of(name: &str) -> Result<PathBuf, Failure> {
     if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c)) {
         let sentence = format!("{name:?} cannot name a context: use letters, digits, hyphens and underscores");
-        return Err(Failure::new(failure::USAGE, sentence));
+        return Err(Failure::usage(sentence));
     }
     Ok(root()?.join(name))
 }
@@ -167,7 +162,7 @@ fn root() -> Result<PathBuf, Failure> {
         .filter(|path| path.is_absolute());
     let base = named.or_else(|| Some(std::env::home_dir()?.join(".config")));
     base.map(|base| base.join("heronry/contexts"))
-        .ok_or_else(|| Failure::new(failure::USAGE, "contexts need a home directory: set HOME"))
+        .ok_or_else(|| Failure::usage("contexts need a home directory: set HOME"))
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> Failure {

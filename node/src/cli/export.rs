@@ -9,9 +9,13 @@ use std::{
 
 use clap::Args;
 use heronry_proto::admin::UserListRequest;
-use tonic::Status;
 
-use super::{Failure, accounts, client, failure, progress, say, user::FilterArgs};
+use super::{
+    Failure, accounts,
+    client::{self, Interruption},
+    progress, say,
+    user::FilterArgs,
+};
 use crate::config::Config;
 
 #[derive(Debug, Args)]
@@ -34,10 +38,9 @@ pub(super) fn run(args: ExportArgs, config: &Config) -> Result<(), Failure> {
     let name = file.display().to_string();
     let unwritable = |error: io::Error| unwritable(&name, &error);
     if file.exists() && !force {
-        return Err(Failure::new(
-            failure::USAGE,
-            format!("{name} exists: name another file, or add --force to replace it"),
-        ));
+        return Err(Failure::usage(format!(
+            "{name} exists: name another file, or add --force to replace it"
+        )));
     }
     // Whole or not at all: what is there is replaced when everything is written.
     let unfinished = Unfinished::create(&file).map_err(unwritable)?;
@@ -55,36 +58,29 @@ fn export(out: impl Write, name: &str, filter: UserListRequest, config: &Config)
     let failed = |error: csv::Error| unwritable(name, &io::Error::other(error));
     out.write_record(accounts::COLUMNS).map_err(failed)?;
     let bar = progress::bar(Some(0));
-    // A reader that has gone away is not the broker's failure.
-    let mut broken = None;
-    let users = client::ask_for_long(config, async |admin| {
+    let users = client::ask_within(config, None, async |admin| {
         bar.set_length(admin.user_count(filter.clone()).await?.into_inner().users);
         let mut pages = admin.user_export(filter).await?.into_inner();
         let mut users = 0;
         while let Some(page) = pages.message().await? {
             for user in &page.users {
-                if let Err(error) = accounts::write(user, &mut out) {
-                    broken = Some(error);
-                    return Err(Status::cancelled("the file cannot be written"));
-                }
+                // A reader that has gone away is not the broker's failure.
+                accounts::write(user, &mut out).map_err(failed)?;
             }
             users += page.users.len() as u64;
             bar.set_position(users);
             bar.set_message(format!("{users} accounts"));
         }
-        Ok(users)
+        Ok::<_, Interruption>(users)
     });
     bar.finish_and_clear();
-    if let Some(error) = broken {
-        return Err(failed(error));
-    }
     let users = users?;
     out.flush().map_err(|error| unwritable(name, &error))?;
     Ok(users)
 }
 
 fn unwritable(name: &str, error: &io::Error) -> Failure {
-    Failure::new(failure::USAGE, format!("{name} cannot be written: {error}"))
+    Failure::usage(format!("{name} cannot be written: {error}"))
 }
 
 /// A file beside the one that is wanted; removed when it is not finished.

@@ -43,6 +43,16 @@ impl Failure {
         }
     }
 
+    /// A failure of usage or configuration.
+    pub(super) fn usage(sentence: impl Into<String>) -> Self {
+        Self::new(USAGE, sentence)
+    }
+
+    /// A request that the broker refuses.
+    pub(super) fn refused(sentence: impl Into<String>) -> Self {
+        Self::new(REFUSED, sentence)
+    }
+
     /// Says why, and gives the exit code.
     pub(super) fn report(&self) -> ExitCode {
         last_words(&format!("heronry: {}", self.sentence));
@@ -52,7 +62,7 @@ impl Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        Self::new(USAGE, error.to_string())
+        Self::usage(error.to_string())
     }
 }
 

@@ -6,7 +6,11 @@ use heronry_proto::federation::{self as proto, Pair, PairStatus, StatusRequest, 
 use heronry_xmpp::jid::{BareJid, JidError};
 use serde_json::{Value, json};
 
-use super::{Failure, client, failure, say};
+use super::{
+    Failure,
+    client::{self, Client},
+    failure, say,
+};
 use crate::config::Config;
 
 #[derive(Debug, Subcommand)]
@@ -50,8 +54,7 @@ fn domain(text: &str) -> Result<String, JidError> {
 }
 
 fn status(json: bool, config: &Config) -> Result<(), Failure> {
-    let reply = client::ask(config, async |admin| admin.federation_status(StatusRequest {}).await)?;
-    let pairs = reply.into_inner().pairs;
+    let pairs = client::call(config, Client::federation_status, StatusRequest {})?.pairs;
     if pairs.is_empty() && !json {
         say("no streams to other servers, and nothing is queued");
     }

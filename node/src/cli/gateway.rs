@@ -8,7 +8,7 @@ use heronry_gateway::{Gateway, Secret};
 use tokio::signal::unix::SignalKind;
 
 use super::{
-    Failure, failure,
+    Failure,
     run::{RunArgs, Signals, listen, prepare},
     say,
 };
@@ -32,12 +32,10 @@ pub(super) struct GatewayArgs {
 
 pub(super) fn run(args: &GatewayArgs, loaded: &Loaded) -> Result<(), Failure> {
     let config = &loaded.config;
-    let names = args
-        .selected(config)
-        .map_err(|sentence| Failure::new(failure::USAGE, sentence))?;
+    let names = args.selected(config).map_err(Failure::usage)?;
     let Some(secret) = config.gateway.secret().filter(|_| !config.gateway.broker.is_empty()) else {
         let sentence = "set `gateway.broker` to the `gateway.accept` of an edge, and `gateway.secret` as there";
-        return Err(Failure::new(failure::USAGE, sentence));
+        return Err(Failure::usage(sentence));
     };
     let metrics = prepare(&args.run, loaded)?;
     tracing::info!(open_files_max = crate::node::files_max(), ?names, "starting gateways");

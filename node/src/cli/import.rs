@@ -20,7 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     Failure,
     accounts::{Accounts, BadLine, Blanks, Reading},
-    client, failure, progress, say,
+    client::{self, Client},
+    progress, say,
 };
 use crate::{admin::credentials, config::Config};
 
@@ -80,7 +81,7 @@ pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
     } else {
         args.file.display().to_string()
     };
-    let unusable = |problem: String| Failure::new(failure::USAGE, format!("{name} cannot be imported: {problem}"));
+    let unusable = |problem: String| Failure::usage(format!("{name} cannot be imported: {problem}"));
     let (file, bytes) = open(&args.file).map_err(|error| unusable(error.to_string()))?;
     let reading = Reading {
         encoding: args.encoding,
@@ -116,7 +117,7 @@ pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
         return Ok(());
     }
     let sentence = format!("{} accounts or lines were refused; the others are there", sums.refused);
-    Err(Failure::new(failure::REFUSED, sentence))
+    Err(Failure::refused(sentence))
 }
 
 /// The file and, where that is known, how long it is.
@@ -239,10 +240,9 @@ fn check(mut accounts: NamedAccounts, config: &Config, file: &str) -> Result<Res
     say(format_args!("{file}: {good} accounts, {bad} lines that cannot be used"));
     Ok(match bad {
         0 => Ok(()),
-        _ => Err(Failure::new(
-            failure::REFUSED,
-            format!("{bad} lines cannot be used; nothing was sent"),
-        )),
+        _ => Err(Failure::refused(format!(
+            "{bad} lines cannot be used; nothing was sent"
+        ))),
     })
 }
 
@@ -262,8 +262,8 @@ impl Domains<'_> {
             if credentials::served(&jid, domains).is_ok() {
                 return Ok(());
             }
-            let status = client::ask(config, async |admin| admin.status(StatusRequest {}).await);
-            *self = Self::Known(status.map_or_else(|_| config.domains.clone(), |status| status.into_inner().domains));
+            let status = client::call(config, Client::status, StatusRequest {});
+            *self = Self::Known(status.map_or_else(|_| config.domains.clone(), |status| status.domains));
         }
         match self {
             Self::Configured(domains) => credentials::served(&jid, domains),

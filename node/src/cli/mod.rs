@@ -224,7 +224,7 @@ impl ConfigurationArgs {
         let name = match (&self.context, &self.config, &self.data) {
             (Some(_), Some(_), _) => {
                 let sentence = "a context and a configuration file both name a broker: leave out --context or --config";
-                return Err(Failure::new(failure::USAGE, sentence));
+                return Err(Failure::usage(sentence));
             }
             (None, None, None) => context::current(),
             (named, ..) => named.clone(),

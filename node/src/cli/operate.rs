@@ -9,7 +9,11 @@ use heronry_proto::admin::{
 };
 use serde_json::{Value, json};
 
-use super::{Failure, client, failure, note, printable, say};
+use super::{
+    Failure,
+    client::{self, Client},
+    note, printable, say,
+};
 use crate::config::Config;
 
 #[derive(Debug, Subcommand)]
@@ -98,20 +102,15 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
 
 fn show(jid: &str, json: bool, config: &Config) -> Result<(), Failure> {
     if jid.is_empty() {
-        return Err(Failure::new(failure::REFUSED, "\"\" is not an address"));
+        return Err(Failure::refused("\"\" is not an address"));
     }
     let mut found: Vec<Vec<_>> = Vec::new();
     each_session(jid.to_owned(), true, config, |session| {
-        let details = session.details.as_ref().map(details);
-        found.push(
-            fields(&session)
-                .into_iter()
-                .chain(details.into_iter().flatten())
-                .collect(),
-        );
+        let details = session.details.iter().flat_map(details);
+        found.push(fields(&session).into_iter().chain(details).collect());
     })?;
     if found.is_empty() {
-        return Err(Failure::new(failure::REFUSED, format!("there is no session {jid}")));
+        return Err(Failure::refused(format!("there is no session {jid}")));
     }
     if json {
         say(found.into_iter().map(Value::from_iter).collect::<Value>());
@@ -140,10 +139,8 @@ fn in_lines(value: &Value) -> Vec<String> {
 /// The sessions at an address; all when that is empty.
 fn each_session(jid: String, details: bool, config: &Config, mut each: impl FnMut(Session)) -> Result<(), Failure> {
     client::ask_for_long(config, async |admin| {
-        let mut pages = admin
-            .session_list(SessionListRequest { jid, details })
-            .await?
-            .into_inner();
+        let request = SessionListRequest { jid, details };
+        let mut pages = admin.session_list(request).await?.into_inner();
         while let Some(page) = pages.message().await? {
             page.sessions.into_iter().for_each(&mut each);
         }
@@ -152,7 +149,6 @@ fn each_session(jid: String, details: bool, config: &Config, mut each: impl FnMu
 }
 
 fn fields(session: &Session) -> [(&'static str, Value); 9] {
-    let utc = |micros| humantime::format_rfc3339_seconds(time(micros)).to_string();
     let since = (session.bound_at > 0).then(|| utc(u64::from(session.bound_at) * 1_000_000));
     [
         ("jid", json!(session.jid)),
@@ -190,6 +186,11 @@ pub(super) fn time(micros: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros(micros)
 }
 
+/// The date and time in UTC of microseconds since the Unix epoch, to the second.
+pub(super) fn utc(micros: u64) -> String {
+    humantime::format_rfc3339_seconds(time(micros)).to_string()
+}
+
 fn line(session: &Session) -> String {
     let state = match session.detached_since {
         None => "connected".to_owned(),
@@ -211,7 +212,7 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
     let (mut messages, mut bytes) = (0, 0);
     let lost = loop {
         let request = UserMessagesRequest { jid: jid.clone(), drop };
-        let reply = client::ask(config, async |admin| admin.user_messages(request).await)?.into_inner();
+        let reply = client::call(config, Client::user_messages, request)?;
         messages += reply.messages;
         bytes += reply.bytes;
         // Many are dropped in several steps.
@@ -221,10 +222,8 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
     };
     let mut queued = 0;
     each_session(jid.clone(), true, config, |session| {
-        queued += session
-            .details
-            .and_then(|details| details.queued_messages)
-            .unwrap_or_default();
+        let in_session = session.details.and_then(|details| details.queued_messages);
+        queued += in_session.unwrap_or_default();
     })?;
     if json {
         say(json!({ "messages": messages, "bytes": bytes, "queued": queued, "lost": lost }));
@@ -245,20 +244,20 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
 
 pub(super) fn send(SendArgs { jid, text }: SendArgs, config: &Config) -> Result<(), Failure> {
     let request = SendMessageRequest { to: jid.clone(), text };
-    let reply = client::ask(config, async |admin| admin.send_message(request).await)?;
-    say(format_args!("message {} sent to {jid}", reply.into_inner().id));
+    let reply = client::call(config, Client::send_message, request)?;
+    say(format_args!("message {} sent to {jid}", reply.id));
     Ok(())
 }
 
 pub(super) fn log(args: LogArgs, config: &Config) -> Result<(), Failure> {
     let request = LogFilterRequest { filter: args.filter };
-    let reply = client::ask(config, async |admin| admin.log_filter(request).await)?;
-    say(reply.into_inner().filter);
+    let reply = client::call(config, Client::log_filter, request)?;
+    say(reply.filter);
     Ok(())
 }
 
 pub(super) fn stop(config: &Config) -> Result<(), Failure> {
-    client::ask(config, async |admin| admin.stop(StopRequest {}).await)?;
+    client::call(config, Client::stop, StopRequest {})?;
     say("the broker stops");
     Ok(())
 }

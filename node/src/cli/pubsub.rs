@@ -23,7 +23,11 @@ use heronry_xmpp::{
 use serde_json::{Map, Value, json};
 use tonic::Code;
 
-use super::{Failure, client, failure, note, printable, say};
+use super::{
+    Failure,
+    client::{self, Client},
+    note, printable, say,
+};
 use crate::config::Config;
 
 /// The namespace of XEP-0335.
@@ -132,7 +136,7 @@ pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure>
     } = args;
     if (raw || file.is_some()) && !is_topic(&node.node) {
         let sentence = format!("{:?} is no topic: it has a wildcard, or is reserved", node.node);
-        return Err(Failure::new(failure::USAGE, sentence));
+        return Err(Failure::usage(sentence));
     }
     let argument = payload.unwrap_or_default();
     let as_they_are = |bytes: Vec<u8>| {
@@ -146,7 +150,7 @@ pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure>
         Some(file) => as_they_are(bytes_of(&file)?),
         None if raw => as_they_are(argument.into_vec()),
         None => {
-            let no_text = || Failure::new(failure::USAGE, "the payload is not UTF-8: add --raw");
+            let no_text = || Failure::usage("the payload is not UTF-8: add --raw");
             payload_of(argument.to_str().ok_or_else(no_text)?)?
         }
     };
@@ -173,13 +177,13 @@ fn bytes_of(file: &Path) -> Result<Vec<u8>, Failure> {
             _ => Err(io::Error::from(io::ErrorKind::FileTooLarge)),
         }
     };
-    read().map_err(|error| Failure::new(failure::USAGE, format!("{} cannot be read: {error}", file.display())))
+    read().map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))
 }
 
 fn payload_of(text: &str) -> Result<Element, Failure> {
     if text.trim_start().starts_with('<') {
         return Element::parse(text.trim(), &Limits::default())
-            .map_err(|error| Failure::new(failure::USAGE, format!("the payload is not one XML element: {error}")));
+            .map_err(|error| Failure::usage(format!("the payload is not one XML element: {error}")));
     }
     let json = match serde_json::from_str::<Value>(text) {
         Ok(_) => text.to_owned(),
@@ -214,7 +218,7 @@ fn items(args: &ItemsArgs, config: &Config) -> Result<(), Failure> {
     };
     let answer = node.ask(false, request, None, config)?;
     if args.raw {
-        let none = || Failure::new(failure::REFUSED, format!("node {:?} has no such value", node.node));
+        let none = || Failure::refused(format!("node {:?} has no such value", node.node));
         let payload = entries(&answer).next().ok_or_else(none)?.children().next();
         let bytes = payload.map(Payload::from_element).unwrap_or_default().bytes;
         let mut out = io::stdout().lock();
@@ -268,10 +272,8 @@ fn sections(node: &NodeArgs, config: &Config) -> Result<Vec<Section>, Failure> {
     let fields = entries(&form).flat_map(Element::children).filter_map(|field| {
         let name = field.attr("var").filter(|name| *name != "FORM_TYPE")?;
         let values = field.children().filter(|child| child.is("value", data_forms::NS));
-        Some((
-            name.to_owned(),
-            values.map(Element::text).collect::<Vec<_>>().join(", "),
-        ))
+        let values: Vec<_> = values.map(Element::text).collect();
+        Some((name.to_owned(), values.join(", ")))
     });
     Ok(vec![
         ("configuration", fields.collect()),
@@ -331,9 +333,9 @@ impl NodeArgs {
             set,
             xml: xml(&query.with_children(page.map(|page| page.to_element()))),
         };
-        let reply = client::ask(config, async |admin| admin.pubsub_query(request).await)
+        let reply = client::call(config, Client::pubsub_query, request)
             .map_err(|failure| Failure::new(failure.code, format!("node {:?}: {}", self.node, failure.sentence)))?;
-        match reply.into_inner().xml.as_str() {
+        match reply.xml.as_str() {
             "" => Ok(empty),
             xml => Element::parse(xml, &Limits::trusted())
                 .map_err(|error| Failure::new(1, format!("the broker's answer cannot be read: {error}"))),
@@ -350,14 +352,10 @@ impl ServiceArgs {
     }
 
     fn print_pairs(&self, [first, second]: [&str; 2], pairs: &[(String, String)]) {
-        let objects = pairs
-            .iter()
-            .filter(|_| self.json)
-            .map(|pair| json!({ first: pair.0, second: pair.1 }));
-        self.print(
-            &objects.collect(),
-            pairs.iter().map(|pair| format!("{}  {}", pair.0, pair.1)),
-        );
+        let object = |pair: &(String, String)| json!({ first: pair.0, second: pair.1 });
+        let objects = pairs.iter().filter(|_| self.json).map(object);
+        let lines = pairs.iter().map(|pair| format!("{}  {}", pair.0, pair.1));
+        self.print(&objects.collect(), lines);
     }
 }
 

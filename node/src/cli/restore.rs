@@ -16,7 +16,6 @@ use heronry_proto::{
 use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 
 use super::{
     Failure,
@@ -25,7 +24,7 @@ use super::{
         manifest::{MANIFEST, Manifest, Unreadable},
         note_left_out,
     },
-    client::{self, Client},
+    client::{self, Client, Interruption},
     failure, progress, say,
 };
 use crate::config::Config;
@@ -73,11 +72,11 @@ pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
         return Ok(());
     }
     let bar = progress::bar(Some(PASSES.len() as u64 * bytes));
-    let restored = client::ask_for_long(config, async |admin| {
+    let restored = client::ask_within(config, None, async |admin| {
         restore(admin, &args.directory, &manifest, &bar).await
     });
     bar.finish_and_clear();
-    let what = if restored?? { "restored" } else { "restored already" };
+    let what = if restored? { "restored" } else { "restored already" };
     report(args, &manifest, what, began.elapsed());
     Ok(())
 }
@@ -86,18 +85,14 @@ fn read_manifest(directory: &Path) -> Result<Manifest, Failure> {
     let path = directory.join(MANIFEST);
     let path = path.display();
     Manifest::read(directory).map_err(|error| match error {
-        Unreadable::Missing => Failure::new(
-            failure::USAGE,
-            format!("there is no {path}: that is no backup, or one that was not finished"),
-        ),
+        Unreadable::Missing => Failure::usage(format!(
+            "there is no {path}: that is no backup, or one that was not finished"
+        )),
         Unreadable::Newer(form) => Failure::new(
             failure::NEWER,
             format!("{path} was written by a newer version (its form is {form}): upgrade this program"),
         ),
-        Unreadable::Damaged(problem) => Failure::new(
-            failure::DAMAGED,
-            format!("{path} is damaged or cannot be read: {problem}"),
-        ),
+        Unreadable::Damaged(problem) => damaged(format!("{path} is damaged or cannot be read: {problem}")),
     })
 }
 
@@ -106,15 +101,14 @@ fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result<(),
     bar.set_message("checking");
     for shard in &manifest.shards {
         let path = directory.join(file::name(shard.shard));
-        let damaged =
-            |problem: String| Failure::new(failure::DAMAGED, format!("{} is damaged: {problem}", path.display()));
+        let differs = |problem: &str| damaged(format!("{} is damaged: {problem}", path.display()));
         let sum = file::sum(&path, |read| bar.inc(read))
-            .map_err(|error| Failure::new(failure::DAMAGED, format!("{} cannot be read: {error}", path.display())))?;
+            .map_err(|error| damaged(format!("{} cannot be read: {error}", path.display())))?;
         if sum.bytes != shard.bytes {
-            return Err(damaged(format!("it has {} bytes and had {}", sum.bytes, shard.bytes)));
+            return Err(differs(&format!("it has {} bytes and had {}", sum.bytes, shard.bytes)));
         }
         if sum.sha256 != shard.sha256 {
-            return Err(damaged("its checksum is wrong".to_owned()));
+            return Err(differs("its checksum is wrong"));
         }
         // Whole, and yet not understood: then by this version.
         let looked = file::look(&path, |_, _| Ok(())).map_err(|problem| {
@@ -122,12 +116,11 @@ fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result<(),
             Failure::new(failure::NEWER, sentence)
         })?;
         if (looked.rows, looked.accounts) != (shard.rows, shard.accounts) {
-            return Err(damaged("it has not the rows that the manifest says".to_owned()));
+            return Err(differs("it has not the rows that the manifest says"));
         }
     }
     if let Some(bans) = &manifest.bans {
         let path = directory.join(&bans.file);
-        let damaged = |problem: String| Failure::new(failure::DAMAGED, problem);
         let sum =
             file::sum(&path, |_| ()).map_err(|error| damaged(format!("{} cannot be read: {error}", path.display())))?;
         if (sum.bytes, &sum.sha256) != (bans.bytes, &bans.sha256) {
@@ -138,13 +131,17 @@ fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result<(),
     Ok(())
 }
 
+fn damaged(problem: String) -> Failure {
+    Failure::new(failure::DAMAGED, problem)
+}
+
 /// Whether there was anything left to do.
 async fn restore(
     admin: &mut Client,
     directory: &Path,
     manifest: &Manifest,
     bar: &ProgressBar,
-) -> Result<Result<bool, Failure>, Status> {
+) -> Result<bool, Interruption> {
     let backup = manifest.id().to_be_bytes().to_vec();
     let begin = RestoreBeginRequest {
         backup: backup.clone().into(),
@@ -154,14 +151,11 @@ async fn restore(
     };
     let begun = phase(admin.restore_begin(begin).await?.into_inner().phase());
     if begun == Phase::Done {
-        return Ok(Ok(false));
+        return Ok(false);
     }
     if let Some(bans) = &manifest.bans {
-        match bans::read(directory, bans) {
-            // Before anybody can come in.
-            Ok(bans) => bans::restore(admin, &bans).await?,
-            Err(problem) => return Ok(Err(Failure::new(failure::DAMAGED, problem))),
-        }
+        // Before anybody can come in.
+        bans::restore(admin, &bans::read(directory, bans).map_err(damaged)?).await?;
     }
     for (number, (phase, first)) in PASSES.into_iter().enumerate().filter(|(_, (phase, _))| *phase >= begun) {
         let (send, requests) = mpsc::channel(WAITING_MAX);
@@ -191,13 +185,10 @@ async fn restore(
             .buffered(at_once)
             .try_for_each(|_| std::future::ready(Ok(())))
             .await;
-        let read = reader
-            .await
-            .unwrap_or_else(|_| Err("the backup could not be read".to_owned()));
+        let read = reader.await;
         sent?;
-        if let Err(problem) = read {
-            return Ok(Err(Failure::new(failure::DAMAGED, problem)));
-        }
+        read.map_err(|_| damaged("the backup could not be read".to_owned()))?
+            .map_err(damaged)?;
         if !first {
             let advance = RestoreAdvanceRequest {
                 backup: backup.clone().into(),
@@ -206,7 +197,7 @@ async fn restore(
             admin.restore_advance(advance).await?;
         }
     }
-    Ok(Ok(true))
+    Ok(true)
 }
 
 /// Reads the rows of one pass on a thread of its own; what waits to be sent is bounded.

@@ -8,7 +8,7 @@ use clap::Args;
 use heronry_broker::shard::Stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Failure, failure, kernel, say};
+use super::{Failure, kernel, say};
 use crate::{
     StartError,
     admin::{Admin, AdminAddress, AdminOptions, Token, token},
@@ -69,7 +69,7 @@ pub(super) fn run(args: &RunArgs, loaded: &Loaded, flags: &str) -> Result<(), Fa
 
 /// Sets up metrics, the log and the data directory.
 pub(super) fn prepare(args: &RunArgs, loaded: &Loaded) -> Result<Recorded, Failure> {
-    crate::gateways::check(&loaded.config.gateway).map_err(|sentence| Failure::new(failure::USAGE, sentence))?;
+    crate::gateways::check(&loaded.config.gateway).map_err(Failure::usage)?;
     let config = &loaded.config;
     let filter = args.log.as_ref().unwrap_or(&config.log.filter);
     // First, so that lines are counted.

@@ -7,7 +7,11 @@ use clap::Args;
 use heronry_proto::admin::{Health, Resources, ShardRole, ShardStatus, StatusReply, StatusRequest, Totals};
 use serde_json::{Value, json};
 
-use super::{Failure, client, failure, say};
+use super::{
+    Failure,
+    client::{self, Client},
+    failure, say,
+};
 use crate::config::Loaded;
 
 const UNREACHABLE: u8 = 2;
@@ -21,11 +25,7 @@ pub(super) struct StatusArgs {
 
 /// 0 healthy, 1 degraded, 2 when nobody could be asked, for whatever reason.
 pub(super) fn run(args: &StatusArgs, loaded: Result<Loaded, Failure>) -> ExitCode {
-    let asked = loaded.and_then(|loaded| {
-        client::ask(&loaded.config, async |admin| {
-            Ok(admin.status(StatusRequest {}).await?.into_inner())
-        })
-    });
+    let asked = loaded.and_then(|loaded| client::call(&loaded.config, Client::status, StatusRequest {}));
     let status = match asked {
         Ok(status) => status,
         Err(failure) => {

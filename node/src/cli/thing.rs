@@ -12,10 +12,7 @@ use qrcode::{
     render::{svg, unicode::Dense1x2},
 };
 
-use super::{
-    failure::{Failure, USAGE},
-    printable, write_line,
-};
+use super::{Failure, printable, write_line};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ThingCommand {
@@ -50,13 +47,13 @@ enum Format {
 }
 
 pub(super) fn run(ThingCommand::Qr(args): ThingCommand) -> Result<(), Failure> {
-    let tags = tags(&args.tags).map_err(|error| Failure::new(USAGE, printable(&error.text.unwrap_or_default())))?;
+    let tags = tags(&args.tags).map_err(|error| Failure::usage(printable(&error.text.unwrap_or_default())))?;
     let text = if args.xep {
         tags.to_xep_label()
     } else {
         tags.to_uri(args.registry.as_ref())
     };
-    let code = encoded(&text).ok_or_else(|| Failure::new(USAGE, "the tags are too long for a QR code"))?;
+    let code = encoded(&text).ok_or_else(|| Failure::usage("the tags are too long for a QR code"))?;
     let label = match args.format {
         Format::Text => text,
         Format::Svg => code.render::<svg::Color<'_>>().build(),

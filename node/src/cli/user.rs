@@ -3,12 +3,11 @@
 use std::{
     io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _},
     path::PathBuf,
-    time::{Duration, UNIX_EPOCH},
 };
 
 use clap::{Args, Subcommand};
 use heronry_proto::admin::{
-    HeldToken, ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest, UserPasswdRequest,
+    ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest, UserPasswdRequest,
     UserRevokeRequest, UserTokensRequest, user_add_request, user_passwd_request,
 };
 use heronry_xmpp::secret::SecretText;
@@ -17,10 +16,11 @@ use serde_json::json;
 use super::{
     Failure,
     accounts::mechanism,
-    client,
+    client::{self, Client},
     export::{self, ExportArgs},
     failure,
     import::{self, ImportArgs},
+    operate::utc,
     say,
 };
 use crate::{
@@ -137,7 +137,7 @@ pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> 
                 jid: jid.clone(),
                 credentials,
             };
-            let added = client::ask(config, async |admin| admin.user_add(request).await)?.into_inner();
+            let added = client::call(config, Client::user_add, request)?;
             let jid = if jid.contains('@') { jid } else { added.jid };
             say(format_args!("{jid} added"));
         }
@@ -148,14 +148,14 @@ pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> 
                 jid: jid.clone(),
                 credentials,
             };
-            client::ask(config, async |admin| admin.user_passwd(request).await)?;
+            client::call(config, Client::user_passwd, request)?;
             say(format_args!("{jid} has a new password"));
         }
         UserCommand::Import(args) => import::run(&args, config)?,
         UserCommand::Export(args) => export::run(args, config)?,
         UserCommand::Delete { jids } => each(jids, "deleted", |jid| {
             let request = UserDeleteRequest { jid };
-            client::ask(config, async |admin| admin.user_delete(request).await).map(drop)
+            client::call(config, Client::user_delete, request).map(drop)
         })?,
         UserCommand::Disable { jids } => each(jids, "disabled", |jid| disable(jid, true, config))?,
         UserCommand::Enable { jids } => each(jids, "enabled", |jid| disable(jid, false, config))?,
@@ -184,23 +184,18 @@ fn each(jids: Vec<String>, done: &str, act: impl Fn(String) -> Result<(), Failur
 
 fn disable(jid: String, disabled: bool, config: &Config) -> Result<(), Failure> {
     let request = UserDisableRequest { jid, disabled };
-    client::ask(config, async |admin| admin.user_disable(request).await).map(drop)
+    client::call(config, Client::user_disable, request).map(drop)
 }
 
 fn tokens(args: TokensArgs, config: &Config) -> Result<(), Failure> {
     let request = UserTokensRequest { jid: args.jid };
-    let reply = client::ask(config, async |admin| admin.user_tokens(request).await)?;
-    let tokens = reply.into_inner().tokens;
-    let until = |token: &HeldToken| {
-        let expires = UNIX_EPOCH + Duration::from_micros(token.expires);
-        humantime::format_rfc3339_seconds(expires).to_string()
-    };
+    let tokens = client::call(config, Client::user_tokens, request)?.tokens;
     if args.json {
         let shown = tokens.iter().map(|token| {
             json!({
                 "client": token.client,
                 "binding": Some(&token.binding).filter(|binding| !binding.is_empty()),
-                "expires": until(token),
+                "expires": utc(token.expires),
                 "used": token.used,
             })
         });
@@ -212,7 +207,7 @@ fn tokens(args: TokensArgs, config: &Config) -> Result<(), Failure> {
             "" => "unbound",
             binding => binding,
         };
-        say(format_args!("{} {binding} {}", token.client, until(token)));
+        say(format_args!("{} {binding} {}", token.client, utc(token.expires)));
     }
     Ok(())
 }
@@ -223,8 +218,8 @@ fn revoke(jids: Vec<String>, client: &str, config: &Config) -> Result<(), Failur
             jid: jid.clone(),
             client: client.to_owned(),
         };
-        let reply = client::ask(config, async |admin| admin.user_revoke(request).await)?;
-        say(format_args!("{jid}: {} revoked", reply.into_inner().tokens.len()));
+        let reply = client::call(config, Client::user_revoke, request)?;
+        say(format_args!("{jid}: {} revoked", reply.tokens.len()));
     }
     Ok(())
 }
@@ -245,7 +240,7 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
     // Lines are written as they come, and together: a million of them are not kept, and not flushed one by one.
     let mut out = io::BufWriter::new(io::stdout().lock());
     let mut lines = 0_u64;
-    let listed = client::ask_for_long(config, async |admin| {
+    client::ask_for_long(config, async |admin| {
         let mut pages = admin.user_list(request).await?.into_inner();
         while let Some(page) = pages.message().await? {
             for user in page.users {
@@ -261,8 +256,7 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
             }
         }
         Ok(())
-    });
-    listed?;
+    })?;
     if json {
         let _ = writeln!(out, "{}", if lines == 0 { "[]" } else { "\n]" });
     }
@@ -271,10 +265,9 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
 }
 
 fn as_json(user: &ListedUser) -> serde_json::Value {
-    let created = UNIX_EPOCH + Duration::from_micros(user.created);
     json!({
         "jid": user.jid,
-        "created": humantime::format_rfc3339_seconds(created).to_string(),
+        "created": utc(user.created),
         "mechanisms": user.hashes().map(mechanism).collect::<Vec<_>>(),
     })
 }
@@ -285,34 +278,33 @@ impl NewPassword {
             return Ok(password.expose().to_owned());
         }
         let refused = |what: &dyn std::fmt::Display, error: io::Error| {
-            Failure::new(
-                failure::USAGE,
-                format!("the password cannot be read from {what}: {error}"),
-            )
+            Failure::usage(format!("the password cannot be read from {what}: {error}"))
         };
         if let Some(file) = &self.password_file {
             let text = text_file::read(file, PASSWORD_FILE_BYTES_MAX);
-            let password = text.map(|text| first_line(&text).to_owned());
-            return match password {
-                Ok(password) if password.is_empty() => {
-                    let empty = io::Error::new(io::ErrorKind::InvalidData, "its first line is empty");
-                    Err(refused(&file.display(), empty))
-                }
-                Ok(password) => {
-                    if password.trim() != password {
-                        let _ = writeln!(
-                            io::stderr(),
-                            "heronry: the first line of {} begins or ends with a blank, which is part of the password",
-                            file.display()
-                        );
-                    }
-                    Ok(password)
-                }
-                Err(error) => Err(refused(&file.display(), error)),
-            };
+            let text = text.map_err(|error| refused(&file.display(), error))?;
+            let password = first_line(&text);
+            if password.is_empty() {
+                let empty = io::Error::new(io::ErrorKind::InvalidData, "its first line is empty");
+                return Err(refused(&file.display(), empty));
+            }
+            if password.trim() != password {
+                let _ = writeln!(
+                    io::stderr(),
+                    "heronry: the first line of {} begins or ends with a blank, which is part of the password",
+                    file.display()
+                );
+            }
+            return Ok(password.to_owned());
         }
         if io::stdin().is_terminal() {
-            return self.ask().map_err(|error| refused(&"the terminal", error))?;
+            let ask =
+                |prompt: &str| rpassword::prompt_password(prompt).map_err(|error| refused(&"the terminal", error));
+            let password = ask(&format!("New password of {}: ", self.jid))?;
+            if password != ask("The same again: ")? {
+                return Err(Failure::usage("the two passwords differ; nothing was changed"));
+            }
+            return Ok(password);
         }
         let mut line = Vec::new();
         let read = io::stdin()
@@ -322,18 +314,6 @@ impl NewPassword {
         let text = read.and_then(|_| text_file::decode(&line[..], PASSWORD_FILE_BYTES_MAX));
         let password = text.map(|text| first_line(&text).to_owned());
         password.map_err(|error| refused(&"standard input", error))
-    }
-
-    fn ask(&self) -> io::Result<Result<String, Failure>> {
-        let password = rpassword::prompt_password(format!("New password of {}: ", self.jid))?;
-        let again = rpassword::prompt_password("The same again: ")?;
-        if password != again {
-            return Ok(Err(Failure::new(
-                failure::USAGE,
-                "the two passwords differ; nothing was changed",
-            )));
-        }
-        Ok(Ok(password))
     }
 }
 

@@ -5,17 +5,17 @@ use std::{fs, io, path::Path};
 use heronry_proto::admin::{BanChangeManyRequest, BannedNetwork};
 use tonic::Status;
 
-use super::{file::ShardFile, manifest::Bans};
+use super::{file::ShardFile, manifest::Bans, unwritable};
 use crate::cli::{
     ban::{self, AT_ONCE},
-    client::Client,
+    client::{Client, Interruption},
 };
 
 /// The name of the file.
 pub(super) const BANS: &str = "bans.txt";
 
 /// Writes the cluster's bans; `None`: there are none, and no file.
-pub(super) async fn back_up(admin: &mut Client, directory: &Path) -> Result<io::Result<Option<Bans>>, Status> {
+pub(super) async fn back_up(admin: &mut Client, directory: &Path) -> Result<Option<Bans>, Interruption> {
     let (mut text, mut networks) = (String::new(), 0);
     ban::each(admin, |BannedNetwork { network, until }| {
         networks += 1;
@@ -26,8 +26,9 @@ pub(super) async fn back_up(admin: &mut Client, directory: &Path) -> Result<io::
         text.push('\n');
     })
     .await?;
-    let write = || {
-        let mut file = ShardFile::create(&directory.join(BANS))?;
+    let path = directory.join(BANS);
+    let write = || -> io::Result<_> {
+        let mut file = ShardFile::create(&path)?;
         file.write(text.as_bytes())?;
         let sum = file.finish()?;
         Ok(Bans {
@@ -37,7 +38,8 @@ pub(super) async fn back_up(admin: &mut Client, directory: &Path) -> Result<io::
             networks,
         })
     };
-    Ok((networks > 0).then(write).transpose())
+    let written = (networks > 0).then(write).transpose();
+    Ok(written.map_err(|error| unwritable(&path, &error))?)
 }
 
 /// Reads what [`back_up`] wrote.

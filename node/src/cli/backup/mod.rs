@@ -19,12 +19,12 @@ use heronry_xmpp::hex;
 use tonic::{Code, Status};
 
 use self::{
-    file::{ShardFile, Sum, Unread},
+    file::{ShardFile, Unread},
     manifest::{Bans, MANIFEST, Manifest, Shard},
 };
 use super::{
     Failure,
-    client::{self, Client},
+    client::{self, Client, Interruption},
     failure, note, progress, say,
 };
 use crate::config::Config;
@@ -59,37 +59,26 @@ pub(super) fn run(args: &BackupArgs, config: &Config) -> Result<(), Failure> {
     let began = Instant::now();
     let directory = &args.directory;
     let bar = progress::bar(Some(0));
-    let made = client::ask_for_long(config, async |admin| {
+    let made = client::ask_within(config, None, async |admin| {
         // Only a broker that answers makes a directory.
         let of = admin.backup(BackupRequest {}).await?.into_inner();
-        if let Err(failure) = prepare(directory) {
-            return Ok(Err(failure));
-        }
+        prepare(directory)?;
         if !args.no_wait {
             settle(admin).await?;
         }
         bar.set_length(of.shards.into());
-        let mut shards = Vec::new();
+        let mut shards: Vec<Shard> = Vec::new();
         for shard in 0..of.shards {
-            match back_up(admin, directory, shard, &|bytes| {
-                let all: u64 = bytes + shards.iter().map(|shard: &Shard| shard.bytes).sum::<u64>();
-                bar.set_message(format!("{} KiB", all >> 10));
-            })
-            .await?
-            {
-                Ok(shard) => shards.push(shard),
-                Err(failure) => return Ok(Err(failure)),
-            }
+            let before: u64 = shards.iter().map(|shard| shard.bytes).sum();
+            let progress = |bytes: u64| bar.set_message(format!("{} KiB", (before + bytes) >> 10));
+            shards.push(back_up(admin, directory, shard, &progress).await?);
             bar.inc(1);
         }
-        let bans = match bans::back_up(admin, directory).await? {
-            Ok(bans) => bans,
-            Err(error) => return Ok(Err(unwritable(&directory.join(bans::BANS), &error))),
-        };
-        Ok(Ok((of, shards, bans)))
+        let bans = bans::back_up(admin, directory).await?;
+        Ok::<_, Interruption>((of, shards, bans))
     });
     bar.finish_and_clear();
-    let (of, shards, bans) = made??;
+    let (of, shards, bans) = made?;
     let manifest = manifest(of, shards, bans)?;
     manifest
         .write(directory)
@@ -132,10 +121,10 @@ fn prepare(directory: &Path) -> Result<(), Failure> {
             Some(MANIFEST) => "has a backup already",
             _ => "is not empty",
         };
-        return Err(Failure::new(
-            failure::USAGE,
-            format!("{} {what}: name another directory", directory.display()),
-        ));
+        return Err(Failure::usage(format!(
+            "{} {what}: name another directory",
+            directory.display()
+        )));
     }
     left.into_iter().try_for_each(fs::remove_file).map_err(failed)
 }
@@ -146,68 +135,66 @@ async fn back_up(
     directory: &Path,
     shard: u32,
     progress: &impl Fn(u64),
-) -> Result<Result<Shard, Failure>, Status> {
-    let path = directory.join(file::name(shard));
+) -> Result<Shard, Interruption> {
     let until = Instant::now() + UNAVAILABLE_MAX;
     loop {
-        let status = match write_shard(admin, &path, shard, progress).await {
-            Ok(Err(error)) => return Ok(Err(unwritable(&path, &error))),
-            Ok(Ok(sum)) => match file::look(&path, |_, _| Ok(())) {
-                Ok(looked) => {
-                    return Ok(Ok(Shard {
-                        shard,
-                        file: file::name(shard),
-                        bytes: sum.bytes,
-                        sha256: sum.sha256,
-                        rows: looked.rows,
-                        accounts: looked.accounts,
-                        term: looked.position.term,
-                        index: looked.position.index,
-                        at: looked.position.at.0,
-                    }));
-                }
-                // The stream has ended before the shard's rows have: its leader may have died.
-                Err(Unread::Early) => Status::unavailable(format!("the rows of shard {shard} came in part only")),
-                Err(Unread::Newer(problem)) => {
-                    let sentence = format!(
-                        "shard {shard} cannot be backed up by this program, which is older than the broker's: {problem}; use the `heronry` that the broker runs"
-                    );
-                    return Ok(Err(Failure::new(failure::NEWER, sentence)));
-                }
-                Err(Unread::Damaged(problem) | Unread::Unwanted(problem)) => {
-                    let sentence = format!("the rows of shard {shard} are damaged, and there is no backup: {problem}");
-                    return Ok(Err(Failure::new(failure::DAMAGED, sentence)));
-                }
-            },
-            Err(status) => status,
-        };
-        if status.code() != Code::Unavailable || Instant::now() >= until {
-            return Err(status);
+        match write_shard(admin, directory, shard, progress).await {
+            Err(Interruption::Broker(status)) if status.code() == Code::Unavailable && Instant::now() < until => {
+                tokio::time::sleep(TRY_AGAIN).await;
+            }
+            written => return written,
         }
-        tokio::time::sleep(TRY_AGAIN).await;
     }
 }
 
+/// One attempt to write a shard's file, which is then read again.
 async fn write_shard(
     admin: &mut Client,
-    path: &Path,
+    directory: &Path,
     shard: u32,
     progress: &impl Fn(u64),
-) -> Result<io::Result<Sum>, Status> {
+) -> Result<Shard, Interruption> {
+    let path = directory.join(file::name(shard));
+    let failed = |error: io::Error| unwritable(&path, &error);
     let mut chunks = admin.backup_shard(BackupShardRequest { shard }).await?.into_inner();
-    let mut file = match ShardFile::create(path) {
-        Ok(file) => file,
-        Err(error) => return Ok(Err(error)),
-    };
+    let mut file = ShardFile::create(&path).map_err(failed)?;
     while let Some(reply) = chunks.message().await? {
         for chunk in &reply.chunks {
-            if let Err(error) = file.add(chunk) {
-                return Ok(Err(error));
-            }
+            file.add(chunk).map_err(failed)?;
         }
         progress(file.bytes());
     }
-    Ok(file.finish())
+    let sum = file.finish().map_err(failed)?;
+    let looked = file::look(&path, |_, _| Ok(())).map_err(|problem| unread(shard, problem))?;
+    Ok(Shard {
+        shard,
+        file: file::name(shard),
+        bytes: sum.bytes,
+        sha256: sum.sha256,
+        rows: looked.rows,
+        accounts: looked.accounts,
+        term: looked.position.term,
+        index: looked.position.index,
+        at: looked.position.at.0,
+    })
+}
+
+/// The meaning of a shard's file that has just been written and cannot be read.
+fn unread(shard: u32, problem: Unread) -> Interruption {
+    match problem {
+        // The stream has ended before the shard's rows have: its leader may have died.
+        Unread::Early => Status::unavailable(format!("the rows of shard {shard} came in part only")).into(),
+        Unread::Newer(problem) => {
+            let sentence = format!(
+                "shard {shard} cannot be backed up by this program, which is older than the broker's: {problem}; use the `heronry` that the broker runs"
+            );
+            Failure::new(failure::NEWER, sentence).into()
+        }
+        Unread::Damaged(problem) | Unread::Unwanted(problem) => {
+            let sentence = format!("the rows of shard {shard} are damaged, and there is no backup: {problem}");
+            Failure::new(failure::DAMAGED, sentence).into()
+        }
+    }
 }
 
 fn manifest(of: BackupReply, shards: Vec<Shard>, bans: Option<Bans>) -> Result<Manifest, Failure> {

@@ -15,7 +15,11 @@ use heronry_xmpp::{
     xep::{date_time::date_time, signed_forms::escape},
 };
 
-use super::{Failure, client, failure, say};
+use super::{
+    Failure,
+    client::{self, Client},
+    say,
+};
 use crate::{config::Config, wire};
 
 #[derive(Debug, Subcommand)]
@@ -80,43 +84,35 @@ pub(super) fn run(command: KeyCommand, config: &Config) -> Result<(), Failure> {
             lasts,
         } => {
             let secret = new_secret();
-            add(
-                config,
-                &[RegistrationKey {
-                    id,
-                    secret: secret.clone(),
-                    accounts,
-                    quota,
-                    expires: lasts.map(from_now),
-                    ..RegistrationKey::default()
-                }],
-            )?;
+            let key = RegistrationKey {
+                id,
+                secret: secret.clone(),
+                accounts,
+                quota,
+                expires: lasts.map(from_now),
+                ..RegistrationKey::default()
+            };
+            add(config, &[key])?;
             say(secret);
         }
         KeyCommand::Invite { domain, quota, lasts } => {
             let token = new_secret();
-            add(
-                config,
-                &[RegistrationKey {
-                    id: keys::invitation_id(&token),
-                    accounts: format!("*@{domain}"),
-                    quota,
-                    expires: Some(from_now(lasts)),
-                    ..RegistrationKey::default()
-                }],
-            )?;
+            let key = RegistrationKey {
+                id: keys::invitation_id(&token),
+                accounts: format!("*@{domain}"),
+                quota,
+                expires: Some(from_now(lasts)),
+                ..RegistrationKey::default()
+            };
+            add(config, &[key])?;
             say(format_args!(
                 "xmpp:{}?register;preauth={token}",
                 escape(domain.as_str())
             ));
         }
         KeyCommand::Import { file } => {
-            let keys = batch::read(&file).map_err(|problem| {
-                Failure::new(
-                    failure::USAGE,
-                    format!("{}: {problem}; nothing was imported", file.display()),
-                )
-            })?;
+            let keys = batch::read(&file)
+                .map_err(|problem| Failure::usage(format!("{}: {problem}; nothing was imported", file.display())))?;
             add(config, &keys)?;
             say(format_args!("{} keys imported", keys.len()));
         }
@@ -128,10 +124,8 @@ pub(super) fn run(command: KeyCommand, config: &Config) -> Result<(), Failure> {
 }
 
 fn ask(config: &Config, command: &keys::KeyCommand) -> Result<Vec<RegistrationKey>, Failure> {
-    let reply = client::ask(config, async |admin| {
-        admin.registration_keys(wire::keys::encode_command(command)).await
-    })?;
-    Ok(wire::keys::decode_list(reply.into_inner()))
+    let request = wire::keys::encode_command(command);
+    client::call(config, Client::registration_keys, request).map(wire::keys::decode_list)
 }
 
 fn add(config: &Config, keys: &[RegistrationKey]) -> Result<(), Failure> {
@@ -142,7 +136,7 @@ fn add(config: &Config, keys: &[RegistrationKey]) -> Result<(), Failure> {
                 taken.id,
                 done * KEYS_AT_ONCE_MAX
             );
-            return Err(Failure::new(failure::REFUSED, sentence));
+            return Err(Failure::refused(sentence));
         }
     }
     Ok(())
@@ -151,7 +145,7 @@ fn add(config: &Config, keys: &[RegistrationKey]) -> Result<(), Failure> {
 fn change(config: &Config, id: &str, command: &keys::KeyCommand) -> Result<(), Failure> {
     let key = ask(config, command)?
         .pop()
-        .ok_or_else(|| Failure::new(failure::REFUSED, format!("there is no key {id}")))?;
+        .ok_or_else(|| Failure::refused(format!("there is no key {id}")))?;
     print(&key, false);
     Ok(())
 }
@@ -167,18 +161,9 @@ fn list(config: &Config, json: bool) -> Result<(), Failure> {
 }
 
 fn print(key: &RegistrationKey, json: bool) {
-    let RegistrationKey {
-        id,
-        accounts,
-        quota,
-        used,
-        ..
-    } = key;
-    let state = match (
-        key.revoked,
-        key.is_valid(Timestamp(from_now(Duration::ZERO))),
-        key.is_used_up(),
-    ) {
+    let (id, accounts, quota, used) = (&key.id, &key.accounts, key.quota, key.used);
+    let now = Timestamp(from_now(Duration::ZERO));
+    let state = match (key.revoked, key.is_valid(now), key.is_used_up()) {
         (true, ..) => "revoked",
         (_, false, _) => "expired",
         (.., true) => "used-up",
