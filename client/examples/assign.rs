@@ -1,5 +1,6 @@
 //! The owner's side of the `bootstrap` example: gives a device an account of its own, and all devices their settings:
-//! `cargo run -p heronry-client --example assign -- ACCOUNT PASSWORD SERVICE SERIAL FACTORY_ACCOUNT DEVICE_ACCOUNT DEVICE_PASSWORD`
+//! `cargo run -p heronry-client --example assign -- ACCOUNT PASSWORD SERVICE SERIAL FACTORY_ACCOUNT DEVICE_ACCOUNT
+//! DEVICE_PASSWORD`
 //!
 //! `docs/guides/bootstrap.md` explains it.
 

@@ -1,9 +1,9 @@
 //! A device that leaves the factory with its manufacturer's account, and gets its own one from whoever buys it:
 //! `cargo run -p heronry-client --example bootstrap -- FACTORY_ACCOUNT PASSWORD SERVICE SERIAL [KEY SECRET]`
 //!
-//! It logs in with what it was made with, waits at the node with its serial number for an assignment, changes over, and follows the nodes
-//! that it was given. When its own account does not let it in any more it is back at the factory's. `docs/guides/bootstrap.md` is
-//! the owner's side.
+//! It logs in with what it was made with, waits at the node with its serial number for an assignment, changes over, and
+//! follows the nodes that it was given. When its own account does not let it in any more it is back at the factory's.
+//! `docs/guides/bootstrap.md` is the owner's side.
 
 use std::{env, error::Error, fs, io, path::PathBuf, time::Duration};
 

@@ -1,4 +1,5 @@
-//! A lamp that obeys its owner and nobody else: `cargo run -p heronry-client --example lamp -- LAMP@DOMAIN PASSWORD OWNER@DOMAIN`
+//! A lamp that obeys its owner and nobody else: `cargo run -p heronry-client --example lamp -- LAMP@DOMAIN PASSWORD
+//! OWNER@DOMAIN`
 //!
 //! Its owner says `on` or `off`, gets an answer, and may see whether it shines: that is the lamp's presence.
 

@@ -1,7 +1,8 @@
 //! Talks to somebody: `cargo run -p heronry-client --example talk -- ROMEO@DOMAIN PASSWORD JULIET@DOMAIN "good morrow"`
 //!
-//! Sends a message, waits until the server has it, then prints what comes in until the connection ends. For a broker on this
-//! machine without a certificate that others would trust, set `HERONRY_EXAMPLE_CERTIFICATE` to its certificate's file.
+//! Sends a message, waits until the server has it, then prints what comes in until the connection ends. For a broker on
+//! this machine without a certificate that others would trust, set `HERONRY_EXAMPLE_CERTIFICATE` to its certificate's
+//! file.
 
 use std::{env, error::Error, fs};
 

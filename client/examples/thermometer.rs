@@ -1,7 +1,8 @@
-//! A thermometer on a bad network: `cargo run -p heronry-client --example thermometer -- DEVICE@DOMAIN PASSWORD OWNER@DOMAIN`
+//! A thermometer on a bad network: `cargo run -p heronry-client --example thermometer -- DEVICE@DOMAIN PASSWORD
+//! OWNER@DOMAIN`
 //!
-//! Reports a temperature every five seconds and says what became of each report. It comes back by itself when the connection is
-//! lost, and what its owner has not confirmed is sent again.
+//! Reports a temperature every five seconds and says what became of each report. It comes back by itself when the
+//! connection is lost, and what its owner has not confirmed is sent again.
 
 use std::{env, error::Error, time::Duration};
 

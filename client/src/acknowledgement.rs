@@ -1,4 +1,5 @@
-//! Counting stanzas (XEP-0198): which of ours the server has taken responsibility for, and how many of its stanzas we have.
+//! Counting stanzas (XEP-0198): which of ours the server has taken responsibility for, and how many of its stanzas we
+//! have.
 //!
 //! Pure bookkeeping; the [driver](crate::driver) does the talking.
 
@@ -16,8 +17,8 @@ pub(crate) struct Sent {
     pub(crate) origin: Origin,
 }
 
-/// Who wanted a stanza sent. Only the application gets its stanzas back when a session is lost: a request fails by itself,
-/// and an answer to a request is of no use to a new session.
+/// Who wanted a stanza sent. Only the application gets its stanzas back when a session is lost: a request fails by
+/// itself, and an answer to a request is of no use to a new session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Application,
@@ -60,7 +61,8 @@ impl Acknowledgements {
         self.unacknowledged.push_back(sent);
     }
 
-    /// The server's `h`: it has taken responsibility for that many. Says how many are acknowledged by it, and gives each.
+    /// The server's `h`: it has taken responsibility for that many. Says how many are acknowledged by it, and gives
+    /// each.
     pub(crate) fn acknowledge(&mut self, h: Counter, each: impl FnMut(Sent)) -> Result<usize, HandledCountTooHigh> {
         // The queue is bounded far below 2^32.
         let sent = self.acknowledged.plus(self.unacknowledged.len() as u32);

@@ -4,7 +4,8 @@ use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 
 use crate::disco::{DISCO_INFO, DeviceInfo, PING, VERSION};
 
-/// The answer to an iq of type get or set that the client gives by itself; none to others. `receipts` says whether we give any (XEP-0184 §4).
+/// The answer to an iq of type get or set that the client gives by itself; none to others. `receipts` says whether we
+/// give any (XEP-0184 §4).
 pub(crate) fn answer(request: &Stanza, asked: IqType, info: &DeviceInfo, receipts: bool) -> Option<Stanza> {
     let payload = request.payload().map(|payload| (payload.name, payload.ns));
     match (asked, payload) {

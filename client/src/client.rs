@@ -134,8 +134,8 @@ impl Client {
         of_server.min(self.shared.options.limits.stanza_bytes_max)
     }
 
-    /// Connects, authenticates, binds a resource, and enables stream management when the server offers it. Must be called
-    /// inside a tokio runtime.
+    /// Connects, authenticates, binds a resource, and enables stream management when the server offers it. Must be
+    /// called inside a tokio runtime.
     ///
     /// # Errors
     /// See [`ConnectError`].
@@ -178,13 +178,15 @@ impl Client {
         self.shared.jid.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The keys that the first login has derived from the password, if it used SCRAM; for [`Secret::with_keys`](crate::Secret::with_keys).
+    /// The keys that the first login has derived from the password, if it used SCRAM; for
+    /// [`Secret::with_keys`](crate::Secret::with_keys).
     pub fn keys(&self) -> Option<&ClientKeys> {
         self.shared.keys.as_ref()
     }
 
-    /// Sends a message or a presence. Returns when the stanza is kept for sending, and with stream management until the server
-    /// has acknowledged it; waits while there is no room. See [`flush`](Self::flush) for knowing that the server has it.
+    /// Sends a message or a presence. Returns when the stanza is kept for sending, and with stream management until the
+    /// server has acknowledged it; waits while there is no room. See [`flush`](Self::flush) for knowing that the server
+    /// has it.
     ///
     /// When the returned future is dropped early the stanza may be sent or not.
     ///
@@ -202,11 +204,12 @@ impl Client {
         acceptance.await.map_err(|_| SendError::Disconnected)
     }
 
-    /// Waits until the server has acknowledged everything that was sent before (XEP-0198 §4). Without stream management until
-    /// it is written.
+    /// Waits until the server has acknowledged everything that was sent before (XEP-0198 §4). Without stream management
+    /// until it is written.
     ///
     /// # Errors
-    /// [`SendError::Disconnected`] when the session is lost first; [`Resumption::NewSession`] tells what was not acknowledged.
+    /// [`SendError::Disconnected`] when the session is lost first; [`Resumption::NewSession`] tells what was not
+    /// acknowledged.
     pub async fn flush(&self) -> Result<(), SendError> {
         let (done, completion) = oneshot::channel();
         self.command(Command::Flush { done })
@@ -218,8 +221,8 @@ impl Client {
     /// Sends a request and waits for its answer: the payload of the result, if it has one.
     ///
     /// # Errors
-    /// See [`RequestError`]. After [`Timeout`](RequestError::Timeout) and [`Disconnected`](RequestError::Disconnected) the
-    /// request may or may not have been carried out.
+    /// See [`RequestError`]. After [`Timeout`](RequestError::Timeout) and [`Disconnected`](RequestError::Disconnected)
+    /// the request may or may not have been carried out.
     pub async fn request(&self, request: Request) -> Result<Option<Element>, RequestError> {
         let timeout = request.timeout.unwrap_or(self.shared.options.request_timeout);
         let mut stanza = Stanza::iq(request.type_, self.shared.next_id(), Some(&request.payload));
@@ -244,8 +247,8 @@ impl Client {
         read_answer(&answer.await.map_err(|_| RequestError::Timeout)??)
     }
 
-    /// Connects again after the connection was lost, and resumes the session if the server still has it (XEP-0198 §5). One
-    /// attempt.
+    /// Connects again after the connection was lost, and resumes the session if the server still has it (XEP-0198 §5).
+    /// One attempt.
     ///
     /// # Errors
     /// When there is no connection after it; the old session is kept for the next attempt.
@@ -257,8 +260,9 @@ impl Client {
         result.await.map_err(|_| ConnectError::Closed)?
     }
 
-    /// Ends the session in order: what was sent before is written, what is under way has its [`Outcome`](crate::Outcome) now, the server is told what we have received, and the stream is
-    /// closed. Returns when that is done, or has taken five seconds.
+    /// Ends the session in order: what was sent before is written, what is under way has its
+    /// [`Outcome`](crate::Outcome) now, the server is told what we have received, and the stream is closed. Returns
+    /// when that is done, or has taken five seconds.
     pub async fn close(&self) {
         self.shared.closing.cancel();
         self.commands.closed().await;

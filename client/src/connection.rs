@@ -1,7 +1,7 @@
 //! A connection and the negotiation on it: the sans-io [`Initiator`] is given frames and a socket here.
 //!
-//! [`OpenSession`] is a negotiated session without the [`Client`](crate::Client) around it, for programs that hold very many
-//! and read them in their own way.
+//! [`OpenSession`] is a negotiated session without the [`Client`](crate::Client) around it, for programs that hold very
+//! many and read them in their own way.
 
 use std::io;
 
@@ -34,7 +34,8 @@ const READ_BYTES: usize = 4 * 1024;
 /// Stanzas kept that came between bind and the end of the negotiation. More: the server is broken.
 const EARLY_MAX: usize = 64;
 
-/// A session just begun, to be read and written by the caller, who also counts its stanzas if there is stream management.
+/// A session just begun, to be read and written by the caller, who also counts its stanzas if there is stream
+/// management.
 #[derive(Debug)]
 pub struct OpenSession {
     /// The socket.
@@ -45,8 +46,8 @@ pub struct OpenSession {
     pub unread: Bytes,
     /// The session's address.
     pub jid: FullJid,
-    /// Keys made of the password, when the mechanism has such: [`Secret::with_keys`](crate::Secret::with_keys) saves the next
-    /// session their derivation.
+    /// Keys made of the password, when the mechanism has such: [`Secret::with_keys`](crate::Secret::with_keys) saves
+    /// the next session their derivation.
     pub keys: Option<ClientKeys>,
     /// How it authenticated.
     pub mechanism: Option<Mechanism>,
@@ -78,8 +79,9 @@ impl OpenSession {
         }
     }
 
-    /// Goes on with the session of this address and name, in which `received` of the server's stanzas had come (XEP-0198 §5). Gives how
-    /// many of ours the server has; `None` when it has forgotten the session, and this is a new one.
+    /// Goes on with the session of this address and name, in which `received` of the server's stanzas had come
+    /// (XEP-0198 §5). Gives how many of ours the server has; `None` when it has forgotten the session, and this is a
+    /// new one.
     ///
     /// # Errors
     /// See [`ConnectError`].
@@ -182,8 +184,8 @@ pub(crate) enum Begun {
     },
 }
 
-/// Connects and begins a session, or goes on with `earlier`, at `preferred` or where the options say. `identity` learns what makes
-/// the next time cheap.
+/// Connects and begins a session, or goes on with `earlier`, at `preferred` or where the options say. `identity` learns
+/// what makes the next time cheap.
 pub(crate) async fn begin(
     options: &Options,
     identity: &mut Identity,
@@ -303,7 +305,8 @@ async fn negotiate_at(options: &Options, wanted: Wanted, place: Candidate) -> Re
     let mut negotiation = Negotiation::new(options, wanted, encryption, bindings);
     let mut framer = Framer::new();
     let mut input = BytesMut::with_capacity(READ_BYTES);
-    // A server that has no time for us says so and closes, perhaps before we have said a word: it is heard all the same.
+    // A server that has no time for us says so and closes, perhaps before we have said a word: it is heard all the
+    // same.
     let mut not_said: Option<io::Error> = None;
     let mut outputs = vec![InitiatorOutput::Send(negotiation.initiator.start())];
     loop {

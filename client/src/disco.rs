@@ -69,7 +69,8 @@ impl DeviceInfo {
             .flatten()
     }
 
-    /// Whether a node of ours is the one that our presence names, whose disco#info is that of the device (XEP-0115 §6.2).
+    /// Whether a node of ours is the one that our presence names, whose disco#info is that of the device (XEP-0115
+    /// §6.2).
     pub(crate) fn is_caps_node(&self, node: &str, receipts: bool) -> bool {
         let caps = self.caps(receipts);
         let named = caps.as_ref().and_then(|c| Some((c.attr("node")?, c.attr("ver")?)));

@@ -67,8 +67,8 @@ impl ConnectError {
         }
     }
 
-    /// When the server would have us again, if it has said so: after a power cut more devices come at once than it can take. With
-    /// [`Reconnect::Automatic`](crate::Reconnect::Automatic) that is heeded without being asked for.
+    /// When the server would have us again, if it has said so: after a power cut more devices come at once than it can
+    /// take. With [`Reconnect::Automatic`](crate::Reconnect::Automatic) that is heeded without being asked for.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Negotiation(InitiatorError::Stream(error)) => retry_after(error),
@@ -147,7 +147,8 @@ pub enum Disconnect {
     /// The server closed the stream in order.
     #[error("the server closed the stream")]
     Closed,
-    /// The server closed the stream with an error. After [`StreamCondition::Conflict`] another connection has our place.
+    /// The server closed the stream with an error. After [`StreamCondition::Conflict`] another connection has our
+    /// place.
     #[error("the server ended the stream: {0}")]
     Refused(StreamError),
     /// We closed the stream with an error, since the server does not keep to the protocol.
@@ -186,7 +187,8 @@ pub enum RequestError {
     /// No answer in time. Whether the request was carried out is unknown.
     #[error("no answer in time")]
     Timeout,
-    /// There is no connection, or the session was lost before an answer came. Whether the request was carried out is unknown.
+    /// There is no connection, or the session was lost before an answer came. Whether the request was carried out is
+    /// unknown.
     #[error("disconnected")]
     Disconnected,
     /// The request is longer than [`Limits::stanza_bytes_max`](crate::Limits::stanza_bytes_max), or than both

@@ -18,8 +18,8 @@ use crate::{
 /// Something happened.
 #[derive(Debug)]
 pub enum Event {
-    /// A message came, of whatever type; also errors for messages of ours. [`Delay`](crate::Delay) tells whether it is an
-    /// old one. What [`Client::deliver`](crate::Client::deliver) waits for does not come here.
+    /// A message came, of whatever type; also errors for messages of ours. [`Delay`](crate::Delay) tells whether it is
+    /// an old one. What [`Client::deliver`](crate::Client::deliver) waits for does not come here.
     Message(Stanza),
     /// Another device of our account has sent or received a message, after
     /// [`Client::enable_carbons`](crate::Client::enable_carbons).
@@ -30,8 +30,8 @@ pub enum Event {
     /// Another device of our account has blocked or unblocked somebody.
     BlockList(BlockListChange),
     /// The connection is gone. With [`Reconnect::Automatic`](crate::Reconnect::Automatic) a
-    /// [`Reconnected`](Self::Reconnected) follows sooner or later, unless the server said that another connection has taken
-    /// our place; otherwise [`Client::resume`](crate::Client::resume) is awaited.
+    /// [`Reconnected`](Self::Reconnected) follows sooner or later, unless the server said that another connection has
+    /// taken our place; otherwise [`Client::resume`](crate::Client::resume) is awaited.
     Disconnected(Disconnect),
     /// There is a connection again, by [`Reconnect::Automatic`](crate::Reconnect::Automatic).
     Reconnected(Resumption),
@@ -49,14 +49,15 @@ pub enum Resumption {
         resent: usize,
     },
     /// The old session is over; this is a new one. Said again in it by itself: what
-    /// [`Client::set_presence`](crate::Client::set_presence) said last, the request for the roster if there was one, entering [rooms](crate::rooms), and what
-    /// [`Client::deliver`](crate::Client::deliver) has under way. Everything else begins anew.
+    /// [`Client::set_presence`](crate::Client::set_presence) said last, the request for the roster if there was one,
+    /// entering [rooms](crate::rooms), and what [`Client::deliver`](crate::Client::deliver) has under way. Everything
+    /// else begins anew.
     NewSession {
         /// Our address now.
         jid: FullJid,
-        /// Stanzas given to [`Client::send`](crate::Client::send) in the old session that the server did not acknowledge,
-        /// oldest first. Some may have arrived all the same; whether to send them again is the application's decision. Empty
-        /// without stream management, as then nothing is known.
+        /// Stanzas given to [`Client::send`](crate::Client::send) in the old session that the server did not
+        /// acknowledge, oldest first. Some may have arrived all the same; whether to send them again is the
+        /// application's decision. Empty without stream management, as then nothing is known.
         unacknowledged: Vec<Stanza>,
     },
     /// The connection was not lost at all.
@@ -64,8 +65,8 @@ pub enum Resumption {
 }
 
 /// The events of a [`Client`](crate::Client), in order. They must be taken: when
-/// [`events_max`](crate::Limits::events_max) wait, nothing more is read from the server, answers to requests included. After
-/// an `Events` is dropped, events are dropped too.
+/// [`events_max`](crate::Limits::events_max) wait, nothing more is read from the server, answers to requests included.
+/// After an `Events` is dropped, events are dropped too.
 #[derive(Debug)]
 pub struct Events(pub(crate) mpsc::Receiver<Event>);
 

@@ -4,8 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::sync::mpsc;
 
-/// Readers of changes. A reader that takes none for too long is told to look at the whole again, and misses what came between;
-/// nobody else notices.
+/// Readers of changes. A reader that takes none for too long is told to look at the whole again, and misses what came
+/// between; nobody else notices.
 #[derive(Debug)]
 pub(crate) struct Feed<T> {
     /// `None` when there will be no more changes.
@@ -38,8 +38,8 @@ impl<T: Clone> Feed<T> {
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(readers) = &mut *readers else { return };
         readers.retain(|reader| {
-            // The last place is for saying that something was left out. An error here means that this was said, or that nobody
-            // listens.
+            // The last place is for saying that something was left out. An error here means that this was said, or that
+            // nobody listens.
             let _ = match reader.capacity() {
                 0 | 1 => reader.try_send((self.look_again)()),
                 _ => reader.try_send(change.clone()),

@@ -1,7 +1,7 @@
 //! Incoming requests: iq stanzas that others send to this device and that the application answers.
 //!
-//! [`Client::requests`] gives them out as a stream of its own. An answer never waits and cannot fail: its place in the queue to the driver is
-//! reserved before the application sees the request, which also bounds how many it can hold.
+//! [`Client::requests`] gives them out as a stream of its own. An answer never waits and cannot fail: its place in the
+//! queue to the driver is reserved before the application sees the request, which also bounds how many it can hold.
 
 use std::{
     pin::Pin,
@@ -19,8 +19,8 @@ use tokio::sync::mpsc;
 
 use crate::{Client, answers::refusal};
 
-/// A request of somebody else: answer it with [`reply`](Self::reply) or [`refuse`](Self::refuse). One that is dropped is refused with
-/// `service-unavailable`, so that nobody waits in vain.
+/// A request of somebody else: answer it with [`reply`](Self::reply) or [`refuse`](Self::refuse). One that is dropped
+/// is refused with `service-unavailable`, so that nobody waits in vain.
 #[derive(Debug)]
 pub struct IncomingRequest {
     request: Stanza,
@@ -51,8 +51,8 @@ impl IncomingRequest {
         &self.request
     }
 
-    /// Answers with a result (RFC 6120 §8.2.3); with nothing in it, it only says "done". What is sent afterwards comes after it. An answer to a
-    /// session that is gone meanwhile is dropped.
+    /// Answers with a result (RFC 6120 §8.2.3); with nothing in it, it only says "done". What is sent afterwards comes
+    /// after it. An answer to a session that is gone meanwhile is dropped.
     pub fn reply(mut self, payload: Option<&Element>) {
         let answer = self.request.result(payload);
         self.answer(Some(answer));
@@ -80,8 +80,9 @@ impl Drop for IncomingRequest {
     }
 }
 
-/// Requests for the application, in the order in which they came. At most [`incoming_requests_max`](crate::Limits::incoming_requests_max) wait here
-/// or are being answered; who asks beyond that is told to wait (`resource-constraint`). After this is dropped, requests are refused again.
+/// Requests for the application, in the order in which they came. At most
+/// [`incoming_requests_max`](crate::Limits::incoming_requests_max) wait here or are being answered; who asks beyond
+/// that is told to wait (`resource-constraint`). After this is dropped, requests are refused again.
 #[derive(Debug)]
 pub struct IncomingRequests(mpsc::Receiver<IncomingRequest>);
 
@@ -101,10 +102,11 @@ impl Stream for IncomingRequests {
 }
 
 impl Client {
-    /// Requests of others, from now on, for the application to answer: sensor data, control, commands. Pings, disco#info and version requests are
-    /// answered by the client itself ([`Options::identity`](crate::Options::identity), [`Options::features`](crate::Options::features)); without this call
-    /// all else is refused. To be called before [`set_presence`](Self::set_presence), after which others know that we are there. A later call
-    /// takes the place of an earlier one.
+    /// Requests of others, from now on, for the application to answer: sensor data, control, commands. Pings,
+    /// disco#info and version requests are answered by the client itself
+    /// ([`Options::identity`](crate::Options::identity), [`Options::features`](crate::Options::features)); without this
+    /// call all else is refused. To be called before [`set_presence`](Self::set_presence), after which others know that
+    /// we are there. A later call takes the place of an earlier one.
     pub fn requests(&self) -> IncomingRequests {
         let (requests, received) = mpsc::channel(self.options().limits.incoming_requests_max.max(1));
         self.shared().application.set(requests);
@@ -133,8 +135,8 @@ impl Application {
     /// Gives a request to the application, or says why not.
     ///
     /// # Errors
-    /// That of [`refusal`] when no application takes requests, `resource-constraint` when it has as many as it may, `bad-request` when the
-    /// payload cannot be read.
+    /// That of [`refusal`] when no application takes requests, `resource-constraint` when it has as many as it may,
+    /// `bad-request` when the payload cannot be read.
     pub(crate) fn take(
         &self,
         request: &Stanza,

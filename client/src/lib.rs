@@ -25,19 +25,19 @@
 //! ```
 //!
 //! - [`Client`]: send, ask, and end in order; [`Events`]: what comes in; [`Options`]: where, as whom, how encrypted.
-//! - What was sent is kept until the server acknowledges it (XEP-0198). After a lost connection the session is resumed, by
-//!   [`Client::resume`] or by itself with [`Reconnect::Automatic`]. When the server has forgotten the session,
+//! - What was sent is kept until the server acknowledges it (XEP-0198). After a lost connection the session is resumed,
+//!   by [`Client::resume`] or by itself with [`Reconnect::Automatic`]. When the server has forgotten the session,
 //!   [`Resumption::NewSession`] hands back what it did not acknowledge.
-//! - [`Client::deliver`] sends a message until its receipt comes and tells what became of it; [`Options::receipts`] says who gets
-//!   receipts from us. [`Client::roster`], [`Client::presence`], [`Client::blocked`]: contacts.
+//! - [`Client::deliver`] sends a message until its receipt comes and tells what became of it; [`Options::receipts`]
+//!   says who gets receipts from us. [`Client::roster`], [`Client::presence`], [`Client::blocked`]: contacts.
 //! - [`Client::pubsub`]: nodes to publish to and to follow; see [`pubsub`].
 //! - [`Client::room`]: group chat; see [`rooms`].
 //! - [`things`]: a device with sensors and controls, and its owner.
 //! - Servers are found by service records, or are a list; [`Options::servers`].
 //! - Pings, disco and version requests are answered. Memory is bounded by [`Limits`]; a full queue makes its user wait.
 //!
-//! [`connection`] is for programs that hold very many sessions and have their own way of reading them; `heronry-loadtest`
-//! is one.
+//! [`connection`] is for programs that hold very many sessions and have their own way of reading them;
+//! `heronry-loadtest` is one.
 
 mod acknowledgement;
 mod answers;

@@ -15,10 +15,12 @@ use crate::options::Options;
 /// The form of the text that [`LoginToken::expose`] gives.
 const FORM: &str = "heronry-token-1";
 
-/// What lets a client in without its password, in one step: a token that a server has given to this client alone. **Whoever has
-/// it can log in**, until it expires, is used by its client for the last time, or the account's password changes.
+/// What lets a client in without its password, in one step: a token that a server has given to this client alone.
+/// **Whoever has it can log in**, until it expires, is used by its client for the last time, or the account's password
+/// changes.
 ///
-/// It also has the name that the client goes by at its server, so it is of use when the token in it is not good any more.
+/// It also has the name that the client goes by at its server, so it is of use when the token in it is not good any
+/// more.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LoginToken {
     /// Which installation this is (XEP-0388 §2.3): a random UUID.
@@ -27,10 +29,11 @@ pub struct LoginToken {
     token: Option<KeptToken>,
 }
 
-/// Where an application keeps its token while it does not run, so that the next login needs no password exchange. Called from the
-/// session's own task: what takes long is to be handed to another.
+/// Where an application keeps its token while it does not run, so that the next login needs no password exchange.
+/// Called from the session's own task: what takes long is to be handed to another.
 ///
-/// It is as good as the password: a file is to be its owner's alone. Two sessions at the same time must not have the same token.
+/// It is as good as the password: a file is to be its owner's alone. Two sessions at the same time must not have the
+/// same token.
 pub trait TokenCache: Send + Sync {
     /// What was kept last; `None` when there is nothing, or nothing that can be read.
     fn load(&self, account: &BareJid) -> Option<LoginToken>;

@@ -6,7 +6,8 @@ use heronry_xmpp::{
     xml::{CLIENT, Element},
 };
 
-/// A message (RFC 6121 §5) with its texts. [`Event::Message`](crate::Event::Message) carries the stanza, which has everything else, too:
+/// A message (RFC 6121 §5) with its texts. [`Event::Message`](crate::Event::Message) carries the stanza, which has
+/// everything else, too:
 ///
 /// ```
 /// # use heronry_client::{Message, jid::Jid};
@@ -87,7 +88,8 @@ impl Message {
         self
     }
 
-    /// The stanza for [`Client::send`](crate::Client::send) and [`Client::deliver`](crate::Client::deliver). Its `from` is left to the server.
+    /// The stanza for [`Client::send`](crate::Client::send) and [`Client::deliver`](crate::Client::deliver). Its `from`
+    /// is left to the server.
     pub fn to_stanza(&self) -> Stanza {
         let texts = [
             ("subject", &self.subject),

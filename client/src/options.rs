@@ -21,16 +21,16 @@ use crate::{
 /// How the stream is encrypted.
 #[derive(Clone, Debug)]
 pub enum Tls {
-    /// One way or the other: as the service records of the domain say (XEP-0368 §3), and with STARTTLS at a place that was
-    /// given. A server that offers no encryption is left.
+    /// One way or the other: as the service records of the domain say (XEP-0368 §3), and with STARTTLS at a place that
+    /// was given. A server that offers no encryption is left.
     Any(Trust),
-    /// The stream begins in the clear and is encrypted before anything is said (RFC 6120 §5). A server that does not offer
-    /// it is left.
+    /// The stream begins in the clear and is encrypted before anything is said (RFC 6120 §5). A server that does not
+    /// offer it is left.
     StartTls(Trust),
     /// TLS comes before the stream (XEP-0368).
     Direct(Trust),
-    /// Not at all: everybody on the way can read and change everything. For tests and closed networks. PLAIN is never used
-    /// over it.
+    /// Not at all: everybody on the way can read and change everything. For tests and closed networks. PLAIN is never
+    /// used over it.
     None,
 }
 
@@ -58,9 +58,9 @@ impl Tls {
 pub enum Reconnect {
     /// Nothing, until [`Client::resume`](crate::Client::resume) is called.
     OnDemand,
-    /// Try again by itself, after `first` and then each time after twice as long, up to `max`; each wait is shortened by up to
-    /// half at random, so that a fleet does not return as one. A server that says when it would have us again is believed instead
-    /// ([`ConnectError::retry_after`](crate::ConnectError::retry_after)).
+    /// Try again by itself, after `first` and then each time after twice as long, up to `max`; each wait is shortened
+    /// by up to half at random, so that a fleet does not return as one. A server that says when it would have us again
+    /// is believed instead ([`ConnectError::retry_after`](crate::ConnectError::retry_after)).
     Automatic {
         /// The longest wait before the first attempt.
         first: Duration,
@@ -79,8 +79,8 @@ impl Default for Reconnect {
     }
 }
 
-/// Everything a [`Client`](crate::Client) needs to know. Made by [`Options::new`] and changed by its methods; the defaults suit
-/// a device on a public network.
+/// Everything a [`Client`](crate::Client) needs to know. Made by [`Options::new`] and changed by its methods; the
+/// defaults suit a device on a public network.
 #[derive(Clone)]
 pub struct Options {
     pub(crate) account: BareJid,
@@ -116,13 +116,13 @@ pub struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Stanzas sent and not acknowledged by the server (XEP-0198). Full: sending waits; at twice as many, requests to us are
-    /// not answered any more.
+    /// Stanzas sent and not acknowledged by the server (XEP-0198). Full: sending waits; at twice as many, requests to
+    /// us are not answered any more.
     pub unacknowledged_max: usize,
     /// Requests waiting for their answer. Full: requesting waits.
     pub requests_max: usize,
-    /// Requests of others that wait for the application or are being answered by it ([`Client::requests`](crate::Client::requests)). Full: who asks is
-    /// told to wait.
+    /// Requests of others that wait for the application or are being answered by it
+    /// ([`Client::requests`](crate::Client::requests)). Full: who asks is told to wait.
     pub incoming_requests_max: usize,
     /// Events the application has not taken. Full: the connection is not read, so requests wait too.
     pub events_max: usize,
@@ -138,7 +138,8 @@ pub struct Limits {
     pub presences_max: usize,
     /// Changes of roster and presence that a reader has not taken. Full: it is told to look at the whole.
     pub changes_max: usize,
-    /// Nodes in a collection that is followed whose notifications are checked for gaps. Full: gaps of others are not noticed.
+    /// Nodes in a collection that is followed whose notifications are checked for gaps. Full: gaps of others are not
+    /// noticed.
     pub followed_below_max: usize,
     /// Bytes of one stanza. The default is that of the broker's `limits.stanza_bytes_max`, which carries a payload of
     /// 1 MiB. Sending waits while so much, or 256 KiB, is written and not yet taken by the network.
@@ -165,8 +166,8 @@ impl Default for Limits {
 }
 
 impl Options {
-    /// An account and its password; everything else by default: TLS with a server that the domain's service records name and
-    /// whose certificate browsers would trust, stream management, and a resource chosen by the server.
+    /// An account and its password; everything else by default: TLS with a server that the domain's service records
+    /// name and whose certificate browsers would trust, stream management, and a resource chosen by the server.
     pub fn new(account: BareJid, password: Password) -> Self {
         Self::with_secret(account, Secret::new(password))
     }
@@ -215,9 +216,9 @@ impl Options {
         self.servers([server])
     }
 
-    /// Where the servers are. Every attempt begins with the first of them and goes on to the next when one cannot be reached,
-    /// does not prove to be the domain's, or says that it cannot serve us; a password that one refuses is not shown to the
-    /// next.
+    /// Where the servers are. Every attempt begins with the first of them and goes on to the next when one cannot be
+    /// reached, does not prove to be the domain's, or says that it cannot serve us; a password that one refuses is not
+    /// shown to the next.
     #[must_use]
     pub fn servers(mut self, servers: impl IntoIterator<Item = Server>) -> Self {
         self.servers = servers.into_iter().collect();
@@ -266,9 +267,9 @@ impl Options {
         self
     }
 
-    /// Whether to tie the authentication to the TLS connection where the server offers that (RFC 5802 §6, RFC 9266), so that
-    /// somebody in between with a certificate we trust is found out. On unless switched off, which is needed for servers that
-    /// offer it but know only `tls-unique`, as ejabberd before 23.04 does: they answer `not-authorized`.
+    /// Whether to tie the authentication to the TLS connection where the server offers that (RFC 5802 §6, RFC 9266), so
+    /// that somebody in between with a certificate we trust is found out. On unless switched off, which is needed for
+    /// servers that offer it but know only `tls-unique`, as ejabberd before 23.04 does: they answer `not-authorized`.
     #[must_use]
     pub fn channel_binding(mut self, wanted: bool) -> Self {
         self.channel_binding = wanted;
@@ -289,16 +290,17 @@ impl Options {
         self
     }
 
-    /// Whether to ask for everything in one request where the server can do that: authentication, session, stream management and what
-    /// else is wanted of it (XEP-0388, XEP-0386). On unless switched off; other servers are asked for one thing after another.
+    /// Whether to ask for everything in one request where the server can do that: authentication, session, stream
+    /// management and what else is wanted of it (XEP-0388, XEP-0386). On unless switched off; other servers are asked
+    /// for one thing after another.
     #[must_use]
     pub fn sasl2(mut self, wanted: bool) -> Self {
         self.sasl2 = wanted;
         self
     }
 
-    /// Whether to ask the server for a token and to use that at later logins (XEP-0484), which saves both sides most of the work. On
-    /// unless switched off; the password is used when there is none, or when it is refused. Not with a
+    /// Whether to ask the server for a token and to use that at later logins (XEP-0484), which saves both sides most of
+    /// the work. On unless switched off; the password is used when there is none, or when it is refused. Not with a
     /// [`mechanism`](Self::mechanism) of our choice, nor without [`sasl2`](Self::sasl2).
     #[must_use]
     pub fn tokens(mut self, wanted: bool) -> Self {
@@ -334,8 +336,8 @@ impl Options {
         self
     }
 
-    /// The longest time from the first packet to the bound resource, with each address that is tried. A third of it may pass
-    /// until an address accepts the connection at all.
+    /// The longest time from the first packet to the bound resource, with each address that is tried. A third of it may
+    /// pass until an address accepts the connection at all.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
@@ -349,8 +351,8 @@ impl Options {
         self
     }
 
-    /// After `interval` in which the server said nothing it is asked for a sign of life, and the connection is given up when
-    /// none comes within `timeout`. That also bounds the wait for acknowledgements.
+    /// After `interval` in which the server said nothing it is asked for a sign of life, and the connection is given up
+    /// when none comes within `timeout`. That also bounds the wait for acknowledgements.
     #[must_use]
     pub fn ping(mut self, interval: Duration, timeout: Duration) -> Self {
         self.ping_interval = interval;
@@ -373,8 +375,8 @@ impl Options {
         self
     }
 
-    /// After what time a message of [`Client::deliver`](crate::Client::deliver) that nobody has confirmed is sent again in
-    /// the same session; each further wait is twice as long. A minute by default; `None` for new sessions only.
+    /// After what time a message of [`Client::deliver`](crate::Client::deliver) that nobody has confirmed is sent again
+    /// in the same session; each further wait is twice as long. A minute by default; `None` for new sessions only.
     #[must_use]
     pub fn resend_after(mut self, wait: Option<Duration>) -> Self {
         self.resend_after = wait;
@@ -388,8 +390,9 @@ impl Options {
         self
     }
 
-    /// What the device is, when somebody asks (XEP-0030 §3.1): a category and a type of the registry of service discovery, such as `client` and
-    /// `bot`, or `thing` and `sensor`, and a name for people. Presence carries a hash of it from then on (XEP-0115).
+    /// What the device is, when somebody asks (XEP-0030 §3.1): a category and a type of the registry of service
+    /// discovery, such as `client` and `bot`, or `thing` and `sensor`, and a name for people. Presence carries a hash
+    /// of it from then on (XEP-0115).
     #[must_use]
     pub fn identity(mut self, category: impl Into<String>, type_: impl Into<String>, name: impl Into<String>) -> Self {
         let info = Arc::make_mut(&mut self.info);
@@ -405,8 +408,9 @@ impl Options {
         self
     }
 
-    /// What the application answers ([`Client::requests`](crate::Client::requests)) or wants to be told, as namespaces: `urn:xmpp:iot:sensordata`, or
-    /// `urn:example:weather+notify` for what contacts publish (XEP-0163). Said when somebody asks, and by a hash in presence (XEP-0115).
+    /// What the application answers ([`Client::requests`](crate::Client::requests)) or wants to be told, as namespaces:
+    /// `urn:xmpp:iot:sensordata`, or `urn:example:weather+notify` for what contacts publish (XEP-0163). Said when
+    /// somebody asks, and by a hash in presence (XEP-0115).
     #[must_use]
     pub fn features(mut self, features: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let info = Arc::make_mut(&mut self.info);

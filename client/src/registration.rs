@@ -1,4 +1,5 @@
-//! Registration: a device makes its own account (XEP-0077), with a manufacturer's key (XEP-0348) or an invitation (XEP-0445).
+//! Registration: a device makes its own account (XEP-0077), with a manufacturer's key (XEP-0348) or an invitation
+//! (XEP-0445).
 
 use std::{fmt, io, time::UNIX_EPOCH};
 
@@ -49,8 +50,8 @@ pub enum RegisterError {
     /// The server does not offer this kind of registration.
     #[error("the server does not offer this kind of registration")]
     NotOffered,
-    /// `conflict`: the name is taken; `bad-request`: the key is not accepted; `item-not-found`: the invitation is not; `not-allowed`: the quota is
-    /// used up; `not-acceptable`: the key is for other names.
+    /// `conflict`: the name is taken; `bad-request`: the key is not accepted; `item-not-found`: the invitation is not;
+    /// `not-allowed`: the quota is used up; `not-acceptable`: the key is for other names.
     #[error("the server refuses the registration: {0}")]
     Refused(Box<StanzaError>),
 }
@@ -78,7 +79,8 @@ impl Client {
         registered.map_err(|_| ConnectError::Timeout)?
     }
 
-    /// As [`connect`](Self::connect); registers first when the server does not know the account. A device can call it at every start.
+    /// As [`connect`](Self::connect); registers first when the server does not know the account. A device can call it
+    /// at every start.
     ///
     /// # Errors
     /// See [`RegisterError`]. A wrong password for an existing account is `conflict`.

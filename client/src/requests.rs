@@ -24,8 +24,8 @@ struct Waiting {
 }
 
 impl Requests {
-    /// A request is being sent. Handles let no more than [`requests_max`](crate::Limits::requests_max) wait at once; those
-    /// whose deadline has passed are forgotten when there seem to be more.
+    /// A request is being sent. Handles let no more than [`requests_max`](crate::Limits::requests_max) wait at once;
+    /// those whose deadline has passed are forgotten when there seem to be more.
     pub(crate) fn add(&mut self, id: Box<str>, to: Option<Jid>, reply: Reply, max: usize) {
         if self.waiting.len() >= max {
             self.waiting.retain(|_, request| !request.reply.is_closed());
@@ -33,8 +33,8 @@ impl Requests {
         self.waiting.insert(id, Waiting { to, reply });
     }
 
-    /// An iq of type result or error has come. An id alone proves nothing, anybody can guess it: the answer must come from
-    /// where the request went (RFC 6120 §8.2.3). What nobody waits for is dropped.
+    /// An iq of type result or error has come. An id alone proves nothing, anybody can guess it: the answer must come
+    /// from where the request went (RFC 6120 §8.2.3). What nobody waits for is dropped.
     pub(crate) fn answer(&mut self, answer: Stanza, own: &FullJid) {
         let Some(id) = answer.id.as_deref() else { return };
         let Some(waiting) = self.waiting.get(id) else { return };

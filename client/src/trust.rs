@@ -47,8 +47,8 @@ impl Trust {
     }
 
     /// Servers with a certificate issued for the domain of our address by one of the authorities in `pem`, or whose
-    /// certificate is itself in `pem`, whatever its names and dates: a broker's self-signed certificate can be trusted this
-    /// way.
+    /// certificate is itself in `pem`, whatever its names and dates: a broker's self-signed certificate can be trusted
+    /// this way.
     ///
     /// # Errors
     /// When `pem` holds no certificate, or a malformed one.
@@ -74,7 +74,8 @@ impl Trust {
         ))
     }
 
-    /// What is trusted when nothing else is said: [`web_pki`](Self::web_pki), or, without the feature `web-roots`, no server at all.
+    /// What is trusted when nothing else is said: [`web_pki`](Self::web_pki), or, without the feature `web-roots`, no
+    /// server at all.
     pub(crate) fn by_default() -> Self {
         #[cfg(feature = "web-roots")]
         return Self::web_pki();
@@ -134,7 +135,8 @@ impl Trust {
 
 /// The certificates in a PEM file, at least one.
 fn read(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TrustError> {
-    // Files that `cat` has put together may lack a line end between two certificates, and the second one would not be seen.
+    // Files that `cat` has put together may lack a line end between two certificates, and the second one would not be
+    // seen.
     let pem = String::from_utf8_lossy(pem).replace("----------BEGIN ", "-----\n-----BEGIN ");
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()

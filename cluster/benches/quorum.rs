@@ -1,8 +1,8 @@
 //! What a write costs that a majority of three nodes has fsynced, against the disk's own fsync.
 //!
-//! `cargo bench -p heronry-cluster --bench quorum [-- SECONDS]`. Three members with links over loopback, in one process, with stores in temporary directories
-//! (`TMPDIR` moves them) on one disk, which so does three times the work of one node's. CPU is that of the whole process: three
-//! nodes and the proposers.
+//! `cargo bench -p heronry-cluster --bench quorum [-- SECONDS]`. Three members with links over loopback, in one
+//! process, with stores in temporary directories (`TMPDIR` moves them) on one disk, which so does three times the work
+//! of one node's. CPU is that of the whole process: three nodes and the proposers.
 
 #![allow(clippy::unwrap_used)]
 
@@ -62,8 +62,8 @@ fn main() {
     });
 }
 
-/// The floor: what the disk takes for one such write and nothing else, to a file that grows as a log at first does, or to one that does not, as when the
-/// log's files are written again.
+/// The floor: what the disk takes for one such write and nothing else, to a file that grows as a log at first does, or
+/// to one that does not, as when the log's files are written again.
 fn fsync_alone(length: Duration, grows: bool) {
     let directory = tempfile::tempdir().unwrap();
     let mut file = fs::File::create(directory.path().join("log")).unwrap();

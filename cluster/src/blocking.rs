@@ -5,8 +5,9 @@ use tokio::{
     task::{JoinError, spawn_blocking},
 };
 
-/// Runs `work`, which may wait for the disk, where it holds up nobody: on a thread for such things. On a runtime of one thread, which
-/// simulations have, it runs at once, so that the order of events does not depend on the operating system.
+/// Runs `work`, which may wait for the disk, where it holds up nobody: on a thread for such things. On a runtime of one
+/// thread, which simulations have, it runs at once, so that the order of events does not depend on the operating
+/// system.
 ///
 /// # Errors
 /// When it panics, or the runtime ends before it began.

@@ -1,5 +1,6 @@
-//! Certificate files: certificates, private keys and revocation lists as people have them. PEM (RFC 7468) with whatever is around it, several
-//! blocks glued together, in any order, or DER. What cannot be read is named, with the command that makes something readable of it.
+//! Certificate files: certificates, private keys and revocation lists as people have them. PEM (RFC 7468) with whatever
+//! is around it, several blocks glued together, in any order, or DER. What cannot be read is named, with the command
+//! that makes something readable of it.
 
 use std::{fs::File, io::Read as _, path::Path};
 
@@ -219,7 +220,8 @@ impl CertificateFile {
 
 const REQUEST: &str = "it has a request for a certificate; the certificate is what the authority sends back";
 
-/// Finds a key and its certificate in two files, or in one that is given twice, and puts the chain into the order of RFC 8446 §4.4.2.
+/// Finds a key and its certificate in two files, or in one that is given twice, and puts the chain into the order of
+/// RFC 8446 §4.4.2.
 ///
 /// # Errors
 /// When one of the two is missing, or they do not belong together: a sentence.
@@ -273,7 +275,8 @@ pub fn identity(certificate: &CertificateFile, key: &CertificateFile) -> Result<
     })
 }
 
-/// `own`, its issuer, that one's issuer and so on; then what is left, for who finds another way with it (RFC 8446 §4.4.2).
+/// `own`, its issuer, that one's issuer and so on; then what is left, for who finds another way with it (RFC 8446
+/// §4.4.2).
 fn chain(own: &CertificateDer<'static>, all: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
     let mut left: Vec<_> = all.iter().filter(|certificate| *certificate != own).collect();
     let mut chain = vec![own.clone()];

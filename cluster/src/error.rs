@@ -33,8 +33,8 @@ pub enum StartError {
 
 /// Batches were not committed, or it is not known that they were.
 ///
-/// [`NotLeader`](Self::NotLeader), [`Storage`](Self::Storage) and [`Closed`](Self::Closed) may arrive for batches that are in
-/// the log and will be committed: what becomes of them is seen after the next leader has caught up.
+/// [`NotLeader`](Self::NotLeader), [`Storage`](Self::Storage) and [`Closed`](Self::Closed) may arrive for batches that
+/// are in the log and will be committed: what becomes of them is seen after the next leader has caught up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node does not lead the shard, or no longer has its lease.

@@ -33,8 +33,8 @@ use crate::{
 /// How often it is looked whether the store stalls.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long a node that is not well waits before it tries again to give away what it leads. Then it is another replica's turn: the first may lack
-/// entries that only the other one has, and nobody sends them any more.
+/// How long a node that is not well waits before it tries again to give away what it leads. Then it is another
+/// replica's turn: the first may lack entries that only the other one has, and nobody sends them any more.
 const GIVE_AGAIN: Duration = Duration::from_millis(100);
 
 /// How often it is looked whether a group needs an election.
@@ -75,8 +75,8 @@ struct Shared {
 }
 
 impl Groups {
-    /// Starts the groups of all shards from what the store has, for a node that knows no other. A store that has nothing is founded: each group
-    /// with this node as its only voter.
+    /// Starts the groups of all shards from what the store has, for a node that knows no other. A store that has
+    /// nothing is founded: each group with this node as its only voter.
     ///
     /// Leaderships follow; see [`Group::leadership`].
     ///
@@ -181,7 +181,8 @@ impl Groups {
         self.shared.changes.subscribe()
     }
 
-    /// Makes this node hold a replica of a shard, when it does not: the only one (`found`), or one that waits for a leader.
+    /// Makes this node hold a replica of a shard, when it does not: the only one (`found`), or one that waits for a
+    /// leader.
     ///
     /// # Errors
     /// When the store cannot be read or written, or holds what a group cannot start from.
@@ -197,8 +198,8 @@ impl Groups {
         self.handle().remove(shard).await
     }
 
-    /// Whether the store stalls: a write has taken longer than `stall_after`. Proposals are refused as busy until it ends, leaderships are
-    /// given away, and nobody is promised anything.
+    /// Whether the store stalls: a write has taken longer than `stall_after`. Proposals are refused as busy until it
+    /// ends, leaderships are given away, and nobody is promised anything.
     pub fn stalled(&self) -> watch::Receiver<bool> {
         self.stalled.clone()
     }
@@ -208,8 +209,8 @@ impl Groups {
         self.shared.store.log_state(ShardId(0)).err()
     }
 
-    /// Waits for proposals that are under way, stops the groups and closes the store: everything that was committed is durable
-    /// when this returns. The proposals and the store are each waited for `shutdown_timeout` at most.
+    /// Waits for proposals that are under way, stops the groups and closes the store: everything that was committed is
+    /// durable when this returns. The proposals and the store are each waited for `shutdown_timeout` at most.
     ///
     /// # Errors
     /// When the store could not write what it was given last, or not in time.
@@ -397,7 +398,8 @@ impl Shared {
         self.store_answered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the store says how it is. Else nothing may be promised: whoever is asked for a promise has other threads than those that wait for the disk.
+    /// Whether the store says how it is. Else nothing may be promised: whoever is asked for a promise has other threads
+    /// than those that wait for the disk.
     fn store_answers(&self) -> bool {
         self.answered().elapsed() < self.options.stall_after + 2 * LOOK_EVERY
     }
@@ -445,8 +447,8 @@ async fn watch_groups(shared: Arc<Shared>) {
     }
 }
 
-/// Pings all others, for ever. That it is time is told by the threads of the groups: should they hang, this node pings nobody, and loses
-/// what it leads. What follows is the links' work, and done on their threads.
+/// Pings all others, for ever. That it is time is told by the threads of the groups: should they hang, this node pings
+/// nobody, and loses what it leads. What follows is the links' work, and done on their threads.
 async fn ping_others(shared: Arc<Shared>, links: Handle) {
     let mut ticks = ticks(shared.options.ping_interval);
     let mut others = shared.others.subscribe();

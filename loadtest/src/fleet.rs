@@ -48,8 +48,9 @@ struct Inner {
 }
 
 impl Fleet {
-    /// The accounts of `server`. With `keep_keys` a second login of the same account needs no key derivation, which would
-    /// otherwise be the generator's largest cost. Nor does the first login of one that has the password of another, if the salt is the same, too.
+    /// The accounts of `server`. With `keep_keys` a second login of the same account needs no key derivation, which
+    /// would otherwise be the generator's largest cost. Nor does the first login of one that has the password of
+    /// another, if the salt is the same, too.
     ///
     /// # Errors
     /// When certificates cannot be read or the mechanism is unknown.
@@ -112,7 +113,8 @@ impl Fleet {
         }
     }
 
-    /// Logs an account in when the server has time for it again: thousands of sessions that have just ended keep it busy.
+    /// Logs an account in when the server has time for it again: thousands of sessions that have just ended keep it
+    /// busy.
     ///
     /// # Errors
     /// When that fails in a way that does not pass by itself, or not within two minutes.
@@ -141,7 +143,8 @@ impl Fleet {
         }
     }
 
-    /// Whose keys an account has: its own, or those of the first, when all have one password. Keys for another salt are derived again.
+    /// Whose keys an account has: its own, or those of the first, when all have one password. Keys for another salt are
+    /// derived again.
     fn keys_of(&self, number: usize) -> usize {
         if have_one_password(&self.0.server) { 0 } else { number }
     }
@@ -203,7 +206,8 @@ fn have_one_password(server: &ServerOptions) -> bool {
     server.password(0) == server.password(1)
 }
 
-/// Does something for each number, `concurrency` at a time, and gives what came of it in order. Calls `done` after each.
+/// Does something for each number, `concurrency` at a time, and gives what came of it in order. Calls `done` after
+/// each.
 ///
 /// # Errors
 /// The first that fails.

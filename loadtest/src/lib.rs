@@ -14,8 +14,8 @@
 //! - [`scenario`]: one file for each thing that is measured;
 //! - [`report`], [`progress`], [`options`]: what people and programs see of it.
 //!
-//! Everything runs on one event loop, on one processor; for more load, start more processes (`fanout` does that itself). It says so when that
-//! was the limit.
+//! Everything runs on one event loop, on one processor; for more load, start more processes (`fanout` does that
+//! itself). It says so when that was the limit.
 
 pub mod attack;
 pub mod bikes;

@@ -30,7 +30,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects as account `number`. With `session` as its client id, the broker keeps the session beyond the connection.
+    /// Connects as account `number`. With `session` as its client id, the broker keeps the session beyond the
+    /// connection.
     ///
     /// # Errors
     /// When the connection fails or is refused; the message names the account.

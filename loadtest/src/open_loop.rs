@@ -1,7 +1,7 @@
 //! Open-loop traffic: stanzas are due at a given rate, whether or not the server keeps up.
 //!
-//! A stanza's number is the time at which it was due, and its latency counts from then. So time in a socket that the server does not read is
-//! part of the latency (no coordinated omission).
+//! A stanza's number is the time at which it was due, and its latency counts from then. So time in a socket that the
+//! server does not read is part of the latency (no coordinated omission).
 
 use std::{
     cell::{Cell, RefCell},

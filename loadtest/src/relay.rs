@@ -1,7 +1,8 @@
 //! The floor of every comparison: a relay of epoll, read and write that understands nothing of what it relays.
 //!
-//! A connection says first which pair it belongs to (four bytes, little endian) and which side it is (one byte, 0 or 1).
-//! From then on whatever one side says the other hears. Two more sides belong to no pair: [`SUBSCRIBER`] and [`PUBLISHER`].
+//! A connection says first which pair it belongs to (four bytes, little endian) and which side it is (one byte, 0 or
+//! 1). From then on whatever one side says the other hears. Two more sides belong to no pair: [`SUBSCRIBER`] and
+//! [`PUBLISHER`].
 
 use std::{
     collections::HashMap,

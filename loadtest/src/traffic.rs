@@ -1,5 +1,5 @@
-//! Message traffic between pairs: A sends, B receives and says nothing; a pair keeps at most a window of messages on the
-//! way. Measures when B has what A sent.
+//! Message traffic between pairs: A sends, B receives and says nothing; a pair keeps at most a window of messages on
+//! the way. Measures when B has what A sent.
 //!
 //! This is the generator's hot path. Sockets are read into one buffer per thread; the messages that what was read makes
 //! room for leave in one write.
@@ -245,7 +245,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pair<S> {
     }
 }
 
-/// A message that came back to its sender, or the end of the stream. Roster pushes and the like are none of our business.
+/// A message that came back to its sender, or the end of the stream. Roster pushes and the like are none of our
+/// business.
 fn is_refusal(element: &[u8]) -> bool {
     element.starts_with(b"<message") || element.starts_with(b"<stream:error")
 }

@@ -1,7 +1,9 @@
-//! What it costs to look up one account among a million and among ten: microseconds, and bytes read from files, with the default options.
+//! What it costs to look up one account among a million and among ten: microseconds, and bytes read from files, with
+//! the default options.
 //!
-//! `cargo bench -p heronry-storage --bench look_ups [-- MILLIONS…]`: without a number one million, with `10` some minutes and 3 GiB in `TMPDIR`.
-//! It fails when a look-up reads more than a few small blocks.
+//! `cargo bench -p heronry-storage --bench look_ups [--
+//! MILLIONS…]`: without a number one million, with `10` some minutes and 3 GiB in `TMPDIR`. It fails when a look-up
+//! reads more than a few small blocks.
 
 #![allow(
     clippy::disallowed_macros,

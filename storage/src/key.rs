@@ -12,9 +12,10 @@
 //! | `meta` | `note.` name | what the cluster notes about this node |
 //! | `meta` | `doomed` generation u32 | empty: rows of this generation are nobody's; they are removed at the next start |
 //!
-//! A *generation* is one filling of one shard: generation 0 is what was applied from the log's beginning, every installed
-//! snapshot is a new one. Numbers are given out once per store, so two shards never share one (but 0, whose slots differ), and
-//! a slot may move between shards. It stands behind the slot, and not before, so that a set of slots stays a set of key ranges.
+//! A *generation* is one filling of one shard: generation 0 is what was applied from the log's beginning, every
+//! installed snapshot is a new one. Numbers are given out once per store, so two shards never share one (but 0, whose
+//! slots differ), and a slot may move between shards. It stands behind the slot, and not before, so that a set of slots
+//! stays a set of key ranges.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -18,8 +18,8 @@ use crate::{
 ///
 /// It makes the same promises as the one on disk and breaks them at the same points: what was not synced is gone after
 /// [`crash`](Self::crash). By default every write is synced at once, on the caller's thread; after
-/// [`hold_syncs`](Self::hold_syncs) only [`sync`](Self::sync) does it, so that a test decides what was durable when. Nothing
-/// in it depends on time or chance. Clones are handles of the same store.
+/// [`hold_syncs`](Self::hold_syncs) only [`sync`](Self::sync) does it, so that a test decides what was durable when.
+/// Nothing in it depends on time or chance. Clones are handles of the same store.
 #[derive(Clone)]
 pub struct MemoryStore {
     node: NodeId,
@@ -138,14 +138,14 @@ impl MemoryStore {
         self.disk().unsynced.iter().any(|(_, done)| done.is_some())
     }
 
-    /// The machine dies: every handle of this store is dead, and the store that is returned is what the disk has, every synced
-    /// write and no other. Callbacks of lost writes are never called.
+    /// The machine dies: every handle of this store is dead, and the store that is returned is what the disk has, every
+    /// synced write and no other. Callbacks of lost writes are never called.
     pub fn crash(&self) -> Self {
         self.crash_keeping(0)
     }
 
-    /// As [`crash`](Self::crash), but the `count` oldest of the writes that were not synced happen to be on the disk: what is
-    /// lost is always a suffix, never a write in between.
+    /// As [`crash`](Self::crash), but the `count` oldest of the writes that were not synced happen to be on the disk:
+    /// what is lost is always a suffix, never a write in between.
     pub fn crash_keeping(&self, count: usize) -> Self {
         let mut disk = self.disk();
         disk.failure.get_or_insert(StoreError::Closed);

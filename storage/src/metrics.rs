@@ -96,7 +96,8 @@ impl Metric {
         self
     }
 
-    /// Has a counter begin at zero with all its series: one that appears with its first event has not increased, as far as Prometheus sees.
+    /// Has a counter begin at zero with all its series: one that appears with its first event has not increased, as far
+    /// as Prometheus sees.
     pub fn begin(&self) {
         if self.kind != MetricKind::Counter {
             return;

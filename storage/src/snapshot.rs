@@ -1,8 +1,8 @@
 //! The form in which the rows of a shard travel between stores.
 //!
-//! A snapshot is a sequence of chunks: one header, any number of chunks with rows in the order of their keys, one end. A chunk
-//! is a CRC-32 of all that follows (4 bytes, big endian), one byte that says which of the three it is, and a protobuf message
-//! (`heronry/v1/raft.proto`). Keys are those of rows, without a generation.
+//! A snapshot is a sequence of chunks: one header, any number of chunks with rows in the order of their keys, one end.
+//! A chunk is a CRC-32 of all that follows (4 bytes, big endian), one byte that says which of the three it is, and a
+//! protobuf message (`heronry/v1/raft.proto`). Keys are those of rows, without a generation.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use heronry_proto::raft::{SnapshotEnd, SnapshotHeader, SnapshotRow, SnapshotRows};
@@ -16,7 +16,8 @@ pub type Chunks = Box<dyn Iterator<Item = Result<Bytes, StoreError>> + Send>;
 /// Version of this form.
 const VERSION: u32 = 1;
 
-/// The rows of a chunk are together no larger, bytes, unless it has only one. So no chunk is much larger than this, or than the largest row.
+/// The rows of a chunk are together no larger, bytes, unless it has only one. So no chunk is much larger than this, or
+/// than the largest row.
 const CHUNK_BYTES: usize = 256 << 10;
 
 const HEADER: u8 = 1;

@@ -1,7 +1,8 @@
 //! A snapshot on its way: the sender can go on where the receiver stopped.
 //!
-//! The sender keeps a [`SnapshotView`], which is of one moment however often it is read. The receiver keeps a [`Staging`]: what has come of
-//! the snapshot of one id. When a transfer breaks, the next one of the same id begins after the last row that is staged.
+//! The sender keeps a [`SnapshotView`], which is of one moment however often it is read. The receiver keeps a
+//! [`Staging`]: what has come of the snapshot of one id. When a transfer breaks, the next one of the same id begins
+//! after the last row that is staged.
 
 use std::fmt;
 
@@ -46,11 +47,13 @@ pub trait Staging: Send {
     /// Takes the next chunk: a header first, whether or not something is there already. `true`: that was all.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] when it is not the next chunk of this snapshot, and then it was not taken; otherwise when it cannot be written.
+    /// [`StoreError::Corrupt`] when it is not the next chunk of this snapshot, and then it was not taken; otherwise
+    /// when it cannot be written.
     fn take(&mut self, chunk: Bytes) -> Result<bool, StoreError>;
 
-    /// Replaces all rows of the shard, and the position they are applied to, by those of the snapshot; returns that position. Blocks until
-    /// they are durable and current. When it fails, or the process dies, the rows are what they were.
+    /// Replaces all rows of the shard, and the position they are applied to, by those of the snapshot; returns that
+    /// position. Blocks until they are durable and current. When it fails, or the process dies, the rows are what they
+    /// were.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when something is missing; otherwise when the store cannot be written.

@@ -53,8 +53,8 @@ pub struct LogState {
     pub purged: Option<Bytes>,
 }
 
-/// Called once when what it was given with is durable, or when it failed; never dropped uncalled unless the process dies.
-/// It is called on the store's writer thread and must not block.
+/// Called once when what it was given with is durable, or when it failed; never dropped uncalled unless the process
+/// dies. It is called on the store's writer thread and must not block.
 pub type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
 /// How a store keeps up.
@@ -64,11 +64,11 @@ pub struct Health {
     pub queued_bytes: usize,
     /// New work should wait: too much is queued, or the store is about to delay writes on its own.
     pub pressed: bool,
-    /// How long the write or fsync that is under way has taken so far; zero while idle. A second is a stall: give leaderships
-    /// away.
+    /// How long the write or fsync that is under way has taken so far; zero while idle. A second is a stall: give
+    /// leaderships away.
     pub stalled: Duration,
-    /// The disk has so little room left that what is written now may be the last that can be: give leaderships away, and take nothing more.
-    /// It ends when there is room again.
+    /// The disk has so little room left that what is written now may be the last that can be: give leaderships away,
+    /// and take nothing more. It ends when there is room again.
     pub full: bool,
     /// A write has failed, or the store is closed: it does nothing more.
     pub failed: bool,
@@ -82,8 +82,8 @@ pub trait Store: Send + Sync + 'static {
     /// The identity of the cluster node that owns this store.
     fn node_id(&self) -> NodeId;
 
-    /// How many shards there are: `shards` when this is the first time it is asked, otherwise what was said then. Durable when
-    /// it returns.
+    /// How many shards there are: `shards` when this is the first time it is asked, otherwise what was said then.
+    /// Durable when it returns.
     ///
     /// # Errors
     /// When the store cannot be read or written.
@@ -95,8 +95,8 @@ pub trait Store: Send + Sync + 'static {
     /// When the store cannot be read.
     fn present(&self) -> Result<Vec<ShardId>, StoreError>;
 
-    /// Forgets everything of a shard: its log, its vote and its rows. Durable when it returns. Nobody may use the shard while it
-    /// goes, nor a reading of its rows that was taken before.
+    /// Forgets everything of a shard: its log, its vote and its rows. Durable when it returns. Nobody may use the shard
+    /// while it goes, nor a reading of its rows that was taken before.
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -114,13 +114,15 @@ pub trait Store: Send + Sync + 'static {
     /// When the store cannot be written.
     fn set_note(&self, name: &str, note: Bytes) -> Result<(), StoreError>;
 
-    /// The state of a shard's log: what was durable when the store was opened, and everything queued since that has become so.
+    /// The state of a shard's log: what was durable when the store was opened, and everything queued since that has
+    /// become so.
     ///
     /// # Errors
     /// When the store cannot be read.
     fn log_state(&self, shard: ShardId) -> Result<LogState, StoreError>;
 
-    /// The records of a shard's log with an index in `range`, in order. What is queued and not yet written is not found.
+    /// The records of a shard's log with an index in `range`, in order. What is queued and not yet written is not
+    /// found.
     ///
     /// Stops after `bytes_max` bytes, but returns at least one record where there is one.
     ///
@@ -149,8 +151,8 @@ pub trait Store: Send + Sync + 'static {
     /// When the store cannot be read.
     fn applied(&self, shard: ShardId) -> Result<Option<Bytes>, StoreError>;
 
-    /// Applies batches to the rows of a shard, all or nothing, together with the position that they bring it to. Visible when
-    /// this returns, durable later.
+    /// Applies batches to the rows of a shard, all or nothing, together with the position that they bring it to.
+    /// Visible when this returns, durable later.
     ///
     /// # Errors
     /// When the store cannot be written; then nothing was applied.
@@ -163,21 +165,23 @@ pub trait Store: Send + Sync + 'static {
     /// When the store cannot be read.
     fn export(&self, shard: ShardId) -> Result<Chunks, StoreError>;
 
-    /// The rows of a shard as they are now, for as long as the view is kept: it costs the space of what is overwritten meanwhile.
+    /// The rows of a shard as they are now, for as long as the view is kept: it costs the space of what is overwritten
+    /// meanwhile.
     ///
     /// # Errors
     /// When the store cannot be read.
     fn view(&self, shard: ShardId) -> Result<Arc<dyn SnapshotView>, StoreError>;
 
-    /// What has come of a snapshot for a shard: of this id, if that is what came last, otherwise nothing yet, and what had come is
-    /// forgotten. `None`: it is not to be gone on with. One at a time for each shard. What was staged may be gone after a crash.
+    /// What has come of a snapshot for a shard: of this id, if that is what came last, otherwise nothing yet, and what
+    /// had come is forgotten. `None`: it is not to be gone on with. One at a time for each shard. What was staged may
+    /// be gone after a crash.
     ///
     /// # Errors
     /// When the store cannot be read or written, or another is under way for this shard.
     fn stage(&self, shard: ShardId, id: Option<SnapshotId>) -> Result<Box<dyn Staging>, StoreError>;
 
-    /// Replaces all rows of a shard, and the position they are applied to, by those of an exported snapshot; returns that
-    /// position. Blocks until the snapshot is durable and current. When it fails, the rows are what they were.
+    /// Replaces all rows of a shard, and the position they are applied to, by those of an exported snapshot; returns
+    /// that position. Blocks until the snapshot is durable and current. When it fails, the rows are what they were.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when a chunk is not what was exported; otherwise when the store cannot be written.
@@ -203,7 +207,8 @@ pub trait Store: Send + Sync + 'static {
     /// Tells metrics how the store is.
     fn measure(&self) {}
 
-    /// Makes everything durable that was given so far and ends the store. Later calls get [`StoreError::Closed`]. Blocks.
+    /// Makes everything durable that was given so far and ends the store. Later calls get [`StoreError::Closed`].
+    /// Blocks.
     ///
     /// # Errors
     /// When the last writes did not succeed.

@@ -6,7 +6,8 @@ use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Parsed, Stanza};
 use heronry_xmpp::xml::{Element, Frame, Framer, Limits, StreamPrefixes};
 
-/// A chat message of 228 bytes, a pubsub publish of 337 and a presence of 201: the sizes the design's figures are about.
+/// A chat message of 228 bytes, a pubsub publish of 337 and a presence of 201: the sizes the design's figures are
+/// about.
 const STANZAS: [(&str, &str); 3] = [
     (
         "message",

@@ -1,5 +1,5 @@
-//! The XMPP protocol, for devices, gateways and servers, without I/O: addresses, XML, stanzas, authentication, streams, and the elements of
-//! extensions.
+//! The XMPP protocol, for devices, gateways and servers, without I/O: addresses, XML, stanzas, authentication, streams,
+//! and the elements of extensions.
 //!
 //! This crate never learns the time, a random number, a socket or a file except as an argument.
 //!

@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-/// A source of random bytes. Outside of tests it must be the operating system's: what is made from it (stream ids, nonces,
-/// resources, SM-IDs) is guessed by nobody only if the bytes are.
+/// A source of random bytes. Outside of tests it must be the operating system's: what is made from it (stream ids,
+/// nonces, resources, SM-IDs) is guessed by nobody only if the bytes are.
 pub trait Random {
     /// Fills `bytes` completely.
     fn fill(&mut self, bytes: &mut [u8]);
@@ -16,8 +16,8 @@ impl<F: FnMut(&mut [u8])> Random for F {
     }
 }
 
-/// A token nobody guesses: 144 random bits as 24 characters of the base64url alphabet, which are good in XML attributes,
-/// resourceparts and SCRAM nonces alike.
+/// A token nobody guesses: 144 random bits as 24 characters of the base64url alphabet, which are good in XML
+/// attributes, resourceparts and SCRAM nonces alike.
 pub fn token(random: &mut dyn Random) -> String {
     let mut bytes = [0; 18];
     random.fill(&mut bytes);

@@ -1,4 +1,5 @@
-//! Documents that are implemented: a line each, from which disco#info, the table of extensions and the DOAP file are computed.
+//! Documents that are implemented: a line each, from which disco#info, the table of extensions and the DOAP file are
+//! computed.
 
 /// What a feature is: its line in disco, in docs/extensions.md and in the DOAP file.
 #[derive(Debug)]

@@ -1,18 +1,18 @@
 //! Typed text: what the keyboards of phones add to a name, and PRECIS refuses.
 //!
-//! Names and passwords are first prepared as they are. Only one that is refused is prepared again without these additions, so no valid name
-//! changes its meaning, and every result is valid by RFC 8265.
+//! Names and passwords are first prepared as they are. Only one that is refused is prepared again without these
+//! additions, so no valid name changes its meaning, and every result is valid by RFC 8265.
 
 use unicode_normalization::UnicodeNormalization;
 
-/// The text composed (NFC), without the characters that only select how their neighbours are drawn. Stringprep drops most of them, too
-/// (RFC 3454 table B.1), so libraries that still use it come to the same name.
+/// The text composed (NFC), without the characters that only select how their neighbours are drawn. Stringprep drops
+/// most of them, too (RFC 3454 table B.1), so libraries that still use it come to the same name.
 pub(crate) fn visible(text: &str) -> String {
     text.chars().filter(|c| !is_invisible(*c)).nfc().collect()
 }
 
-/// What a text that was copied from a label most likely means: no invisible characters, no white space at its ends, no full-width or other
-/// compatibility forms (NFKC).
+/// What a text that was copied from a label most likely means: no invisible characters, no white space at its ends, no
+/// full-width or other compatibility forms (NFKC).
 pub fn as_printed(text: &str) -> String {
     visible(text).nfkc().collect::<String>().trim().to_owned()
 }

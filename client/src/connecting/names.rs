@@ -1,4 +1,5 @@
-//! Names: service records and addresses of hosts, from the operating system or from name servers of the application's choice.
+//! Names: service records and addresses of hosts, from the operating system or from name servers of the application's
+//! choice.
 
 use std::{
     io,
@@ -26,7 +27,8 @@ pub(super) enum Answer {
     Nothing,
 }
 
-/// Who is asked: these name servers for everything, or, when there are none, those of the operating system and its own ways of finding addresses.
+/// Who is asked: these name servers for everything, or, when there are none, those of the operating system and its own
+/// ways of finding addresses.
 pub(super) struct Names {
     #[cfg(feature = "resolver")]
     servers: Vec<SocketAddr>,

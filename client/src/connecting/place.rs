@@ -5,8 +5,8 @@ use std::{net::IpAddr, net::SocketAddr, str::FromStr};
 /// Where the server is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Server {
-    /// Where the service records of our address's domain say (RFC 6120 §3.2.1, XEP-0368), by priority and weight. Without
-    /// such records at port 5222 of the domain, or 5223 when [`Tls::Direct`](crate::Tls::Direct) is demanded.
+    /// Where the service records of our address's domain say (RFC 6120 §3.2.1, XEP-0368), by priority and weight.
+    /// Without such records at port 5222 of the domain, or 5223 when [`Tls::Direct`](crate::Tls::Direct) is demanded.
     Service,
     /// At an address.
     Address(SocketAddr),

@@ -87,8 +87,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// A server spoken to in this way has named another one, which is the next to be tried. False when that happened too
-    /// often, or what it named is no place.
+    /// A server spoken to in this way has named another one, which is the next to be tried. False when that happened
+    /// too often, or what it named is no place.
     pub(crate) fn redirect(&mut self, place: &str, encryption: Encryption) -> bool {
         let Some(place) = HostPort::parse(place) else {
             return false;

@@ -17,7 +17,8 @@ use super::{names::Answer, place::Encryption, service::Record};
 /// Records taken from one answer. An answer has no bound of its own but the 64 KiB of a DNS message.
 const RECORDS_MAX: usize = 32;
 
-/// Asks name servers. Made anew for every search: connections are rare, and a device between them should not hold a cache.
+/// Asks name servers. Made anew for every search: connections are rare, and a device between them should not hold a
+/// cache.
 pub(super) struct Resolver(TokioResolver);
 
 impl Resolver {

@@ -13,10 +13,11 @@ pub(super) struct Record {
     pub(super) encryption: Encryption,
 }
 
-/// Lowest priority first; among equals at random, as often first as the weights say. `random` gives a number from 0 to the
-/// one it is given, both included.
+/// Lowest priority first; among equals at random, as often first as the weights say. `random` gives a number from 0 to
+/// the one it is given, both included.
 pub(super) fn in_order(mut records: Vec<Record>, mut random: impl FnMut(u32) -> u32) -> Vec<Record> {
-    // RFC 2782, "Weight": records of weight 0 stand at the beginning of their priority, so that they have a small chance.
+    // RFC 2782, "Weight": records of weight 0 stand at the beginning of their priority, so that they have a small
+    // chance.
     records.sort_by_key(|record| (record.priority, record.weight != 0));
     let mut ordered = Vec::with_capacity(records.len());
     while let Some(priority) = records.first().map(|record| record.priority) {

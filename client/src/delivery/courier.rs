@@ -1,5 +1,5 @@
-//! The messages under way, shared by handles, driver and the task that watches their deadlines. There is none until the first
-//! message is to be delivered.
+//! The messages under way, shared by handles, driver and the task that watches their deadlines. There is none until the
+//! first message is to be delivered.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

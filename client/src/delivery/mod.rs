@@ -20,14 +20,14 @@ use crate::Client;
 pub(crate) const STANZA_IDS: &str = "urn:xmpp:sid:0";
 
 impl Client {
-    /// Sends a message and asks for a receipt (XEP-0184). Returns when it is kept for sending; the outcome comes with the
-    /// [`Delivery`], at the latest after `within`. Waits while
-    /// [`deliveries_max`](crate::Limits::deliveries_max) messages are under way.
+    /// Sends a message and asks for a receipt (XEP-0184). Returns when it is kept for sending; the outcome comes with
+    /// the [`Delivery`], at the latest after `within`. Waits while [`deliveries_max`](crate::Limits::deliveries_max)
+    /// messages are under way.
     ///
-    /// Until its outcome is known the message survives lost connections, resumptions and new sessions: what has no receipt is
-    /// sent again with the same id, in every new session and, within one, after
-    /// [`Options::resend_after`](crate::Options::resend_after). Receivers that are SDKs drop what comes twice; for others it
-    /// is marked with an `origin-id` (XEP-0359). A message without id gets a random one.
+    /// Until its outcome is known the message survives lost connections, resumptions and new sessions: what has no
+    /// receipt is sent again with the same id, in every new session and, within one, after
+    /// [`Options::resend_after`](crate::Options::resend_after). Receivers that are SDKs drop what comes twice; for
+    /// others it is marked with an `origin-id` (XEP-0359). A message without id gets a random one.
     ///
     /// # Errors
     /// When the message cannot be delivered like this; see [`DeliveryError`].
@@ -36,7 +36,8 @@ impl Client {
             .await
     }
 
-    /// The room's reflection stands for the receipt. Within a session nothing is sent again unless the room asks for that.
+    /// The room's reflection stands for the receipt. Within a session nothing is sent again unless the room asks for
+    /// that.
     pub(crate) async fn deliver_to_room(&self, message: Stanza, within: Duration) -> Result<Delivery, DeliveryError> {
         self.track(identified(message), within, None).await
     }

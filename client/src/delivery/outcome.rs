@@ -17,8 +17,8 @@ pub enum Outcome {
         /// The device.
         by: Jid,
     },
-    /// The server has it: it has acknowledged the message in the session that goes on now (XEP-0198), and no receipt came in
-    /// time. It may still reach the recipient, or be confirmed by nobody.
+    /// The server has it: it has acknowledged the message in the session that goes on now (XEP-0198), and no receipt
+    /// came in time. It may still reach the recipient, or be confirmed by nobody.
     Stored,
     /// It is not known to be anywhere.
     Failed(Failure),
@@ -27,8 +27,8 @@ pub enum Outcome {
 /// Why a message is not known to be anywhere.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The recipient, or a server on its behalf, has returned it. Errors that pass ([`wait`](heronry_xmpp::stanza::ErrorType))
-    /// are not told before the deadline.
+    /// The recipient, or a server on its behalf, has returned it. Errors that pass
+    /// ([`wait`](heronry_xmpp::stanza::ErrorType)) are not told before the deadline.
     #[error("refused: {0}")]
     Refused(Box<StanzaError>),
     /// Neither receipt nor acknowledgement came in time. It may have arrived all the same.

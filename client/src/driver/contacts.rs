@@ -156,8 +156,8 @@ impl Driver {
         true
     }
 
-    /// Takes what the account says has changed, and gives the answer. `None` when the request is none of that, or is from
-    /// somebody else (RFC 6121 §2.1.6): it is answered as any other.
+    /// Takes what the account says has changed, and gives the answer. `None` when the request is none of that, or is
+    /// from somebody else (RFC 6121 §2.1.6): it is answered as any other.
     pub(super) fn take_push(&mut self, request: &Stanza, asked: IqType, live: &mut Live) -> Option<Stanza> {
         let ns = request.payload()?.ns;
         if asked != IqType::Set || (ns != ROSTER && ns != BLOCKING) {

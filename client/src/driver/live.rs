@@ -93,8 +93,8 @@ pub(super) async fn write_some(writer: &mut (impl AsyncWrite + Unpin), output: &
     }
 }
 
-/// Gives an event to the application, or drops it when that does not listen. From now on we are responsible for it, so it
-/// counts if stanzas of its time do. What is due then is given back when the application has it.
+/// Gives an event to the application, or drops it when that does not listen. From now on we are responsible for it, so
+/// it counts if stanzas of its time do. What is due then is given back when the application has it.
 pub(super) fn hand_over(received: Option<Received>, permit: Option<mpsc::Permit<'_, Event>>) -> (bool, Option<Taken>) {
     let Some(Received { event, taken, counted }) = received else {
         return (false, None);

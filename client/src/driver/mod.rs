@@ -1,4 +1,5 @@
-//! The task that owns a session: it alone reads and writes the connection, counts stanzas, and knows who waits for what.
+//! The task that owns a session: it alone reads and writes the connection, counts stanzas, and knows who waits for
+//! what.
 //!
 //! [`Driver::run`] goes back and forth between two states: [`live`](Driver::live) with a connection, and
 //! [`reconnected`](Driver::reconnected) without.
@@ -89,7 +90,8 @@ pub(crate) struct Driver {
     session: Session,
     acknowledgements: Acknowledgements,
     requests: Requests,
-    /// Who waits until how many more stanzas are acknowledged, ascending; without stream management, until all is written.
+    /// Who waits until how many more stanzas are acknowledged, ascending; without stream management, until all is
+    /// written.
     flushes: VecDeque<(usize, oneshot::Sender<()>)>,
     /// Where the server has sent us (`see-other-host`), until there is a connection again.
     redirected: Option<(HostPort, Encryption)>,
@@ -415,8 +417,8 @@ impl Driver {
         }
     }
 
-    /// The answer of an application that took its time: a session that has begun meanwhile may have another address, and must not speak for the
-    /// old one (RFC 6120 §8.1.2.1).
+    /// The answer of an application that took its time: a session that has begun meanwhile may have another address,
+    /// and must not speak for the old one (RFC 6120 §8.1.2.1).
     fn send_application_answer(&mut self, answer: Option<Box<Stanza>>, live: &mut Live) {
         let Some(answer) = answer else { return };
         let own = &self.session.jid;
@@ -555,8 +557,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Sends what was asked for before, says what we have received (XEP-0198 §4), closes the stream, and waits for the server to
-    /// do the same (RFC 6120 §4.4).
+    /// Sends what was asked for before, says what we have received (XEP-0198 §4), closes the stream, and waits for the
+    /// server to do the same (RFC 6120 §4.4).
     async fn close(&mut self, mut connection: Connection, mut live: Live) {
         self.commands.close();
         let room = |driver: &Self| driver.acknowledgements.waiting() < driver.shared.options.limits.unacknowledged_max;

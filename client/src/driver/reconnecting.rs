@@ -20,10 +20,12 @@ use crate::{
 };
 
 impl Driver {
-    /// The connection, encrypted in this way, was lost: makes another one as the options say. `None` when the client was closed meanwhile.
+    /// The connection, encrypted in this way, was lost: makes another one as the options say. `None` when the client
+    /// was closed meanwhile.
     pub(super) async fn reconnected(&mut self, reason: Disconnect, encryption: Encryption) -> Option<Connection> {
         debug!(%reason, "disconnected");
-        // A conflict means that another connection is in our place (RFC 6120 §4.9.3.3): taking it back would go on for ever.
+        // A conflict means that another connection is in our place (RFC 6120 §4.9.3.3): taking it back would go on for
+        // ever.
         let conflict = matches!(&reason, Disconnect::Refused(error) if error.condition == StreamCondition::Conflict);
         if let Disconnect::Refused(StreamError {
             condition: StreamCondition::SeeOtherHost(place),

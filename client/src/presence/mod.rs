@@ -166,12 +166,14 @@ pub enum PresenceChange {
         /// Why.
         error: Box<StanzaError>,
     },
-    /// Look at [`Presences`]: a new session has begun, in which nothing is known yet, or more changes came than were taken.
+    /// Look at [`Presences`]: a new session has begun, in which nothing is known yet, or more changes came than were
+    /// taken.
     Reset,
 }
 
-/// Who of others is there, and a stream of its changes. Presences also come as [`Event::Presence`](crate::Event::Presence), as
-/// they are; an application that needs only these can drop its [`Events`](crate::Events).
+/// Who of others is there, and a stream of its changes. Presences also come as
+/// [`Event::Presence`](crate::Event::Presence), as they are; an application that needs only these can drop its
+/// [`Events`](crate::Events).
 #[derive(Debug)]
 pub struct Presences {
     shared: Arc<SharedPresence>,
@@ -204,8 +206,8 @@ impl Stream for Presences {
 }
 
 impl Client {
-    /// The presence of others, from now on: to be called before [`set_presence`](Self::set_presence), after which the server
-    /// tells who is there.
+    /// The presence of others, from now on: to be called before [`set_presence`](Self::set_presence), after which the
+    /// server tells who is there.
     pub fn presence(&self) -> Presences {
         let limits = self.options().limits;
         let shared = self
@@ -222,8 +224,8 @@ impl Client {
         }
     }
 
-    /// Says that we are there, and how: from now on contacts see us, and messages for the account reach us (§4.2, §4.4). In
-    /// new sessions it is said again without being asked.
+    /// Says that we are there, and how: from now on contacts see us, and messages for the account reach us (§4.2,
+    /// §4.4). In new sessions it is said again without being asked.
     ///
     /// # Errors
     /// As for [`send`](Self::send).

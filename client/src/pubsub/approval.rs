@@ -9,7 +9,8 @@ const FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#subscribe_authorizati
 const COMMANDS: &str = "http://jabber.org/protocol/commands";
 const GET_PENDING: &str = "http://jabber.org/protocol/pubsub#get-pending";
 
-/// Somebody wants to subscribe to a node of ours ([`AccessModel::Authorize`](super::AccessModel::Authorize)). Services send it to owners as a message.
+/// Somebody wants to subscribe to a node of ours ([`AccessModel::Authorize`](super::AccessModel::Authorize)). Services
+/// send it to owners as a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriptionRequest {
     /// Which service asks.
@@ -54,7 +55,8 @@ impl SubscriptionRequest {
 }
 
 impl Service {
-    /// Ids of our nodes where somebody waits for us (§8.7). Who it is: [`Node::subscriptions`](super::Node::subscriptions).
+    /// Ids of our nodes where somebody waits for us (§8.7). Who it is:
+    /// [`Node::subscriptions`](super::Node::subscriptions).
     ///
     /// # Errors
     /// See [`RequestError`].

@@ -7,7 +7,8 @@ use super::{Node, OWNER, Page, Service};
 use crate::RequestError;
 
 impl Service {
-    /// The collection that all nodes are in which everybody may see and no other collection has (§8.1). It can be followed.
+    /// The collection that all nodes are in which everybody may see and no other collection has (§8.1). It can be
+    /// followed.
     pub fn root(&self) -> Node {
         self.node("")
     }

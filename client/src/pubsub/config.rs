@@ -175,8 +175,8 @@ impl NodeConfig {
         self.field("pubsub#send_last_published_item", [word])
     }
 
-    /// The time in which every subscriber is to have been given a notification. While the server cannot do that, publishing is refused:
-    /// `resource-constraint`, and [`is_transient`](crate::RequestError::is_transient).
+    /// The time in which every subscriber is to have been given a notification. While the server cannot do that,
+    /// publishing is refused: `resource-constraint`, and [`is_transient`](crate::RequestError::is_transient).
     #[must_use]
     pub fn delivery_deadline(self, within: Duration) -> Self {
         self.field("heronry#delivery_deadline", [&*within.as_millis().to_string()])

@@ -1,5 +1,6 @@
-//! The task behind a [`Following`](super::Following): it hears what the driver has for the node, finds gaps by the numbers that Heronry gives
-//! notifications, and asks for what is in them. It is always up to date, however slowly the application takes changes.
+//! The task behind a [`Following`](super::Following): it hears what the driver has for the node, finds gaps by the
+//! numbers that Heronry gives notifications, and asks for what is in them. It is always up to date, however slowly the
+//! application takes changes.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -35,7 +36,8 @@ pub(super) struct Follower {
 enum At {
     /// Nothing has had a number yet.
     Unknown,
-    /// The node was there when we subscribed: what we hear first has this number, or the next, or an earlier one that was on its way.
+    /// The node was there when we subscribed: what we hear first has this number, or the next, or an earlier one that
+    /// was on its way.
     Began(Position),
     /// We have heard of everything up to here.
     Heard(Position),
@@ -104,7 +106,8 @@ impl Follower {
         self.at.position()
     }
 
-    /// Finds out where the node is, on servers that say so. It does not matter much: the first notification tells as well.
+    /// Finds out where the node is, on servers that say so. It does not matter much: the first notification tells as
+    /// well.
     pub(super) async fn begin(&mut self) {
         match self.node.position().await {
             Ok(Some(now)) => self.at = At::Began(now),
@@ -213,8 +216,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Tells what a node has told since, and gives where it is now; `None` when it does not say: it keeps nothing, or does not let us read, and
-    /// the next notification tells how much was missed.
+    /// Tells what a node has told since, and gives where it is now; `None` when it does not say: it keeps nothing, or
+    /// does not let us read, and the next notification tells how much was missed.
     async fn recover_since(&self, node: &Node, last: &Position) -> Result<Option<Position>, Over> {
         let Ok(Some(Recovered { now, .. })) = missed_patiently(node, &since(u64::MAX, None)).await else {
             return Ok(None);
@@ -250,7 +253,8 @@ impl Follower {
         Ok(())
     }
 
-    /// A new session may have another address, and a subscription may have ended meanwhile. To subscribe twice is to do it once.
+    /// A new session may have another address, and a subscription may have ended meanwhile. To subscribe twice is to do
+    /// it once.
     async fn subscribe_again(&self) -> Result<(), Over> {
         let mut patience = Patience(RETRY);
         let refused = loop {

@@ -51,8 +51,8 @@ pub enum Change {
 /// What is known of notifications that did not reach us.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missed {
-    /// So many. The items they told of follow as [`Change::Published`], as far as they still exist. What was retracted meanwhile is
-    /// not told: who keeps a copy of the node compares it with [`Node::items`].
+    /// So many. The items they told of follow as [`Change::Published`], as far as they still exist. What was retracted
+    /// meanwhile is not told: who keeps a copy of the node compares it with [`Node::items`].
     Recovered(u64),
     /// So many, and the node does not give its items, or keeps none.
     Lost(u64),
@@ -60,8 +60,8 @@ pub enum Missed {
     Unknown,
 }
 
-/// The changes of a node, from the time of the subscription on, over new sessions too. Made by [`Node::follow`]; ends with the
-/// subscription, or with the client. Dropping it does not unsubscribe.
+/// The changes of a node, from the time of the subscription on, over new sessions too. Made by [`Node::follow`]; ends
+/// with the subscription, or with the client. Dropping it does not unsubscribe.
 #[derive(Debug)]
 pub struct Following {
     node: Node,
@@ -88,8 +88,9 @@ impl Following {
         &self.subscription
     }
 
-    /// How far the application has come with what it has taken: to be kept, if it is to go on there after a restart. `None` when
-    /// the server does not number notifications, and for a collection. Then gaps cannot be detected: [`Missed::Unknown`] says where some may be.
+    /// How far the application has come with what it has taken: to be kept, if it is to go on there after a restart.
+    /// `None` when the server does not number notifications, and for a collection. Then gaps cannot be detected:
+    /// [`Missed::Unknown`] says where some may be.
     pub fn position(&self) -> Option<&Position> {
         self.position.as_ref()
     }
@@ -126,12 +127,13 @@ impl Stream for Following {
 }
 
 impl Node {
-    /// Subscribes and follows the node's changes. Notifications of it do not come as [`Event`](crate::Event)s any more. After a
-    /// connection was lost nothing is missing that the server still has: a session that goes on has everything, and a new one
-    /// subscribes again and asks for what was missed.
+    /// Subscribes and follows the node's changes. Notifications of it do not come as [`Event`](crate::Event)s any more.
+    /// After a connection was lost nothing is missing that the server still has: a session that goes on has everything,
+    /// and a new one subscribes again and asks for what was missed.
     ///
-    /// Of a collection, what happens in it comes as [`Change::Below`]; gaps are found and filled node by node, for as many as
-    /// [`Limits::followed_below_max`](crate::Limits::followed_below_max). Who follows a node in it as well hears of that one there.
+    /// Of a collection, what happens in it comes as [`Change::Below`]; gaps are found and filled node by node, for as
+    /// many as [`Limits::followed_below_max`](crate::Limits::followed_below_max). Who follows a node in it as well
+    /// hears of that one there.
     ///
     /// # Errors
     /// See [`RequestError`].

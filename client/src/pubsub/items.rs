@@ -16,13 +16,14 @@ pub struct Item {
     pub payload: Option<Element>,
     /// Who published it, where the node tells (`pubsub#itemreply`).
     pub publisher: Option<String>,
-    /// What tells it from what has had its id before, in [`Node::items`](super::Node::items) of nodes that are configured to say so
-    /// (XEP-0395; `heronry#item_values`). For [`Node::publish_after`](super::Node::publish_after).
+    /// What tells it from what has had its id before, in [`Node::items`](super::Node::items) of nodes that are
+    /// configured to say so (XEP-0395; `heronry#item_values`). For [`Node::publish_after`](super::Node::publish_after).
     pub version: Option<String>,
 }
 
 impl Item {
-    /// An item with an id of its own, made at random: publishing it again after an answer was lost does not make a second one.
+    /// An item with an id of its own, made at random: publishing it again after an answer was lost does not make a
+    /// second one.
     pub fn new(payload: Element) -> Self {
         let mut random = [0; 16];
         getrandom::fill(&mut random).expect("the operating system has randomness");

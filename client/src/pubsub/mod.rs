@@ -17,8 +17,9 @@
 //! # }
 //! ```
 //!
-//! Every verb is one request and returns when the service has answered: with Heronry, what was published is then durable.
-//! [`Node::follow`] is more than a request: a subscription that outlives connections and sessions and asks for what it missed.
+//! Every verb is one request and returns when the service has answered: with Heronry, what was published is then
+//! durable. [`Node::follow`] is more than a request: a subscription that outlives connections and sessions and asks for
+//! what it missed.
 
 mod approval;
 mod collections;

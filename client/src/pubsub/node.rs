@@ -87,8 +87,8 @@ impl Node {
         self.service.set(NS, request).await.map(drop)
     }
 
-    /// Publishes an item (§7.1). Publishing it again, when no answer came, does no harm: it replaces itself. Most services make a
-    /// node that does not exist.
+    /// Publishes an item (§7.1). Publishing it again, when no answer came, does no harm: it replaces itself. Most
+    /// services make a node that does not exist.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -117,8 +117,8 @@ impl Node {
         self.service.set(NS, request).await.map(drop)
     }
 
-    /// Publishes an item if the latest one is still the one with this [`version`](Item::version), so that nobody overwrites what it has not
-    /// seen (XEP-0395). An empty version means that there is none yet.
+    /// Publishes an item if the latest one is still the one with this [`version`](Item::version), so that nobody
+    /// overwrites what it has not seen (XEP-0395). An empty version means that there is none yet.
     ///
     /// # Errors
     /// See [`RequestError`]; [`Refusal::Outdated`](super::Refusal::Outdated) says which version is the latest.
@@ -150,7 +150,8 @@ impl Node {
         Ok(read_page(Item::read_all(items), &answer))
     }
 
-    /// What the node says about itself to everybody who may know of it (§5.4): title, tags, who may subscribe, and so on.
+    /// What the node says about itself to everybody who may know of it (§5.4): title, tags, who may subscribe, and so
+    /// on.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -168,8 +169,8 @@ impl Node {
         Ok(said.unwrap_or_default())
     }
 
-    /// Subscribes (§6.1). Notifications come as [`Event::Message`](crate::Event::Message); [`follow`](Self::follow) makes more of
-    /// them.
+    /// Subscribes (§6.1). Notifications come as [`Event::Message`](crate::Event::Message); [`follow`](Self::follow)
+    /// makes more of them.
     ///
     /// # Errors
     /// See [`RequestError`].

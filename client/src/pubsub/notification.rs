@@ -10,13 +10,15 @@ use super::{Change, EVENT, Item, NodeConfig, Position, SEQUENCE, form::form_of};
 
 const HEADERS: &str = "http://jabber.org/protocol/shim";
 
-/// What a pubsub service tells of a node at once. [`Node::follow`](super::Node::follow) makes more of these; they are also read of an
-/// [`Event::Message`](crate::Event::Message), such as those that contacts' devices cause without anybody subscribing (XEP-0163).
+/// What a pubsub service tells of a node at once. [`Node::follow`](super::Node::follow) makes more of these; they are
+/// also read of an [`Event::Message`](crate::Event::Message), such as those that contacts' devices cause without
+/// anybody subscribing (XEP-0163).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
     /// The node's id.
     pub node: String,
-    /// The collection whose subscribers this is for, if it is not for the node's own (XEP-0248 §5.3). The root's id is empty.
+    /// The collection whose subscribers this is for, if it is not for the node's own (XEP-0248 §5.3). The root's id is
+    /// empty.
     pub collection: Option<String>,
     /// Its number, on servers that number them.
     pub position: Option<Position>,

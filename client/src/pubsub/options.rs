@@ -36,8 +36,8 @@ impl SubscribeOptions {
         Self::default()
     }
 
-    /// This device subscribes and not the account: it is notified whether it has said that it is there or not. A subscription for
-    /// an address that never comes back stays until the service finds out.
+    /// This device subscribes and not the account: it is notified whether it has said that it is there or not. A
+    /// subscription for an address that never comes back stays until the service finds out.
     #[must_use]
     pub fn for_this_device(mut self) -> Self {
         self.this_device = true;
@@ -71,7 +71,8 @@ impl SubscribeOptions {
             .field("pubsub#digest_frequency", [every.as_millis().to_string()])
     }
 
-    /// What we hear of a collection: of the nodes in it, or, when `deep`, also of what is in collections in it, and so on.
+    /// What we hear of a collection: of the nodes in it, or, when `deep`, also of what is in collections in it, and so
+    /// on.
     #[must_use]
     pub fn below(self, what: Below, deep: bool) -> Self {
         let word = match what {

@@ -72,8 +72,8 @@ impl Node {
         self.service.set(OWNER, [configure]).await.map(drop)
     }
 
-    /// Deletes the node with all that is in it (§8.4). Subscribers are told, and where it is now, if somewhere: `moved_to` is
-    /// an address such as `xmpp:pubsub.example.org?;node=sensors`.
+    /// Deletes the node with all that is in it (§8.4). Subscribers are told, and where it is now, if somewhere:
+    /// `moved_to` is an address such as `xmpp:pubsub.example.org?;node=sensors`.
     ///
     /// # Errors
     /// See [`RequestError`].

@@ -6,8 +6,8 @@ use heronry_xmpp::xml::Element;
 
 use super::SEQUENCE;
 
-/// How far somebody has followed a node: up to which of its notifications. An application that keeps it over restarts goes on
-/// there ([`Node::follow_after`](super::Node::follow_after)). Written and read back as text.
+/// How far somebody has followed a node: up to which of its notifications. An application that keeps it over restarts
+/// goes on there ([`Node::follow_after`](super::Node::follow_after)). Written and read back as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Which node: one that was deleted and made again counts from the beginning.

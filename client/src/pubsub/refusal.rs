@@ -10,7 +10,8 @@ const COMPARE_AND_PUBLISH: &str = "urn:xmpp:pubsub:cap:0";
 /// Makes the enum and the names of its conditions.
 macro_rules! refusals {
     ($($variant:ident $name:literal $doc:literal;)*) => {
-        /// Why a pubsub service has refused a request, where it says more than every error does ([`RequestError::condition`]).
+        /// Why a pubsub service has refused a request, where it says more than every error does
+        /// ([`RequestError::condition`]).
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Refusal {

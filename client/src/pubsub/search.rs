@@ -123,7 +123,8 @@ impl Found {
 }
 
 impl Service {
-    /// Nodes of the service that are as `search` says, in the order of their ids: the first page, or the one behind the node `after`.
+    /// Nodes of the service that are as `search` says, in the order of their ids: the first page, or the one behind the
+    /// node `after`.
     ///
     /// # Errors
     /// See [`RequestError`].

@@ -18,8 +18,8 @@ pub struct Service {
 }
 
 impl Client {
-    /// The pubsub service at an address: `pubsub.DOMAIN` on most servers. An account is one too (XEP-0163), on servers that
-    /// know that.
+    /// The pubsub service at an address: `pubsub.DOMAIN` on most servers. An account is one too (XEP-0163), on servers
+    /// that know that.
     pub fn pubsub(&self, service: impl Into<Jid>) -> Service {
         Service {
             client: self.clone(),
@@ -84,8 +84,8 @@ impl Service {
         Ok(read_page(nodes.collect(), &answer))
     }
 
-    /// Our subscriptions to nodes of the service (§5.6), each with its node's id: the first page, or the one behind the node
-    /// `after`.
+    /// Our subscriptions to nodes of the service (§5.6), each with its node's id: the first page, or the one behind the
+    /// node `after`.
     ///
     /// # Errors
     /// See [`RequestError`].

@@ -27,7 +27,8 @@ impl Since {
     /// The next items, as far as they still exist; `None` when there are no more.
     ///
     /// # Errors
-    /// See [`RequestError`]; `Malformed` by a server that does not number notifications. It can be called again after one.
+    /// See [`RequestError`]; `Malformed` by a server that does not number notifications. It can be called again after
+    /// one.
     pub async fn next(&mut self) -> Result<Option<Vec<Item>>, RequestError> {
         let Some(ask) = &self.ask else { return Ok(None) };
         let mut found = self.node.missed(ask.clone()).await?.ok_or(RequestError::Malformed)?;
@@ -47,7 +48,8 @@ impl Since {
         Ok(Some(found.items))
     }
 
-    /// Where to go on another time: where the node was when the last items came, or, as long as there are more, where this began.
+    /// Where to go on another time: where the node was when the last items came, or, as long as there are more, where
+    /// this began.
     pub fn position(&self) -> &Position {
         &self.position
     }

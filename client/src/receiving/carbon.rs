@@ -34,9 +34,8 @@ pub enum Direction {
 
 impl Client {
     /// Asks the server for copies of what other devices of the account send and receive, as
-    /// [`Event::Carbon`](crate::Event::Carbon). For this session: after a
-    /// [`NewSession`](crate::Resumption::NewSession) it must be asked again. [`Options::carbons`](crate::Options::carbons) asks in
-    /// every session.
+    /// [`Event::Carbon`](crate::Event::Carbon). For this session: after a [`NewSession`](crate::Resumption::NewSession)
+    /// it must be asked again. [`Options::carbons`](crate::Options::carbons) asks in every session.
     ///
     /// # Errors
     /// When the server does not do that; see [`RequestError`].

@@ -36,9 +36,9 @@ impl Duplicates {
         }
     }
 
-    /// What a message is known by, if its sender may send it again. An `origin-id` (XEP-0359) is promised to be used once by
-    /// the account; any other id is unique on one stream at best (RFC 6120 §8.1.3), so there the sender's device and the text
-    /// count, too.
+    /// What a message is known by, if its sender may send it again. An `origin-id` (XEP-0359) is promised to be used
+    /// once by the account; any other id is unique on one stream at best (RFC 6120 §8.1.3), so there the sender's
+    /// device and the text count, too.
     pub(super) fn key(&self, message: &Stanza, content: &Element) -> Option<u64> {
         if !matches!(
             message.kind,

@@ -30,13 +30,15 @@ use crate::{
     rooms::{Heard, Seen},
 };
 
-/// Who is told that a message has arrived (XEP-0184). A receipt tells that we are there, so it is not for everybody (§8).
+/// Who is told that a message has arrived (XEP-0184). A receipt tells that we are there, so it is not for everybody
+/// (§8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipts {
     /// Nobody. Messages that come twice are not dropped either.
     Never,
-    /// Those who may know whether we are there: devices of our account, contacts that see our presence, and those we have
-    /// sent messages to. The roster is asked for when somebody else wants a receipt for the first time in a session.
+    /// Those who may know whether we are there: devices of our account, contacts that see our presence, and those we
+    /// have sent messages to. The roster is asked for when somebody else wants a receipt for the first time in a
+    /// session.
     KnownSenders,
     /// Everybody who asks.
     Everybody,
@@ -115,7 +117,8 @@ impl Receiving {
             }
             carbon::Found::Carbon(carbon) => {
                 let copied = carbon.message.root_element().ok();
-                // A receipt for what an earlier session of ours has sent goes to the account, and we may get a copy only.
+                // A receipt for what an earlier session of ours has sent goes to the account, and we may get a copy
+                // only.
                 let is_ours = copied.is_some_and(|content| confirms(&carbon.message, &content, courier));
                 return match is_ours && carbon.direction == Direction::Received {
                     true => Incoming::Done,

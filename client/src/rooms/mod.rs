@@ -51,12 +51,13 @@ impl Room {
 
     /// Enters the room, creating it if it does not exist, and returns our own occupant.
     ///
-    /// Every new session enters again and fetches from the room's archive what was said meanwhile. Those messages have a
-    /// [`Delay`](crate::Delay), and may come after newer ones. That ends with [`leave`](Self::leave), or when the room removes or
-    /// refuses us, which an [`Event::Presence`](crate::Event::Presence) says.
+    /// Every new session enters again and fetches from the room's archive what was said meanwhile. Those messages have
+    /// a [`Delay`](crate::Delay), and may come after newer ones. That ends with [`leave`](Self::leave), or when the
+    /// room removes or refuses us, which an [`Event::Presence`](crate::Event::Presence) says.
     ///
     /// # Errors
-    /// [`RequestError::Refused`] with the condition of XEP-0045 §7.2.17, or with that for the configuration of a new room.
+    /// [`RequestError::Refused`] with the condition of XEP-0045 §7.2.17, or with that for the configuration of a new
+    /// room.
     pub async fn join(&self, options: &JoinOptions) -> Result<Occupant, RequestError> {
         let malformed = |_| RequestError::Refused(Box::new(StanzaError::jid_malformed()));
         let own = self.address.with_resource(&options.nick).map_err(malformed)?;
@@ -109,9 +110,9 @@ impl Room {
         Stanza::message(MessageType::Groupchat, [&Element::new("body", CLIENT).with_text(body)]).with_to(&self.address)
     }
 
-    /// Sends a message to all occupants, as [`Client::deliver`] does to one recipient. It is [`Delivered`](crate::Outcome::Delivered)
-    /// when the room has reflected it. A message that is sent again in a new session may be in the room twice; occupants that use
-    /// this SDK get it once.
+    /// Sends a message to all occupants, as [`Client::deliver`] does to one recipient. It is
+    /// [`Delivered`](crate::Outcome::Delivered) when the room has reflected it. A message that is sent again in a new
+    /// session may be in the room twice; occupants that use this SDK get it once.
     ///
     /// # Errors
     /// See [`DeliveryError`].

@@ -1,4 +1,5 @@
-//! Visits: the rooms that a client is in, shared by handles and the driver, which shows them what comes from those rooms.
+//! Visits: the rooms that a client is in, shared by handles and the driver, which shows them what comes from those
+//! rooms.
 
 use std::{
     collections::BTreeMap,
@@ -42,7 +43,8 @@ struct Visit {
     occupants: BTreeMap<FullJid, Occupant>,
     occupants_max: usize,
     cursor: Cursor,
-    /// Messages that the application has had: apart, so that a long catch-up does not displace the live ones that it ends with.
+    /// Messages that the application has had: apart, so that a long catch-up does not displace the live ones that it
+    /// ends with.
     live: Duplicates,
     recovered: Duplicates,
 }
@@ -138,7 +140,8 @@ impl Visits {
         self.rooms().values_mut().map(again).collect()
     }
 
-    /// Notes a presence. If it is part of entering a room, and no event, returns the request that follows from it, if any.
+    /// Notes a presence. If it is part of entering a room, and no event, returns the request that follows from it, if
+    /// any.
     pub(crate) fn take_presence(&self, presence: &Stanza) -> Option<Option<Stanza>> {
         let (room, mut rooms) = (presence.from.as_ref()?.to_bare(), self.rooms());
         let visit = rooms.get_mut(&room)?;

@@ -37,7 +37,8 @@ pub enum RosterChange {
     Reloaded,
 }
 
-/// The account's roster: what it is now, and a stream of its changes. Only what the own account says is believed (§2.1.6).
+/// The account's roster: what it is now, and a stream of its changes. Only what the own account says is believed
+/// (§2.1.6).
 #[derive(Debug)]
 pub struct Roster {
     shared: Arc<SharedRoster>,
@@ -55,7 +56,8 @@ impl Roster {
         self.shared.contact(jid)
     }
 
-    /// The next change, which is in [`contacts`](Self::contacts) already; `None` once the client is closed. Cancel safe.
+    /// The next change, which is in [`contacts`](Self::contacts) already; `None` once the client is closed. Cancel
+    /// safe.
     pub async fn next(&mut self) -> Option<RosterChange> {
         self.changes.recv().await
     }
@@ -70,8 +72,8 @@ impl Stream for Roster {
 }
 
 impl Client {
-    /// The roster. It is asked for once in a session, and from then on kept up to date by the server, also in sessions that
-    /// follow; with [`Options::roster_cache`](crate::Options::roster_cache) only what has changed is sent (§2.6).
+    /// The roster. It is asked for once in a session, and from then on kept up to date by the server, also in sessions
+    /// that follow; with [`Options::roster_cache`](crate::Options::roster_cache) only what has changed is sent (§2.6).
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -90,8 +92,8 @@ impl Client {
         Ok(Roster { shared, changes })
     }
 
-    /// Adds a contact, or gives one another name and other groups (§2.3, §2.4). That does not ask to see its presence; see
-    /// [`subscribe`](Self::subscribe).
+    /// Adds a contact, or gives one another name and other groups (§2.3, §2.4). That does not ask to see its presence;
+    /// see [`subscribe`](Self::subscribe).
     ///
     /// # Errors
     /// See [`RequestError`].

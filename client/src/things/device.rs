@@ -117,7 +117,8 @@ impl Device {
         readout
     }
 
-    /// XEP-0325 §3.1: sets parameters in their order, after all names and types have been checked. The result names them.
+    /// XEP-0325 §3.1: sets parameters in their order, after all names and types have been checked. The result names
+    /// them.
     pub(super) fn set(&mut self, request: SetRequest, generation: Generation) -> Result<Element, StanzaError> {
         let refusal = |error: StanzaError, name: &str, reason: &str| {
             error

@@ -1,4 +1,5 @@
-//! Inbox of a thing: takes all that arrives without waiting, so that the service is heard while the worker waits for a decision.
+//! Inbox of a thing: takes all that arrives without waiting, so that the service is heard while the worker waits for a
+//! decision.
 
 use std::time::Duration;
 

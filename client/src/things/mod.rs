@@ -1,6 +1,8 @@
-//! Things: a device with sensors and controls ([`Thing`]), and the party that claims, reads and controls it ([`Owner`]).
+//! Things: a device with sensors and controls ([`Thing`]), and the party that claims, reads and controls it
+//! ([`Owner`]).
 //!
-//! Both use the service `things.DOMAIN` as registry (XEP-0347) and for access decisions (XEP-0324). `docs/guides/things-sdk.md` is the guide.
+//! Both use the service `things.DOMAIN` as registry (XEP-0347) and for access decisions (XEP-0324).
+//! `docs/guides/things-sdk.md` is the guide.
 
 mod access;
 mod device;

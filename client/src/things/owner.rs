@@ -18,7 +18,8 @@ use tokio::sync::Mutex;
 use super::routes::{Route, Routes, Topic};
 use crate::{Client, ConnectError, Options, Presence, Presences, Reconnect, Request, RequestError};
 
-/// A session that claims things, decides about them, and reads and controls those that allow it. Clones share the session.
+/// A session that claims things, decides about them, and reads and controls those that allow it. Clones share the
+/// session.
 ///
 /// All requests fail as [`RequestError`] says; `forbidden` means that no rule of the thing's owner allows it.
 #[derive(Clone, Debug)]
@@ -64,8 +65,9 @@ impl Owner {
         Ok(owner)
     }
 
-    /// An owner in a session whose events the application reads itself: it passes messages to [`receive`](Self::receive). To be called before
-    /// the first presence. [`locate`](Self::locate) needs the [roster](Client::roster) to notice a refusal.
+    /// An owner in a session whose events the application reads itself: it passes messages to
+    /// [`receive`](Self::receive). To be called before the first presence. [`locate`](Self::locate) needs the
+    /// [roster](Client::roster) to notice a refusal.
     ///
     /// # Errors
     /// [`ConnectError::NoService`] when the account's domain cannot have a things service.
@@ -92,8 +94,8 @@ impl Owner {
         &self.client
     }
 
-    /// Claims the thing with this label and returns its address (XEP-0347 §3.9). Searches do not find it. `item-not-found`: no unclaimed thing has
-    /// exactly these tags.
+    /// Claims the thing with this label and returns its address (XEP-0347 §3.9). Searches do not find it.
+    /// `item-not-found`: no unclaimed thing has exactly these tags.
     pub async fn claim(&self, label: &str) -> Result<BareJid, RequestError> {
         self.claim_as(label, false).await
     }
@@ -132,8 +134,8 @@ impl Owner {
         self.query(search.to_element(Generation::Xep), Found::parse).await
     }
 
-    /// A page of this account's things, of `max_count` or as many as the service gives. `cursor` is empty for the first page, then
-    /// [`Listed::next`]. Things that are claimed or disowned meanwhile do not shift the others.
+    /// A page of this account's things, of `max_count` or as many as the service gives. `cursor` is empty for the first
+    /// page, then [`Listed::next`]. Things that are claimed or disowned meanwhile do not shift the others.
     pub async fn things_from(
         &self,
         cursor: &str,

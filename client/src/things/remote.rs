@@ -1,6 +1,7 @@
 //! Requests to things: reads, events, control, commands, and orders to many.
 //!
-//! A bare address stands for the thing's twin, which relays to the thing or answers while it sleeps. A full address is asked directly.
+//! A bare address stands for the thing's twin, which relays to the thing or answers while it sleeps. A full address is
+//! asked directly.
 
 use std::time::Duration;
 
@@ -76,7 +77,8 @@ struct Readouts {
 }
 
 impl Owner {
-    /// Reads the momentary values of these names, or all (XEP-0323). A bare address also answers while the thing sleeps, with its last values.
+    /// Reads the momentary values of these names, or all (XEP-0323). A bare address also answers while the thing
+    /// sleeps, with its last values.
     pub async fn read(&self, thing: impl Into<Jid>, names: &[&str]) -> Result<Readout, RequestError> {
         let to = target(thing.into());
         let (id, mut readouts) = self.expect_readouts(&to);
@@ -96,7 +98,8 @@ impl Owner {
         self.in_time(Duration::ZERO, readouts.next()).await
     }
 
-    /// Subscribes to events; the first has the present values. At a bare address the subscription outlives restarts of the thing.
+    /// Subscribes to events; the first has the present values. At a bare address the subscription outlives restarts of
+    /// the thing.
     pub async fn watch(&self, thing: impl Into<Jid>, trigger: Trigger) -> Result<Watch, RequestError> {
         let to = target(thing.into());
         let (id, readouts) = self.expect_readouts(&to);
@@ -122,8 +125,8 @@ impl Owner {
         self.execute(thing, Order::set([(name, value.into())])).await.map(drop)
     }
 
-    /// Has a thing carry out an order. Returns the parameters that the thing names as set, or the notes of the command. For a command a bare
-    /// address is [located](Self::locate) first.
+    /// Has a thing carry out an order. Returns the parameters that the thing names as set, or the notes of the command.
+    /// For a command a bare address is [located](Self::locate) first.
     pub async fn execute(&self, thing: impl Into<Jid>, order: Order) -> Result<Vec<String>, RequestError> {
         let to = match thing.into() {
             thing if thing.is_bare() && order.0.ns() == commands::NS => self.locate(&thing.to_bare()).await?,
@@ -132,7 +135,8 @@ impl Owner {
         outcome(self.client.request(Request::set(order.0).to(to)).await?.as_ref()).map_err(refused)
     }
 
-    /// Sets parameters of a thing that may be asleep: its twin keeps the order for `expiry`, also when this future is dropped.
+    /// Sets parameters of a thing that may be asleep: its twin keeps the order for `expiry`, also when this future is
+    /// dropped.
     pub async fn set_when_awake(
         &self,
         thing: &BareJid,
@@ -183,7 +187,8 @@ impl Owner {
         .await
     }
 
-    /// Publishes an order to all things that [take orders from](super::Thing::orders_from) a node with [`Order::node_config`].
+    /// Publishes an order to all things that [take orders from](super::Thing::orders_from) a node with
+    /// [`Order::node_config`].
     pub async fn broadcast(&self, node: &Node, order: Order) -> Result<Reports, RequestError> {
         let item = Item::named(heronry_xmpp::random::token(&mut random), order.0);
         let reports = self.routes.open(Topic::Reports(item.id.clone()), REPORTS_MAX);
@@ -263,7 +268,8 @@ impl Order {
 }
 
 impl Trigger {
-    /// When this field differs from the last event by at least `by`. Events contain the fields that are named so; all when none is.
+    /// When this field differs from the last event by at least `by`. Events contain the fields that are named so; all
+    /// when none is.
     pub fn change(mut self, name: &str, by: f64) -> Self {
         self.0.selection.names.push(name.to_owned());
         self.0.thresholds.push(Threshold {
@@ -291,7 +297,8 @@ impl Watch {
     /// The next event. Cancel safe.
     ///
     /// # Errors
-    /// [`RequestError::Disconnected`] when the session was lost, or [`events_max`](crate::Limits::events_max) events were not taken: watch again.
+    /// [`RequestError::Disconnected`] when the session was lost, or [`events_max`](crate::Limits::events_max) events
+    /// were not taken: watch again.
     pub async fn next(&mut self) -> Result<Readout, RequestError> {
         self.readouts.next().await
     }
@@ -307,7 +314,8 @@ impl Drop for Watch {
 }
 
 impl Reports {
-    /// The next report; a thing that is out of reach reports when it is back. `None` when the session is over. Cancel safe.
+    /// The next report; a thing that is out of reach reports when it is back. `None` when the session is over. Cancel
+    /// safe.
     pub async fn next(&mut self) -> Option<Report> {
         let (thing, report) = self.0.next().await.ok()?;
         let result = outcome(report.children().next());

@@ -43,7 +43,8 @@ pub(super) struct Route {
 }
 
 impl Routes {
-    /// A route on which `capacity` payloads may wait. Full: it ends, so that no gap goes unnoticed; but questions, which the service keeps, are dropped.
+    /// A route on which `capacity` payloads may wait. Full: it ends, so that no gap goes unnoticed; but questions,
+    /// which the service keeps, are dropped.
     pub(super) fn open(&self, topic: Topic, capacity: usize) -> Route {
         let (sender, payloads) = mpsc::channel(capacity.max(1));
         self.senders().entry(topic.clone()).or_default().push(sender);

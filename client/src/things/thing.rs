@@ -29,7 +29,8 @@ use crate::{
     Client, ConnectError, Options, Presence, Reconnect, RegisterError, Registration, RequestError, connection::random,
 };
 
-/// A device with sensors, controls and commands. Once [started](Self::start) it registers, reconnects, and serves the callers that its owner allows.
+/// A device with sensors, controls and commands. Once [started](Self::start) it registers, reconnects, and serves the
+/// callers that its owner allows.
 ///
 /// Closures are called one at a time on the runtime, so they must not block for long.
 #[must_use]
@@ -108,7 +109,8 @@ impl Thing {
         self
     }
 
-    /// A tag for the registry, such as `SN`, `MODEL` or `LAT`. `KEY` is required: the secret that an owner claims the thing with.
+    /// A tag for the registry, such as `SN`, `MODEL` or `LAT`. `KEY` is required: the secret that an owner claims the
+    /// thing with.
     pub fn tag(mut self, name: &str, value: impl Into<TagValue>) -> Self {
         if let Err(error) = self.tags.insert(name, value) {
             self.invalid_tag.get_or_insert(error);
@@ -144,7 +146,8 @@ impl Thing {
         })
     }
 
-    /// As [`control`](Self::control); an error refuses the value with `bad-request`. Earlier parameters of that request stay set.
+    /// As [`control`](Self::control); an error refuses the value with `bad-request`. Earlier parameters of that request
+    /// stay set.
     pub fn try_control<P: Parameter>(
         mut self,
         name: &str,
@@ -159,8 +162,8 @@ impl Thing {
         self
     }
 
-    /// An ad-hoc command (XEP-0050) with named arguments. It returns a note for the caller, or the text of a `not-acceptable`. For the owner's
-    /// rules it is the control parameter of its name.
+    /// An ad-hoc command (XEP-0050) with named arguments. It returns a note for the caller, or the text of a
+    /// `not-acceptable`. For the owner's rules it is the control parameter of its name.
     pub fn command<const N: usize>(
         mut self,
         name: &str,
@@ -175,8 +178,8 @@ impl Thing {
         self
     }
 
-    /// Carries out the orders that are [published](super::Owner::broadcast) to a pubsub node, as far as their publisher may control this thing.
-    /// The service is trusted to name the publisher.
+    /// Carries out the orders that are [published](super::Owner::broadcast) to a pubsub node, as far as their publisher
+    /// may control this thing. The service is trusted to name the publisher.
     pub fn orders_from(mut self, service: impl Into<Jid>, node: &str) -> Self {
         self.orders.push((service.into(), node.to_owned()));
         self
@@ -188,7 +191,8 @@ impl Thing {
         self
     }
 
-    /// Also publishes each report to a pubsub node, with its address as the item's id. The node's access model decides who reads that.
+    /// Also publishes each report to a pubsub node, with its address as the item's id. The node's access model decides
+    /// who reads that.
     pub fn telemetry_to(mut self, service: impl Into<Jid>, node: &str) -> Self {
         self.telemetry = Some((service.into(), node.to_owned()));
         self

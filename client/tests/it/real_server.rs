@@ -1,12 +1,13 @@
-//! The SDK against a real server, by default at 127.0.0.1:15222 with accounts u0 and u1, passwords p0 and p1. Run by hand:
+//! The SDK against a real server, by default at 127.0.0.1:15222 with accounts u0 and u1, passwords p0 and p1. Run by
+//! hand:
 //!
 //! ```text
 //! python3 loadtest/compare/servers.py ejabberd --scram-hash sha512      # keeps running; or heronry
 //! cargo test -p heronry-client --test it -- --ignored
 //! ```
 //!
-//! `HERONRY_CLIENT_TEST_PORT` is the port in the clear, direct TLS is at the next one; `HERONRY_CLIENT_TEST_BINDING` switches
-//! channel binding on, of which ejabberd 23.01 knows `tls-unique` alone.
+//! `HERONRY_CLIENT_TEST_PORT` is the port in the clear, direct TLS is at the next one; `HERONRY_CLIENT_TEST_BINDING`
+//! switches channel binding on, of which ejabberd 23.01 knows `tls-unique` alone.
 
 use std::{
     env, io,
@@ -123,8 +124,8 @@ async fn every_way_in_leads_to_a_conversation() {
         let ping = || Request::get(Element::new("ping", "urn:xmpp:ping"));
         let server = BareJid::parse("localhost").expect("domain");
         assert_eq!(juliet.request(ping().to(server)).await.expect("a pong"), None);
-        // A client is asked by those it shows itself to (RFC 6121 §8.5.3.1): a server that keeps that rule refuses others, and so does a
-        // client (XEP-0199 §7).
+        // A client is asked by those it shows itself to (RFC 6121 §8.5.3.1): a server that keeps that rule refuses
+        // others, and so does a client (XEP-0199 §7).
         let seen = Stanza::presence(PresenceType::Available, []).with_to(juliet.jid());
         romeo.send(seen).await.expect("connected");
         romeo.flush().await.expect("acknowledged");

@@ -13,8 +13,8 @@ const ROWS: u64 = 1000;
 /// The heads of what [`measure`] prints.
 pub(crate) const HEADS: &str = "proposers  writes/s  p50 ms  p99 ms  CPU us/write  writes/fsync  refused as busy";
 
-/// Lets so many proposers write for that long, spread over these groups, and prints what it has cost. A write is a batch with one row of 1 KB. CPU is
-/// that of the whole process, and so includes the proposers.
+/// Lets so many proposers write for that long, spread over these groups, and prints what it has cost. A write is a
+/// batch with one row of 1 KB. CPU is that of the whole process, and so includes the proposers.
 pub(crate) async fn measure(groups: &[(Group, Term)], proposers: u16, length: Duration) {
     let (began, cpu, syncs) = (Instant::now(), cpu_time(), fsyncs());
     let deadline = began + length;

@@ -1,8 +1,9 @@
 //! Bans: networks from which a cluster takes no connections.
 //!
-//! They are rows of the metadata group, beside the map and not in it: the map goes to everybody with each change, and there may be a
-//! million bans. What has changed lately is there as rows, too, numbered; the map says the number of the last change. So a node that hears of
-//! a newer one asks for the changes it has missed, and for the whole list only when it has missed more than is kept.
+//! They are rows of the metadata group, beside the map and not in it: the map goes to everybody with each change, and
+//! there may be a million bans. What has changed lately is there as rows, too, numbered; the map says the number of the
+//! last change. So a node that hears of a newer one asks for the changes it has missed, and for the whole list only
+//! when it has missed more than is kept.
 //!
 //! | file | |
 //! |---|---|
@@ -63,8 +64,9 @@ pub enum Wanted {
 /// A part of what somebody wants to know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
-    /// Of [`Wanted::Since`]: the number of the last change in it, or of the newest when there is none. Of [`Wanted::List`]: the bans are at
-    /// least as new as this change made them, so whoever has the whole list and then hears of all changes since its first part has them all.
+    /// Of [`Wanted::Since`]: the number of the last change in it, or of the newest when there is none. Of
+    /// [`Wanted::List`]: the bans are at least as new as this change made them, so whoever has the whole list and then
+    /// hears of all changes since its first part has them all.
     pub number: u64,
     /// The changes, or the bans.
     pub changes: Vec<Change>,

@@ -9,7 +9,8 @@ use std::{
 /// Bits of an IPv4-mapped IPv6 address (`::ffff:192.0.2.1`, RFC 4291 §2.5.5.2) before the IPv4 address.
 const MAPPED_BITS: u8 = 96;
 
-/// Addresses that begin alike: `192.0.2.0/24`, `2001:db8::/32`, or one address. Ordered by address; those of IPv4 come first.
+/// Addresses that begin alike: `192.0.2.0/24`, `2001:db8::/32`, or one address. Ordered by address; those of IPv4 come
+/// first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network {
     /// With zeros behind the prefix.
@@ -49,7 +50,8 @@ impl fmt::Display for Network {
 }
 
 impl Network {
-    /// The addresses that begin with the first `prefix` bits of this one; `None`: it has not so many. IPv4-mapped addresses are IPv4.
+    /// The addresses that begin with the first `prefix` bits of this one; `None`: it has not so many. IPv4-mapped
+    /// addresses are IPv4.
     pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
         if prefix > bits_of(address) {
             return None;

@@ -28,7 +28,8 @@ const CHANGE: u8 = b'c';
 /// Changes that are kept for those who have missed them. Together with their networks these are some 2 MB at most.
 const CHANGES_KEPT: u64 = 1 << 16;
 
-/// Rows of changes that are forgotten with one that is added: more than one, so that they become fewer when there are too many.
+/// Rows of changes that are forgotten with one that is added: more than one, so that they become fewer when there are
+/// too many.
 const FORGOTTEN: usize = 4;
 
 /// Rows of changes that are read at a time.

@@ -1,21 +1,22 @@
 //! Placement controller. Who makes shards be where they should: the controller, which runs where the metadata group is
 //! led.
 //!
-//! [`Controller::next`] looks at the map and at what nodes and leaders report, and says what to do: commands for the map, and
-//! steps for shards. It does nothing itself, and everything it remembers is what it has asked for a moment ago, so another one
-//! can go on at any time.
+//! [`Controller::next`] looks at the map and at what nodes and leaders report, and says what to do: commands for the
+//! map, and steps for shards. It does nothing itself, and everything it remembers is what it has asked for a moment
+//! ago, so another one can go on at any time.
 //!
-//! * A node that is dead keeps its replicas, until an operator evicts it or `replace_after` has passed. With that setting, a new node at its
-//!   address takes its place at once.
+//! * A node that is dead keeps its replicas, until an operator evicts it or `replace_after` has passed. With that
+//!   setting, a new node at its address takes its place at once.
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
-//! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later nodes get
-//!   replicas when something must move or balance is asked for (`rebalance`).
+//! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later
+//!   nodes get replicas when something must move or balance is asked for (`rebalance`).
 //!
 //! # What carries it out must see to this
 //!
-//! Only the leader of the metadata group with a valid lease asks. An [`Order`] may still arrive late; so a node refuses orders of
-//! a lower metadata term than it has seen, a shard's leader refuses orders of another term of the shard, and a node that is to
-//! drop a replica first asks the shard's leader whether it is a member, and takes no message of the group in between.
+//! Only the leader of the metadata group with a valid lease asks. An [`Order`] may still arrive late; so a node refuses
+//! orders of a lower metadata term than it has seen, a shard's leader refuses orders of another term of the shard, and
+//! a node that is to drop a replica first asks the shard's leader whether it is a member, and takes no message of the
+//! group in between.
 
 mod operator;
 
@@ -261,8 +262,8 @@ impl Controller {
     }
 }
 
-/// How many voters each shard is to have with the members that there are, also with those that are not reached: they are to come back, or to be
-/// evicted. More than its target has: it will be given more.
+/// How many voters each shard is to have with the members that there are, also with those that are not reached: they
+/// are to come back, or to be evicted. More than its target has: it will be given more.
 pub fn voters_due(map: &ClusterMap) -> BTreeMap<ShardId, usize> {
     let settings = map.settings();
     let holds = map
@@ -286,7 +287,8 @@ pub fn voters_due(map: &ClusterMap) -> BTreeMap<ShardId, usize> {
 }
 
 impl Progress {
-    /// How far the cluster is from what its map says it should be, and from what it will say once new nodes have settled.
+    /// How far the cluster is from what its map says it should be, and from what it will say once new nodes have
+    /// settled.
     pub fn of(view: &View<'_>, now: Instant) -> Self {
         let problem = problem(view, now);
         let due = voters_due(view.map);
@@ -383,7 +385,8 @@ fn problem(view: &View<'_>, now: Instant) -> Problem {
     }
 }
 
-/// Dead members at whose address another member has settled, as when a machine comes back with an empty disk. None unless `replace_after` is set.
+/// Dead members at whose address another member has settled, as when a machine comes back with an empty disk. None
+/// unless `replace_after` is set.
 fn superseded(view: &View<'_>, now: Instant) -> BTreeSet<NodeId> {
     let settings = view.map.settings();
     if settings.replace_after.is_none() {

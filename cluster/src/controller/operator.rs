@@ -114,8 +114,8 @@ pub fn evict(view: &View<'_>, node: NodeId, force: bool) -> Result<Command, NoEv
     Err(NoEvict::Majority { node, stopped, lost })
 }
 
-/// The shards that have `node` as a voter and would have no majority of live voters without it, and those of them that would
-/// have no live voter.
+/// The shards that have `node` as a voter and would have no majority of live voters without it, and those of them that
+/// would have no live voter.
 fn stopped_without(view: &View<'_>, node: NodeId) -> (BTreeSet<ShardId>, BTreeSet<ShardId>) {
     let (mut stopped, mut lost) = (BTreeSet::new(), BTreeSet::new());
     let of_shard = |shard| {
@@ -146,7 +146,8 @@ fn has_other_edge(view: &View<'_>, node: NodeId) -> bool {
     })
 }
 
-/// Who votes in a shard. One without a leader does not report, and may have promoted learners since the map was written.
+/// Who votes in a shard. One without a leader does not report, and may have promoted learners since the map was
+/// written.
 fn possible_voters(view: &View<'_>, shard: ShardId) -> Vec<BTreeSet<NodeId>> {
     if let Some(report) = view.shards.get(&shard) {
         return vec![report.voters.clone()];

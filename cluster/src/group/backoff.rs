@@ -1,7 +1,8 @@
 //! Backoff of candidates: when a replica may ask for votes again, and when it gives way to another that asks.
 //!
-//! In an election votes are saved on one disk after another, and the next one cancels it. So a candidate leaves its own the time that takes, then pauses
-//! at random (Raft §5.2) and longer each time; and a replica that would vote for another lets that one go first.
+//! In an election votes are saved on one disk after another, and the next one cancels it. So a candidate leaves its own
+//! the time that takes, then pauses at random (Raft §5.2) and longer each time; and a replica that would vote for
+//! another lets that one go first.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ const PAUSE: Duration = Duration::from_millis(600);
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// What an election may take, in times that a vote takes to be saved: the candidate's and then another's, and each disk may be in the middle of a
-/// write when its turn comes.
+/// What an election may take, in times that a vote takes to be saved: the candidate's and then another's, and each disk
+/// may be in the middle of a write when its turn comes.
 const SAVES: u32 = 4;
 
 /// The backoff of a replica that has no leader.
@@ -32,7 +33,8 @@ pub(super) struct Backoff {
     elections: u32,
     /// When another was let go first.
     gave_way: Option<Instant>,
-    /// Another was let go first without having this replica's vote: once between its own attempts, for who hears no answers asks for ever.
+    /// Another was let go first without having this replica's vote: once between its own attempts, for who hears no
+    /// answers asks for ever.
     gave_way_once: bool,
 }
 
@@ -45,7 +47,8 @@ struct Attempt {
 }
 
 impl Backoff {
-    /// Whether others may be asked now. `first`: from when on they may at all; `save_time`: how long a vote takes to be saved here.
+    /// Whether others may be asked now. `first`: from when on they may at all; `save_time`: how long a vote takes to be
+    /// saved here.
     pub(super) fn is_due(&self, first: Instant, now: Instant, save_time: Duration) -> bool {
         let again = self.last.map(|last| match last.became_election {
             true => last.ended + SAVES * save_time + last.pause,
@@ -94,7 +97,8 @@ impl Backoff {
         self.gave_way.is_some()
     }
 
-    /// Another asks whether it would have this replica's vote: no, if this one is being elected, or asks itself and has the lower id.
+    /// Another asks whether it would have this replica's vote: no, if this one is being elected, or asks itself and has
+    /// the lower id.
     pub(super) fn gives_way(&mut self, other: NodeId, me: NodeId, now: Instant, save_time: Duration) -> bool {
         let last = self.last.filter(|last| last.became_election);
         let stands = last.is_some_and(|last| now < last.ended + PAUSE.max(SAVES * save_time));

@@ -17,8 +17,8 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// Whether an entry of `term` is the next; then it is the last from now on. An entry is not when one before it was refused: what it
-    /// contains was evaluated upon something that never became true.
+    /// Whether an entry of `term` is the next; then it is the last from now on. An entry is not when one before it was
+    /// refused: what it contains was evaluated upon something that never became true.
     pub(super) fn goes_on(&mut self, term: u64, link: Link) -> bool {
         let Link { round, number } = link;
         let fits = if (term, round) == (self.term, self.link.round) {

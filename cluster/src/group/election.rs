@@ -44,7 +44,8 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// From one attempt of a successor to the next.
 const TAKE_OVER_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long a successor waits for entries that another replica has: a leader that can still send them has done so by then.
+/// How long a successor waits for entries that another replica has: a leader that can still send them has done so by
+/// then.
 const TAKE_OVER_PATIENCE: Duration = Duration::from_millis(100);
 
 /// How long a node may be waited for that keeps its promises as a leader's while Raft knows of no leader, in leases.
@@ -146,8 +147,8 @@ impl Group {
         tokio::spawn(async move { group.stand(None).await });
     }
 
-    /// This node leads, and yet a vote of a later term was let through here: its own, when it stood again while it was being
-    /// elected, or one that Raft has refused. Raft is asked, after that vote, whether it still leads.
+    /// This node leads, and yet a vote of a later term was let through here: its own, when it stood again while it was
+    /// being elected, or one that Raft has refused. Raft is asked, after that vote, whether it still leads.
     async fn support_itself(&self, term: u64) {
         let inner = &*self.0;
         let hearing = inner.state.guard.heard_of(inner.peers.liveness.me(), term, 0);
@@ -173,8 +174,8 @@ impl Group {
         })
     }
 
-    /// How many of the voters stand before this node does; `None`: it does not vote. Which is the first differs from shard to
-    /// shard, so that the groups of a dead node do not all get the same leader.
+    /// How many of the voters stand before this node does; `None`: it does not vote. Which is the first differs from
+    /// shard to shard, so that the groups of a dead node do not all get the same leader.
     fn rank(&self) -> Option<u32> {
         let inner = &*self.0;
         let voters = Arc::clone(&lock(&inner.state.voters));
@@ -295,15 +296,16 @@ impl Group {
         inner.state.guard.let_through(inner.node, term, handed_over, holds)
     }
 
-    /// The term that this node could hand over: it leads in it, or did when the group closed because its store had failed.
+    /// The term that this node could hand over: it leads in it, or did when the group closed because its store had
+    /// failed.
     pub(crate) fn handed_over_from(&self) -> Option<u64> {
         let state = &self.0.state;
         let terms = [&state.leading, &state.closed_in].map(|term| term.load(Ordering::Acquire));
         terms.into_iter().find(|term| *term != 0)
     }
 
-    /// Gives the leadership to that replica, if this node has it: this node acts no more from now on, and goes on after a while
-    /// if the other does not lead by then.
+    /// Gives the leadership to that replica, if this node has it: this node acts no more from now on, and goes on after
+    /// a while if the other does not lead by then.
     pub fn hand_over(&self, to: NodeId) {
         let inner = &*self.0;
         let Some(term) = self.handed_over_from() else {
@@ -319,7 +321,8 @@ impl Group {
         inner.state.changed.notify_one();
         let group = self.clone();
         tokio::spawn(async move {
-            // Whoever is in the middle of something comes to its end; what arrives later than the successor's is fenced.
+            // Whoever is in the middle of something comes to its end; what arrives later than the successor's is
+            // fenced.
             tokio::time::sleep(HAND_OVER_PAUSE).await;
             let inner = &*group.0;
             let take_over = proto::TakeOver {
@@ -396,8 +399,8 @@ impl super::Inner {
         self.raft.server_metrics().borrow_watched().vote
     }
 
-    /// The vote that others are told of: from one of a later term they conclude that this node does not act as leader any more. So it is Raft's, or
-    /// that of the term in which this node acts, as long as it does.
+    /// The vote that others are told of: from one of a later term they conclude that this node does not act as leader
+    /// any more. So it is Raft's, or that of the term in which this node acts, as long as it does.
     pub(super) fn told_vote(&self) -> Vote {
         // In this order: what is published after this vote is of its term or a later one.
         let vote = self.vote();

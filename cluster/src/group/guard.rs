@@ -54,7 +54,8 @@ pub(super) struct Hearing {
 }
 
 impl Guard {
-    /// That process leads in `term`, and its hand-overs up to `void` permit nothing. To be called before Raft hears of it.
+    /// That process leads in `term`, and its hand-overs up to `void` permit nothing. To be called before Raft hears of
+    /// it.
     pub(super) fn heard_of(&self, leader: PeerId, term: u64, void: u64) -> Hearing {
         let mut record = self.record();
         record.follow(leader, term, void);
@@ -70,14 +71,15 @@ impl Guard {
         }
         let supports = record.let_through <= hearing.term;
         if supports {
-            // It may not have been when it was heard: a vote that came to nothing was let through before. Without it this replica would wait for
-            // the leader before this one, for as long as that one's node lives.
+            // It may not have been when it was heard: a vote that came to nothing was let through before. Without it
+            // this replica would wait for the leader before this one, for as long as that one's node lives.
             record.follow(hearing.leader, hearing.term, hearing.void);
         }
         supports
     }
 
-    /// That node's Raft is in `term`, and it acts as leader of no earlier one: what it led before is over, and what was promised for it.
+    /// That node's Raft is in `term`, and it acts as leader of no earlier one: what it led before is over, and what was
+    /// promised for it.
     pub(super) fn has_moved_on(&self, node: NodeId, term: u64) {
         let mut record = self.record();
         let led_before = |(leader, led): (PeerId, u64)| leader.node == node && led < term;
@@ -100,8 +102,8 @@ impl Guard {
         record.leader.filter(|_| !record.resigned).map(|(leader, _)| leader)
     }
 
-    /// Whether a vote in `term` for that candidate would break a promise; `holds` says whether one to a process holds now.
-    /// `handed_over`: the leader wants the candidate to follow it.
+    /// Whether a vote in `term` for that candidate would break a promise; `holds` says whether one to a process holds
+    /// now. `handed_over`: the leader wants the candidate to follow it.
     pub(super) fn would_let_through(
         &self,
         candidate: NodeId,

@@ -101,9 +101,9 @@ impl State {
 }
 
 impl Group {
-    /// This node leads in `term` and no other node can, at this moment. Without it no effect may be performed, not even one
-    /// that depends on no row. A replica with a damaged store has none, unless it is the only one: what was evaluated
-    /// upon a failed read never leaves.
+    /// This node leads in `term` and no other node can, at this moment. Without it no effect may be performed, not even
+    /// one that depends on no row. A replica with a damaged store has none, unless it is the only one: what was
+    /// evaluated upon a failed read never leaves.
     pub fn has_lease(&self, term: Term) -> bool {
         let inner = &*self.0;
         let state = &inner.state;

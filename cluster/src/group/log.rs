@@ -137,8 +137,8 @@ impl Log {
         }
     }
 
-    /// Up to where the log should be purged, when it has become too long: about half of it remains. `held`: it may become longer, since
-    /// a replica that takes a snapshot will want what comes after it.
+    /// Up to where the log should be purged, when it has become too long: about half of it remains. `held`: it may
+    /// become longer, since a replica that takes a snapshot will want what comes after it.
     pub(super) fn to_purge(&self, held: bool) -> Option<u64> {
         let max = match held {
             true => self.0.log_held_bytes_max,
@@ -270,7 +270,8 @@ impl Size {
         }
     }
 
-    /// The index up to which entries should go so that half of `max` remains; `None` while the log is not larger than `max`.
+    /// The index up to which entries should go so that half of `max` remains; `None` while the log is not larger than
+    /// `max`.
     fn excess(&self, max: usize) -> Option<u64> {
         let mut remaining = self.bytes;
         if remaining <= max {

@@ -211,8 +211,8 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-/// Makes a snapshot: a position, and the promise to read the rows when they are asked for. They are then of that position or a
-/// later one, and say so themselves.
+/// Makes a snapshot: a position, and the promise to read the rows when they are asked for. They are then of that
+/// position or a later one, and say so themselves.
 pub(super) struct Builder(Applied, Arc<dyn Store>);
 
 impl Builder {

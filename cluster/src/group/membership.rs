@@ -72,7 +72,8 @@ impl Group {
         changed(self.0.raft.add_learner(node.0, (), false).await)
     }
 
-    /// Makes these nodes, which have replicas, the voters. Former voters are no members any more. Ends when the new set alone is committed.
+    /// Makes these nodes, which have replicas, the voters. Former voters are no members any more. Ends when the new set
+    /// alone is committed.
     ///
     /// # Errors
     /// See [`ChangeError`].

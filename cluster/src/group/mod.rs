@@ -63,8 +63,8 @@ impl std::fmt::Display for Term {
     }
 }
 
-/// What was evaluated upon the same rows: a fresh start within a term begins the next round. What is proposed in a round is committed as a
-/// chain: once one proposal is refused, all later ones of its round are.
+/// What was evaluated upon the same rows: a fresh start within a term begins the next round. What is proposed in a
+/// round is committed as a chain: once one proposal is refused, all later ones of its round are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round {
     /// The term.
@@ -156,8 +156,9 @@ struct State {
 }
 
 impl Group {
-    /// Starts the group of one shard from what the store has. When that is nothing it is founded, with this node as the only voter, or, when
-    /// `found` is false, waits for a leader to write to it. Must be called on the runtime that is to run it.
+    /// Starts the group of one shard from what the store has. When that is nothing it is founded, with this node as the
+    /// only voter, or, when `found` is false, waits for a leader to write to it. Must be called on the runtime that is
+    /// to run it.
     pub(crate) async fn start(
         shard: ShardId,
         store: Arc<dyn Store>,
@@ -223,14 +224,16 @@ impl Group {
         self.0.shard
     }
 
-    /// Appends one entry with these batches, if this node still leads in the term of `round` and no later round has begun.
+    /// Appends one entry with these batches, if this node still leads in the term of `round` and no later round has
+    /// begun.
     ///
-    /// The proposal is on its way when this returns, in the order of calls; it need not be polled for that, and dropping it
-    /// does not take it back. It ends when the entry is committed (fsynced by a quorum) and applied here, so that
-    /// [`rows`](Self::rows) shows it; proposals end in the order of calls.
+    /// The proposal is on its way when this returns, in the order of calls; it need not be polled for that, and
+    /// dropping it does not take it back. It ends when the entry is committed (fsynced by a quorum) and applied here,
+    /// so that [`rows`](Self::rows) shows it; proposals end in the order of calls.
     ///
-    /// A proposal that is refused at once (busy, too large) takes those with it that were made before its result was taken:
-    /// they may build upon it, so they are refused as busy. Whoever has taken all those results may propose anew.
+    /// A proposal that is refused at once (busy, too large) takes those with it that were made before its result was
+    /// taken: they may build upon it, so they are refused as busy. Whoever has taken all those results may propose
+    /// anew.
     ///
     /// An empty list of batches is an entry as well: it is committed after everything before it.
     pub fn propose(&self, round: impl Into<Round>, batches: Vec<Batch>) -> Proposal {
@@ -238,10 +241,12 @@ impl Group {
             .unwrap_or_else(|refused| Proposal::refused(refused.error, &self.0.in_flight))
     }
 
-    /// As [`propose`](Self::propose), but batches that are not appended are given back, and nothing else is refused for it.
+    /// As [`propose`](Self::propose), but batches that are not appended are given back, and nothing else is refused for
+    /// it.
     ///
     /// # Errors
-    /// Nothing was appended. When it is [`ProposeError::Busy`]: wait, and propose the same batches again before any others.
+    /// Nothing was appended. When it is [`ProposeError::Busy`]: wait, and propose the same batches again before any
+    /// others.
     pub fn try_propose(&self, round: impl Into<Round>, batches: Vec<Batch>) -> Result<Proposal, Refused> {
         let round = round.into();
         match self.admit(round.term, &batches) {
@@ -371,8 +376,8 @@ const LEASE_OF_RAFT: u64 = 100 * 365 * 86_400_000;
 /// How long a snapshot may be on its way, milliseconds.
 const SNAPSHOT_TIMEOUT: u64 = 3_600_000;
 
-/// openraft's configuration of a group: nothing runs on timers, a node is elected when we say so, and openraft's own lease is so long that
-/// it never counts (docs/decisions/0005-cluster.md).
+/// openraft's configuration of a group: nothing runs on timers, a node is elected when we say so, and openraft's own
+/// lease is so long that it never counts (docs/decisions/0005-cluster.md).
 fn config(shard: ShardId) -> Result<openraft::Config, openraft::ConfigError> {
     let config = openraft::Config {
         cluster_name: format!("shard-{shard}"),

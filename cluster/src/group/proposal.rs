@@ -75,8 +75,8 @@ pub(super) fn pair(group: &Group, term: Term, batches: usize, permit: Permit) ->
     )
 }
 
-/// Hands a write to Raft, now. Raft's queue has room for far more than `in_flight_bytes_max` lets in; were it full, the store
-/// does not keep up.
+/// Hands a write to Raft, now. Raft's queue has room for far more than `in_flight_bytes_max` lets in; were it full, the
+/// store does not keep up.
 pub(super) fn submit(write: WriteRequest<'_, Types>) -> Result<(), ProposeError> {
     // Without a budget: a task that has done much would otherwise be told to yield here.
     let sent = tokio::task::unconstrained(write.into_future()).now_or_never();

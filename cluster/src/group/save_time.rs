@@ -1,4 +1,5 @@
-//! Save time of votes: how long this replica's disk takes to make one durable, which says how long an election may take.
+//! Save time of votes: how long this replica's disk takes to make one durable, which says how long an election may
+//! take.
 
 use std::{sync::Mutex, time::Duration};
 

@@ -1,5 +1,5 @@
-//! A snapshot on its way to other replicas: kept for a while after a transfer has broken, so that the next one goes on, and the log behind it with
-//! it, so that a replica that has it need not be sent another one at once.
+//! A snapshot on its way to other replicas: kept for a while after a transfer has broken, so that the next one goes on,
+//! and the log behind it with it, so that a replica that has it need not be sent another one at once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -64,7 +64,8 @@ impl State {
     }
 }
 
-/// The name of a group's snapshot: no other of this node has it. A process's start is in microseconds, and never twice the same.
+/// The name of a group's snapshot: no other of this node has it. A process's start is in microseconds, and never twice
+/// the same.
 fn name(me: PeerId, number: u16) -> SnapshotId {
     let of_node = (u128::from(me.start) << 16 | u128::from(number)) & u128::from(u64::MAX);
     SnapshotId(u128::from(me.node.0) << 64 | of_node)

@@ -44,7 +44,8 @@ impl Group {
         if vote.leader_id.voted_for != from.node.0 || !vote.committed {
             return Err(format!("node {} does not lead by this vote", from.node));
         }
-        // Its leader sends them again when there is room; until then this replica is behind, and its store is none the worse.
+        // Its leader sends them again when there is room; until then this replica is behind, and its store is none the
+        // worse.
         if !append.entries.is_empty() && inner.store.health().full {
             return Err("the disk of this node is almost full".to_owned());
         }
@@ -189,7 +190,8 @@ impl Group {
         }))
     }
 
-    /// Takes a snapshot that another replica sends, or the rest of it, and installs it. What has come of one that breaks off is kept.
+    /// Takes a snapshot that another replica sends, or the rest of it, and installs it. What has come of one that
+    /// breaks off is kept.
     ///
     /// # Errors
     /// A sentence for the sender.

@@ -21,8 +21,8 @@ pub enum Leads {
 pub enum Admission {
     /// It says this.
     Answer(Answer),
-    /// It proposes this to the metadata group, which it leads, and when that is committed answers [`Answer::Admitted`] with the
-    /// map that has it. If that fails: [`Answer::NotNow`].
+    /// It proposes this to the metadata group, which it leads, and when that is committed answers [`Answer::Admitted`]
+    /// with the map that has it. If that fails: [`Answer::NotNow`].
     Propose(Command),
     /// It passes the question on to that node, and its answer back. If that fails: [`Answer::NotNow`].
     Forward(NodeId),
@@ -30,8 +30,9 @@ pub enum Admission {
 
 /// What a member with this map does with a question.
 ///
-/// Any member may refuse: what an older map has against a node, a newer one has as well, or will not have much longer, and the
-/// node asks again. Only the leader of the metadata group admits. Asked by one that is a member already, any member says so.
+/// Any member may refuse: what an older map has against a node, a newer one has as well, or will not have much longer,
+/// and the node asks again. Only the leader of the metadata group admits. Asked by one that is a member already, any
+/// member says so.
 pub fn admit(map: &ClusterMap, cluster_name: &str, leads: Leads, ask: &Ask) -> Admission {
     let about = &ask.about;
     let node = about.node.node;

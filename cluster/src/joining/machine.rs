@@ -27,8 +27,8 @@ const SAY_EVERY: Duration = Duration::from_secs(10);
 /// What is to be done for a node that is to come into a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Ask whoever is at this address ([`Ask`], encoded), and give the answer to [`Joining::answered`]. It may be given up after
-    /// five seconds.
+    /// Ask whoever is at this address ([`Ask`], encoded), and give the answer to [`Joining::answered`]. It may be given
+    /// up after five seconds.
     Call {
         /// Which question.
         number: u64,
@@ -48,8 +48,8 @@ pub enum Action {
     Keep(JoinState),
     /// Tell the operator.
     Say(String),
-    /// The node is a member of the cluster with this map, and its disk says so. Nothing follows. A map of version 0 is that of a
-    /// cluster that was founded here: what [`ClusterMap::rows`] says is what its metadata group begins with.
+    /// The node is a member of the cluster with this map, and its disk says so. Nothing follows. A map of version 0 is
+    /// that of a cluster that was founded here: what [`ClusterMap::rows`] says is what its metadata group begins with.
     Done(Box<ClusterMap>),
 }
 
@@ -170,7 +170,8 @@ struct Candidacy {
 }
 
 impl Joining {
-    /// A node whose disk says `standing`. `cluster`: a random id, for a cluster that is founded here; `random`: any number.
+    /// A node whose disk says `standing`. `cluster`: a random id, for a cluster that is founded here; `random`: any
+    /// number.
     ///
     /// # Errors
     /// When the options are no way to come into a cluster.
@@ -323,8 +324,8 @@ impl Joining {
         }
     }
 
-    /// Another node that is no member asks ([`Ask`], encoded). The answer is an [`Action::Reply`] with this ticket, now or after
-    /// [`kept`](Self::kept).
+    /// Another node that is no member asks ([`Ask`], encoded). The answer is an [`Action::Reply`] with this ticket, now
+    /// or after [`kept`](Self::kept).
     pub fn asked(&mut self, ticket: u64, ask: &[u8], now: Instant) {
         let answer = match Ask::decode(ask) {
             Err(error) => Answer::Refused(error.to_string()),

@@ -1,25 +1,26 @@
 //! Joining. How a node comes into a cluster: by founding one, or by being let in.
 //!
-//! A node's disk says whether it is a member ([`JoinState`]). Without seeds, one that is not founds a cluster of itself. With
-//! seeds it never does by itself: it asks them to be let in, and asks again until it is. A cluster begins otherwise only
+//! A node's disk says whether it is a member ([`JoinState`]). Without seeds, one that is not founds a cluster of
+//! itself. With seeds it never does by itself: it asks them to be let in, and asks again until it is. A cluster begins
+//! otherwise only
 //!
 //! * by an operator's word at one node that waits ([`Joining::init`]), or
 //! * by *bootstrap*: N nodes that wait found it together.
 //!
 //! # Bootstrap
 //!
-//! Nodes that wait tell each other of those they know. Whoever knows N of them with empty disks and the same N, every seed of
-//! each among them, knows the *team*: who stands behind the seeds, and of the others the lowest ids. The lowest id of the team is
-//! the *candidate*; it asks the others to let it found the cluster. A node that does so has *pledged*: it has written down whom,
-//! and lets nobody else until that one has said that it is no candidate any more, which makes void what it was promised. With the
-//! pledges of all the team, the candidate founds: it writes the cluster's id and first map to its disk. The others join it like
-//! any other.
+//! Nodes that wait tell each other of those they know. Whoever knows N of them with empty disks and the same N, every
+//! seed of each among them, knows the *team*: who stands behind the seeds, and of the others the lowest ids. The lowest
+//! id of the team is the *candidate*; it asks the others to let it found the cluster. A node that does so has
+//! *pledged*: it has written down whom, and lets nobody else until that one has said that it is no candidate any more,
+//! which makes void what it was promised. With the pledges of all the team, the candidate founds: it writes the
+//! cluster's id and first map to its disk. The others join it like any other.
 //!
-//! So two candidates cannot both found: every team has the seeds, and who stands behind a seed has pledged to one of them. Nodes
-//! that die, restart or say things twice change nothing about that, for a pledge outlives its process.
+//! So two candidates cannot both found: every team has the seeds, and who stands behind a seed has pledged to one of
+//! them. Nodes that die, restart or say things twice change nothing about that, for a pledge outlives its process.
 //!
-//! The state machine ([`Joining`]) has no clock, no network, no disk and no randomness but what it is given. Members answer by
-//! [`admit`], a pure function.
+//! The state machine ([`Joining`]) has no clock, no network, no disk and no randomness but what it is given. Members
+//! answer by [`admit`], a pure function.
 
 mod admission;
 mod codec;
@@ -38,7 +39,8 @@ use crate::map::{ClusterMap, Newcomer};
 pub use admission::{Admission, Leads, admit};
 pub use machine::{Action, JoinError, Joining, NoInit};
 
-/// Most nodes that can found a cluster together, and most that a waiting node remembers to have met. Others are not remembered.
+/// Most nodes that can found a cluster together, and most that a waiting node remembers to have met. Others are not
+/// remembered.
 pub const MET_MAX: usize = 64;
 
 /// Most seeds.
@@ -56,8 +58,8 @@ pub enum JoinState {
         /// Where it is.
         address: String,
     },
-    /// It is a member of the cluster with this map. It may be newer elsewhere; version 0 is that of a cluster this node has
-    /// founded.
+    /// It is a member of the cluster with this map. It may be newer elsewhere; version 0 is that of a cluster this node
+    /// has founded.
     Member(Box<ClusterMap>),
 }
 

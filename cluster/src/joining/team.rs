@@ -6,8 +6,8 @@ use heronry_storage::NodeId;
 
 use super::About;
 
-/// Those of `known` (`me` included) that found a cluster together, as `me` sees it: who stands behind its seeds, who stands
-/// behind theirs, and of the others the lowest ids, until there are `count`. `me` need not be one of them.
+/// Those of `known` (`me` included) that found a cluster together, as `me` sees it: who stands behind its seeds, who
+/// stands behind theirs, and of the others the lowest ids, until there are `count`. `me` need not be one of them.
 ///
 /// `Err`: not yet, and why.
 pub(super) fn team(me: NodeId, count: usize, known: &BTreeMap<NodeId, About>) -> Result<BTreeSet<NodeId>, String> {

@@ -1,5 +1,5 @@
-//! Clock of promises: it goes on while the machine is suspended. That of [`Instant`] does not (`clock_gettime(2)`, `CLOCK_MONOTONIC`), and a leader
-//! that wakes up would think that it still has its lease.
+//! Clock of promises: it goes on while the machine is suspended. That of [`Instant`] does not (`clock_gettime(2)`,
+//! `CLOCK_MONOTONIC`), and a leader that wakes up would think that it still has its lease.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Liveness: which nodes live, and what they have promised each other (docs/decisions/0005-cluster.md).
 //!
-//! Liveness is judged per pair of nodes and not per group. Who answers a ping promises its sender to support nobody else, for a
-//! while, as leader of any group that the sender leads. A leader that is supported by a majority has its lease.
+//! Liveness is judged per pair of nodes and not per group. Who answers a ping promises its sender to support nobody
+//! else, for a while, as leader of any group that the sender leads. A leader that is supported by a majority has its
+//! lease.
 
 mod clock;
 
@@ -20,7 +21,8 @@ use tokio::time::Instant;
 use self::clock::PromiseClock;
 use crate::PeerId;
 
-/// Names a run of promises without a gap: as long as it is the same, the promising process has supported no other leader.
+/// Names a run of promises without a gap: as long as it is the same, the promising process has supported no other
+/// leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Epoch {
     /// The process that promises.
@@ -61,7 +63,8 @@ struct Got {
 }
 
 impl Liveness {
-    /// A process that starts now; `lease` is how long a promise lasts, `margin` how much earlier its receiver gives it up.
+    /// A process that starts now; `lease` is how long a promise lasts, `margin` how much earlier its receiver gives it
+    /// up.
     pub(crate) fn new(me: PeerId, lease: Duration, margin: Duration) -> Self {
         Self {
             me,
@@ -96,7 +99,8 @@ impl Liveness {
         self.silent.store(silent, Ordering::Release);
     }
 
-    /// This node can do nothing more. What it was promised runs out, so that others lead what it has led, however long its process takes to end.
+    /// This node can do nothing more. What it was promised runs out, so that others lead what it has led, however long
+    /// its process takes to end.
     pub(crate) fn end(&self) {
         self.silence(true);
         self.ended.store(true, Ordering::Release);

@@ -1,11 +1,11 @@
 //! The map of a cluster: who its members are, where its shards are, what is set.
 //!
-//! The map is the content of the *metadata group*, a group like those of shards ([`METADATA`]), whose rows no address has. It is
-//! changed by [`Command`]s, which are evaluated by whoever leads that group; every node keeps the newest map it has heard of,
-//! and nothing waits for a newer one.
+//! The map is the content of the *metadata group*, a group like those of shards ([`METADATA`]), whose rows no address
+//! has. It is changed by [`Command`]s, which are evaluated by whoever leads that group; every node keeps the newest map
+//! it has heard of, and nothing waits for a newer one.
 //!
-//! A map's version is the index of the entry that made it, so of two maps of one cluster the one with the greater version is
-//! the newer one.
+//! A map's version is the index of the entry that made it, so of two maps of one cluster the one with the greater
+//! version is the newer one.
 
 mod codec;
 mod command;
@@ -193,8 +193,8 @@ impl ClusterMap {
         concerned.map(|(shard, _)| *shard).collect()
     }
 
-    /// Whether two members ping each other. Pings renew leases, which nodes without replicas have no use for: between all pairs of edges
-    /// their cost would grow with the square of the number of edges.
+    /// Whether two members ping each other. Pings renew leases, which nodes without replicas have no use for: between
+    /// all pairs of edges their cost would grow with the square of the number of edges.
     pub(crate) fn exchange_pings(&self, one: NodeId, other: NodeId) -> bool {
         let may_have_replicas =
             |node| self.nodes.get(&node).is_none_or(|member| member.roles.core) || !self.shards_of(node).is_empty();

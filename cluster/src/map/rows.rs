@@ -8,8 +8,8 @@
 //! | `k`, name | `Setting` |
 //! | `b` | bans (`bans/rows.rs`): not a part of the map |
 //!
-//! Numbers are big endian; values are messages of `proto/heronry/v1/map.proto`. Letters are on disk: they are never reused, and
-//! rows under others are left alone, for a newer program may have written them.
+//! Numbers are big endian; values are messages of `proto/heronry/v1/map.proto`. Letters are on disk: they are never
+//! reused, and rows under others are left alone, for a newer program may have written them.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use heronry_storage::{Key, NodeId, Rows, ShardId, Value, Write};
@@ -30,8 +30,8 @@ const SHARD: u8 = b's';
 const SETTING: u8 = b'k';
 
 impl ClusterMap {
-    /// The map that rows of the metadata group make. `version` is the index of the last entry applied to them; whoever applies
-    /// entries meanwhile must read again.
+    /// The map that rows of the metadata group make. `version` is the index of the last entry applied to them; whoever
+    /// applies entries meanwhile must read again.
     ///
     /// `None`: there is no map yet.
     ///

@@ -8,8 +8,8 @@ pub(super) const SETTINGS_MAX: usize = 1024;
 /// Of those, places that bans do not take.
 pub(super) const SETTINGS_KEPT: usize = 64;
 
-/// A secret of the whole cluster, 64 hexadecimal digits. It is set once: what comes later changes nothing, so members that have one each may
-/// all propose it.
+/// A secret of the whole cluster, 64 hexadecimal digits. It is set once: what comes later changes nothing, so members
+/// that have one each may all propose it.
 pub const SECRET: &str = "secret";
 
 /// What the names of settings begin with that ban a network from connecting: `banned/192.0.2.0/24`.

@@ -21,8 +21,8 @@ use crate::{
 };
 
 impl Member {
-    /// Changes bans, as many at a time as may be; those that are made stay when a later one fails. Making a change twice is as good as making
-    /// it once.
+    /// Changes bans, as many at a time as may be; those that are made stay when a later one fails. Making a change
+    /// twice is as good as making it once.
     ///
     /// # Errors
     /// See [`CommandError`].
@@ -123,7 +123,8 @@ async fn here(inner: &Inner, group: &Group, changes: &[Change]) -> Result<(), Co
     changed.await.map(drop)
 }
 
-/// Another member wants bans changed. As for commands: who has no replica of the metadata group cannot know who leads it.
+/// Another member wants bans changed. As for commands: who has no replica of the metadata group cannot know who leads
+/// it.
 pub(super) async fn asked_to_change(inner: &Inner, from: NodeId, changes: &[u8]) -> Result<Bytes, String> {
     let decoded = bans::decode_changes(changes).map_err(|error| error.to_string())?;
     match command::leads(inner) {
@@ -143,7 +144,8 @@ pub(super) async fn asked_to_change(inner: &Inner, from: NodeId, changes: &[u8])
     }
 }
 
-/// Where the metadata group is led: lifts bans that have ended, and makes rows of those that are settings. To be called again and again.
+/// Where the metadata group is led: lifts bans that have ended, and makes rows of those that are settings. To be called
+/// again and again.
 pub(super) async fn tend(inner: &Arc<Inner>) -> Result<(), CommandError> {
     let unreadable = |error: RowsError| CommandError::Unavailable(error.to_string());
     let map = inner.map.borrow().clone();

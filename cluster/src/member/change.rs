@@ -75,8 +75,8 @@ impl Member {
         self.0.report_of(node).await
     }
 
-    /// Has the leader of a group, which is on that node, change who holds replicas of it, if it leads in that term (`None`: in any). Ends
-    /// when that is committed.
+    /// Has the leader of a group, which is on that node, change who holds replicas of it, if it leads in that term
+    /// (`None`: in any). Ends when that is committed.
     ///
     /// # Errors
     /// A sentence.
@@ -197,8 +197,8 @@ pub(super) async fn asked_to_remove(inner: &Inner, wanted: proto::Remove) -> Res
     remove(inner, shard(wanted.shard)?, NodeId(wanted.leader)).await
 }
 
-/// Removes the replica of a shard here, once that shard's leader has said that the group does not count on it: who is taken out of a group
-/// often does not hear of it.
+/// Removes the replica of a shard here, once that shard's leader has said that the group does not count on it: who is
+/// taken out of a group often does not hear of it.
 async fn remove(inner: &Inner, shard: ShardId, leader: NodeId) -> Result<Bytes, String> {
     if inner.groups.group(shard).is_none() {
         return Ok(Bytes::new());

@@ -85,7 +85,8 @@ pub(super) async fn here(inner: &Inner, group: &Group, command: &Command) -> Res
     propose(inner, group, |map, _| Ok(command.evaluate(map)?)).await
 }
 
-/// Proposes what `evaluate` makes of the map and the rows as they are. Nothing else is evaluated until that is committed. The map that has it.
+/// Proposes what `evaluate` makes of the map and the rows as they are. Nothing else is evaluated until that is
+/// committed. The map that has it.
 pub(super) async fn propose(
     inner: &Inner,
     group: &Group,
@@ -122,8 +123,8 @@ pub(super) async fn propose(
     Ok(Arc::new(map))
 }
 
-/// Another member wants the map changed. Who has no replica of the metadata group cannot know who leads it, and asks any that has: what it
-/// asks for is passed on. Those who have one are not: each could take the other for the leader.
+/// Another member wants the map changed. Who has no replica of the metadata group cannot know who leads it, and asks
+/// any that has: what it asks for is passed on. Those who have one are not: each could take the other for the leader.
 pub(super) async fn asked(inner: &Inner, from: NodeId, command: &[u8]) -> Result<Bytes, String> {
     let decoded = Command::decode(command).map_err(|error| error.to_string())?;
     match leads(inner) {

@@ -36,7 +36,8 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// A moment at which whoever answered just now counts as steady: since when it answers is known to the controller alone.
+    /// A moment at which whoever answered just now counts as steady: since when it answers is known to the controller
+    /// alone.
     fn settled(&self) -> Instant {
         Instant::now() + self.map.settings().settle_after
     }

@@ -50,8 +50,8 @@ pub(super) async fn run(inner: Arc<Inner>) {
     }
 }
 
-/// A member that was drained and is started again has left, or may have: that nobody tells it any more. It asks, and so it is back: whoever starts it
-/// wants it to be. One that has something left to give away goes on with that.
+/// A member that was drained and is started again has left, or may have: that nobody tells it any more. It asks, and so
+/// it is back: whoever starts it wants it to be. One that has something left to give away goes on with that.
 async fn come_back(inner: &Inner) {
     let drains = |map: &ClusterMap| {
         let me = map.nodes.get(&inner.options.me.node);
@@ -88,7 +88,8 @@ async fn tell(inner: &Inner, map: &ClusterMap) -> Result<(), CommandError> {
     }
 }
 
-/// Asks as one that comes in does: the others look for this node where it was, and some of them wait to be found by nobody else.
+/// Asks as one that comes in does: the others look for this node where it was, and some of them wait to be found by
+/// nobody else.
 async fn tell_addresses(inner: &Inner, map: &ClusterMap) -> Result<(), CommandError> {
     let nobody = || CommandError::Unavailable("no member can be reached at its address".to_owned());
     let transport = inner.transport.get().ok_or_else(nobody)?;
@@ -115,7 +116,8 @@ async fn tell_addresses(inner: &Inner, map: &ClusterMap) -> Result<(), CommandEr
             let state = map.nodes.get(&me.node).map(|me| me.state);
             super::map::heard(inner, *map);
             result = Ok(());
-            // A member whose map says that this node drains may not have heard that it has left: the others are asked, too.
+            // A member whose map says that this node drains may not have heard that it has left: the others are asked,
+            // too.
             if state != Some(MemberState::Draining) {
                 break;
             }

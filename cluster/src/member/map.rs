@@ -1,4 +1,5 @@
-//! The newest map: kept, read from the metadata group's rows where there is a replica, told to others and asked of them.
+//! The newest map: kept, read from the metadata group's rows where there is a replica, told to others and asked of
+//! them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,7 +39,8 @@ pub(super) fn heard(inner: &Inner, map: ClusterMap) -> bool {
     })
 }
 
-/// Does what newer maps say, in their order, for ever: links and groups hear who is a member, and the next start finds the map.
+/// Does what newer maps say, in their order, for ever: links and groups hear who is a member, and the next start finds
+/// the map.
 pub(super) async fn follow(inner: Arc<Inner>) {
     let mut maps = inner.map.subscribe();
     // One may have been there before this began.

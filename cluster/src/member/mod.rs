@@ -66,7 +66,8 @@ const CONNECTION_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// What a node is told and asked by others, beside what groups say: by edges and shards, and for operators.
 pub trait Neighbours: Send + Sync + 'static {
-    /// The member that the other calls come from. This one precedes them all: links can come up before [`Member::start`] returns.
+    /// The member that the other calls come from. This one precedes them all: links can come up before
+    /// [`Member::start`] returns.
     fn starting(&self, member: WeakMember) {
         let _ = member;
     }
@@ -74,12 +75,13 @@ pub trait Neighbours: Send + Sync + 'static {
     /// A message; in order from each process. Must not block.
     fn message(&self, from: PeerId, message: Bytes);
 
-    /// A question ([`Member::ask`]). An error is a sentence for whoever asked. The future is dropped when nobody waits for it any more, and
-    /// how many there are at a time is bounded by [`TransportLimits::calls_in_flight_max`] for each node.
+    /// A question ([`Member::ask`]). An error is a sentence for whoever asked. The future is dropped when nobody waits
+    /// for it any more, and how many there are at a time is bounded by [`TransportLimits::calls_in_flight_max`] for
+    /// each node.
     fn call(&self, from: PeerId, request: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 
-    /// What another node [transfers](Member::transfer), and the answer to it. Chunks that are not taken hold up the sender; an error among
-    /// them is that it has broken off.
+    /// What another node [transfers](Member::transfer), and the answer to it. Chunks that are not taken hold up the
+    /// sender; an error among them is that it has broken off.
     fn transfer(
         &self,
         from: PeerId,
@@ -226,11 +228,12 @@ struct Inner {
 }
 
 impl Member {
-    /// Starts groups and links from what the store has. The node comes into its cluster, if it is in none, afterwards: see [`map`](Self::map).
-    /// Tasks run on the runtime of the caller.
+    /// Starts groups and links from what the store has. The node comes into its cluster, if it is in none, afterwards:
+    /// see [`map`](Self::map). Tasks run on the runtime of the caller.
     ///
     /// # Errors
-    /// When the store cannot be used, the address cannot be listened at, or the options contradict each other or what is stored.
+    /// When the store cannot be used, the address cannot be listened at, or the options contradict each other or what
+    /// is stored.
     pub async fn start<N: Net>(
         net: N,
         store: Arc<dyn Store>,
@@ -328,7 +331,8 @@ impl Member {
         self.0.waits_for.borrow().clone()
     }
 
-    /// How many nodes are still to come into the cluster: of those that found it together, and of those that waited with this one.
+    /// How many nodes are still to come into the cluster: of those that found it together, and of those that waited
+    /// with this one.
     pub fn to_join(&self) -> usize {
         let Some(map) = self.0.map.borrow().clone() else {
             return 0;
@@ -351,25 +355,26 @@ impl Member {
         self.0.groups.changes()
     }
 
-    /// Sends a message to the shards and edges of a node. Never waits. `false`: it is lost, since the node is not connected or too much waits
-    /// for it.
+    /// Sends a message to the shards and edges of a node. Never waits. `false`: it is lost, since the node is not
+    /// connected or too much waits for it.
     pub fn send(&self, to: NodeId, message: Bytes) -> bool {
         let transport = self.0.transport.get();
         transport.is_some_and(|transport| transport.send(to, message).is_ok())
     }
 
-    /// Asks another node's [`Neighbours`] something, and waits for the answer for as long as `timeout`. Neither may be longer than
-    /// [`TransportLimits::call_bytes_max`], less some bytes.
+    /// Asks another node's [`Neighbours`] something, and waits for the answer for as long as `timeout`. Neither may be
+    /// longer than [`TransportLimits::call_bytes_max`], less some bytes.
     ///
     /// # Errors
-    /// A sentence: the other node's, or that it is not connected, busy, or has not answered in time. It may have done what it was asked.
+    /// A sentence: the other node's, or that it is not connected, busy, or has not answered in time. It may have done
+    /// what it was asked.
     pub async fn ask(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, String> {
         let request = message::encode(Request::Node(request));
         self.0.call(node, request, timeout).await
     }
 
-    /// Transfers chunks to another node's [`Neighbours`], over a connection of their own and no faster than all bulk of this node may be; the
-    /// answer. Dropped, it breaks off.
+    /// Transfers chunks to another node's [`Neighbours`], over a connection of their own and no faster than all bulk of
+    /// this node may be; the answer. Dropped, it breaks off.
     ///
     /// # Errors
     /// A sentence, as for [`ask`](Self::ask).

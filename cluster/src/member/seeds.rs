@@ -74,8 +74,9 @@ async fn ask(inner: &Inner, seed: &str) -> Whose {
 }
 
 impl Member {
-    /// Why this node would be alone in spite of its seeds: no other member of its cluster is reached, and a seed that is belongs to another
-    /// cluster. A sentence; `None` as soon as one is found that does not. To be asked when the map is there; takes some seconds at most.
+    /// Why this node would be alone in spite of its seeds: no other member of its cluster is reached, and a seed that
+    /// is belongs to another cluster. A sentence; `None` as soon as one is found that does not. To be asked when the
+    /// map is there; takes some seconds at most.
     pub async fn is_elsewhere(&self) -> Option<String> {
         let inner = &self.0.inner;
         let others = inner.options.seeds.iter();

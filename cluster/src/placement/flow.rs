@@ -1,7 +1,8 @@
 //! Minimum-cost flow: successive shortest paths (Ahuja, Magnanti, Orlin: *Network Flows*, §9.7), with paths found by
 //! Bellman and Ford's algorithm with a queue. The networks here have some thousand edges.
 //!
-//! Costs may not be negative. Of several cheapest flows the same one is found each time, by the order in which edges were added.
+//! Costs may not be negative. Of several cheapest flows the same one is found each time, by the order in which edges
+//! were added.
 
 use std::collections::VecDeque;
 

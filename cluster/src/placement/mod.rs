@@ -1,19 +1,20 @@
 //! Placement. Which nodes should hold which replicas, and how to get there: pure functions.
 //!
-//! [`solve()`] says where the voters of every shard should be; [`next_steps`] says what to do now so that it becomes true, one
-//! thing at a time per shard. Neither remembers anything.
+//! [`solve()`] says where the voters of every shard should be; [`next_steps`] says what to do now so that it becomes
+//! true, one thing at a time per shard. Neither remembers anything.
 //!
 //! # What a plan keeps to
 //!
-//! * Voters are on active core nodes. New ones are given only to nodes that have been reachable for a while; a node that is
-//!   merely dead keeps what it has, for nobody knows that it is gone.
-//! * A shard has the wished number of voters (three), or fewer while there are fewer nodes, and never grows to an even number: a
-//!   second or fourth voter makes a majority no easier to have. What has three and is left with two nodes keeps both all the
-//!   same: one voter would mean that what was acknowledged lies on one machine only.
-//! * No two voters of a shard are in one zone when there are enough zones; otherwise they are spread as far as there are any.
-//! * [`Effort::Mend`] moves as little as the rules above allow, and balances with what has to move; [`Effort::Balance`] balances
-//!   as far as the rules allow, and moves as little as that takes. Either is an optimum: a minimum-cost flow ([`flow`]), not a
-//!   heuristic.
+//! * Voters are on active core nodes. New ones are given only to nodes that have been reachable for a while; a node
+//!   that is merely dead keeps what it has, for nobody knows that it is gone.
+//! * A shard has the wished number of voters (three), or fewer while there are fewer nodes, and never grows to an even
+//!   number: a second or fourth voter makes a majority no easier to have. What has three and is left with two nodes
+//!   keeps both all the same: one voter would mean that what was acknowledged lies on one machine only.
+//! * No two voters of a shard are in one zone when there are enough zones; otherwise they are spread as far as there
+//!   are any.
+//! * [`Effort::Mend`] moves as little as the rules above allow, and balances with what has to move; [`Effort::Balance`]
+//!   balances as far as the rules allow, and moves as little as that takes. Either is an optimum: a minimum-cost flow
+//!   ([`flow`]), not a heuristic.
 //! * The first voter of a shard is who should lead it. Leaders are always balanced; changing them copies nothing.
 //! * A target whose live voters are no majority of it is never proposed: such a shard stays as it is.
 //! * The same problem has the same solution, everywhere, and a solution's solution is itself.
@@ -90,8 +91,8 @@ pub struct Present {
 /// What [`solve()`] puts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
-    /// Few moves: only what is missing or against the rules is placed anew. A shard that has one voter and can have three is
-    /// placed for the first time, so there balance comes first.
+    /// Few moves: only what is missing or against the rules is placed anew. A shard that has one voter and can have
+    /// three is placed for the first time, so there balance comes first.
     Mend,
     /// Balance.
     Balance,

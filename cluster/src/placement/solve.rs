@@ -9,8 +9,8 @@ use super::{
     flow::{Cost, Flow},
 };
 
-// Costs of different ranks never mix: some thousand replicas on nodes with weights of up to `WEIGHT_MAX` count less in one rank
-// than a single one in the next.
+// Costs of different ranks never mix: some thousand replicas on nodes with weights of up to `WEIGHT_MAX` count less in
+// one rank than a single one in the next.
 
 /// A further voter in a zone: more than everything else.
 const SPREAD: Cost = 1 << 100;
@@ -27,8 +27,8 @@ const MOVE: Cost = 1 << 8;
 /// Nodes that weigh more count as this.
 const WEIGHT_MAX: u32 = 1 << 10;
 
-/// Where the voters of every shard of the problem should be, and who should lead. `previous`: the plan before, which is kept to
-/// as far as it still serves; shards that it does not have are planned from what they are.
+/// Where the voters of every shard of the problem should be, and who should lead. `previous`: the plan before, which is
+/// kept to as far as it still serves; shards that it does not have are planned from what they are.
 pub fn solve(problem: &Problem, previous: &Plan) -> Plan {
     let wanted: Vec<Wanted> = problem
         .shards
@@ -116,7 +116,8 @@ impl<'a> Wanted<'a> {
 /// How many voters a shard should have of `candidates` nodes, `kept` of which vote already.
 pub(crate) fn voters_wished(wished: usize, candidates: usize, kept: usize) -> usize {
     match wished.min(candidates) {
-        // What is acknowledged should not lie on one machine only because a second voter does not help to have a majority.
+        // What is acknowledged should not lie on one machine only because a second voter does not help to have a
+        // majority.
         2 if kept >= 2 => 2,
         even if even % 2 == 0 => even.saturating_sub(1),
         odd => odd,
@@ -214,8 +215,8 @@ fn leader_first(present: &Present, shard: ShardId) -> Vec<NodeId> {
     in_order(shard, present.voters.clone(), leader)
 }
 
-/// The leader, then the others, beginning elsewhere for each shard: who stands second takes over, and it should not be the same
-/// node for all that a dead node has led.
+/// The leader, then the others, beginning elsewhere for each shard: who stands second takes over, and it should not be
+/// the same node for all that a dead node has led.
 fn in_order(shard: ShardId, voters: BTreeSet<NodeId>, leader: Option<NodeId>) -> Vec<NodeId> {
     let mut others: Vec<_> = voters.into_iter().filter(|node| Some(*node) != leader).collect();
     if !others.is_empty() {

@@ -16,9 +16,9 @@ pub enum Step {
         /// The new learner.
         node: NodeId,
     },
-    /// These vote from now on, and nobody else: one change by joint consensus, however many are new and however many go. Who
-    /// goes is no learner either. The leader looks again before it begins: the new ones have caught up still, and of all of
-    /// them a majority can be reached.
+    /// These vote from now on, and nobody else: one change by joint consensus, however many are new and however many
+    /// go. Who goes is no learner either. The leader looks again before it begins: the new ones have caught up still,
+    /// and of all of them a majority can be reached.
     ChangeVoters {
         /// The shard.
         shard: ShardId,
@@ -61,12 +61,12 @@ impl Step {
     }
 }
 
-/// The steps that may be taken now towards `plan`: one at most for each shard, none for those that have one `in_progress`, none
-/// for those without a leader or a live majority. Of new replicas `moves_max` at most are copied at a time, and as many
-/// leaderships are handed over.
+/// The steps that may be taken now towards `plan`: one at most for each shard, none for those that have one
+/// `in_progress`, none for those without a leader or a live majority. Of new replicas `moves_max` at most are copied at
+/// a time, and as many leaderships are handed over.
 ///
-/// Every membership on the way has a majority among the nodes that can be reached now, if the one before had. A leader never
-/// removes itself: it hands over first.
+/// Every membership on the way has a majority among the nodes that can be reached now, if the one before had. A leader
+/// never removes itself: it hands over first.
 pub fn next_steps(
     problem: &Problem,
     plan: &Plan,

@@ -45,8 +45,8 @@ const SHAKEN: usize = 16;
 /// HTTP/2's headers of one call, bytes.
 const HEADERS_MAX: u32 = 8 << 10;
 
-/// Connections that have not yet said who they are, or are being refused; oldest first. Full: the oldest is closed. To refuse the newest
-/// would let whoever fills the table keep members out.
+/// Connections that have not yet said who they are, or are being refused; oldest first. Full: the oldest is closed. To
+/// refuse the newest would let whoever fills the table keep members out.
 pub(super) struct Handshakes {
     max: usize,
     table: Mutex<VecDeque<Arc<Connection>>>,

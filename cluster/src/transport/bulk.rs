@@ -1,7 +1,9 @@
-//! The lane of transfers: one connection for each, so that none waits for another, at a pace that all of a node's share.
+//! The lane of transfers: one connection for each, so that none waits for another, at a pace that all of a node's
+//! share.
 //!
-//! A chunk arrives as it was given: a piece of its own, neither cut nor joined with others, for whoever takes chunks reads each by itself. None
-//! is larger than [`chunk_bytes_max`](super::TransportLimits::chunk_bytes_max); both sides look.
+//! A chunk arrives as it was given: a piece of its own, neither cut nor joined with others, for whoever takes chunks
+//! reads each by itself. None is larger than [`chunk_bytes_max`](super::TransportLimits::chunk_bytes_max); both sides
+//! look.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -52,7 +54,8 @@ impl Pace {
     }
 }
 
-/// Sends a transfer and waits for the answer. Dropped, it closes the connection, and the other side's chunks end with an error.
+/// Sends a transfer and waits for the answer. Dropped, it closes the connection, and the other side's chunks end with
+/// an error.
 pub(super) async fn send(
     inner: &Inner,
     mut lane: Lane,

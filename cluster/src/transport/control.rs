@@ -206,7 +206,8 @@ fn serve(
         metrics::call_refused();
         return calls.reply(number, What::Busy(true));
     };
-    // Called here, in the order of the requests. What can be answered at once is, as a ping always can; the rest waits elsewhere.
+    // Called here, in the order of the requests. What can be answered at once is, as a ping always can; the rest waits
+    // elsewhere.
     let mut answer = Arc::clone(&inner.handler).call(process, request);
     if let Some(answer) = (&mut answer).now_or_never() {
         return calls.reply(number, reply(answer, inner.limits.call_bytes_max));

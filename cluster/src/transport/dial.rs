@@ -137,8 +137,9 @@ fn note(inner: &Inner, who: &str, error: &NoLane) {
     }
 }
 
-/// How long to wait before the next attempt: not before the first, then twice as long each time, and of that a part between half and
-/// the whole, another one for each pair of nodes and attempt, so that a restarted node is not dialed by all at once.
+/// How long to wait before the next attempt: not before the first, then twice as long each time, and of that a part
+/// between half and the whole, another one for each pair of nodes and attempt, so that a restarted node is not dialed
+/// by all at once.
 fn wait(inner: &Inner, node: NodeId, kind: Kind, attempts: u32) -> Duration {
     let Some(doublings) = attempts.checked_sub(1) else {
         return Duration::ZERO;

@@ -48,8 +48,8 @@ impl Ourselves<'_> {
         }
     }
 
-    /// Whether what the other side says fits, for a connection of that kind. `wanted` says who is a member; `expected` is who should
-    /// be at the address.
+    /// Whether what the other side says fits, for a connection of that kind. `wanted` says who is a member; `expected`
+    /// is who should be at the address.
     pub(super) fn check(
         &self,
         hello: &Hello,

@@ -53,8 +53,8 @@ pub(super) struct Inner {
     tasks: TaskTracker,
     runtime: Handle,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
-    /// The process of each node with which the lane of messages worked last. As many as there have been nodes in the cluster's map
-    /// while this process lives.
+    /// The process of each node with which the lane of messages worked last. As many as there have been nodes in the
+    /// cluster's map while this process lives.
     worked: Mutex<BTreeMap<NodeId, u64>>,
     /// Transfers of ours that wait for the other side to dial: whose connection it must be, and who waits for it.
     tickets: Mutex<BTreeMap<u64, (NodeId, oneshot::Sender<Lane>)>>,

@@ -68,8 +68,8 @@ impl Incoming {
     }
 }
 
-/// What an error of tonic's means. What a peer sends is judged by tonic in two ways that have no source: a message that is too
-/// large, and bytes that are no message. All others come from the connection.
+/// What an error of tonic's means. What a peer sends is judged by tonic in two ways that have no source: a message that
+/// is too large, and bytes that are no message. All others come from the connection.
 fn broken(status: &tonic::Status) -> Broken {
     match status.code() {
         Code::OutOfRange => Broken::Oversized,

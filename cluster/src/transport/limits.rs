@@ -13,7 +13,8 @@ pub(super) const MESSAGE_OVERHEAD: usize = 64;
 /// What a stranger may send before it is known, bytes: HTTP/2's preface, headers, and a Hello.
 pub(super) const STRANGER_BYTES_MAX: usize = 16 << 10;
 
-/// A chunk of a transfer may always be as large as this, bytes, however small calls are: stores make chunks of some 256 KiB.
+/// A chunk of a transfer may always be as large as this, bytes, however small calls are: stores make chunks of some 256
+/// KiB.
 const CHUNK_BYTES_MIN: usize = 1 << 20;
 
 /// HTTP/2's window for what one stream may have sent and nobody has read, bytes.
@@ -28,11 +29,11 @@ pub struct TransportLimits {
     /// The largest message, bytes; a larger one is not sent, and a peer that sends one loses its link. The same on all
     /// nodes. Default 512 KiB.
     pub frame_bytes_max: usize,
-    /// The largest request, answer, or header of a transfer, bytes; also the largest chunk of one, if that is more than 1 MiB. The same on
-    /// all nodes. Default 8 MiB.
+    /// The largest request, answer, or header of a transfer, bytes; also the largest chunk of one, if that is more than
+    /// 1 MiB. The same on all nodes. Default 8 MiB.
     pub call_bytes_max: usize,
-    /// Messages that wait for a peer, bytes. Full: its link breaks, and what waits is lost, since a peer that does not read must not
-    /// hold up anybody else. Default 16 MiB.
+    /// Messages that wait for a peer, bytes. Full: its link breaks, and what waits is lost, since a peer that does not
+    /// read must not hold up anybody else. Default 16 MiB.
     pub queue_bytes_max: usize,
     /// Requests and answers that wait for a peer, bytes. Full: requests are refused as busy; an answer breaks the link.
     /// Default 32 MiB.
@@ -59,7 +60,8 @@ pub struct TransportLimits {
     pub keep_alive_interval: Duration,
     /// How long it may take to say so; then the link breaks. Default 4 s.
     pub keep_alive_timeout: Duration,
-    /// The wait before the second attempt to connect; the first is at once. It doubles with every attempt. Default 50 ms.
+    /// The wait before the second attempt to connect; the first is at once. It doubles with every attempt. Default 50
+    /// ms.
     pub reconnect_min: Duration,
     /// The longest wait between attempts. Default 1 s.
     pub reconnect_max: Duration,

@@ -1,14 +1,14 @@
 //! The links between cluster nodes.
 //!
-//! Each pair of nodes has a *link*: a connection for calls, one for messages, and one for each transfer while it lasts (*lanes*); the
-//! node with the lower id dials. So a snapshot delays no message, and a burst of messages no ping. Both sides say Hello before
-//! anything else, and what does not fit is refused with a sentence. On the lane of messages frames arrive in order or the lane breaks;
-//! nothing is repeated ([`Handler::up`] says what may be lost).
+//! Each pair of nodes has a *link*: a connection for calls, one for messages, and one for each transfer while it lasts
+//! (*lanes*); the node with the lower id dials. So a snapshot delays no message, and a burst of messages no ping. Both
+//! sides say Hello before anything else, and what does not fit is refused with a sentence. On the lane of messages
+//! frames arrive in order or the lane breaks; nothing is repeated ([`Handler::up`] says what may be lost).
 //!
 //! Nothing waits for a slow peer: its queue has a bound in bytes, and when it is full its link breaks.
 //!
-//! Written is whatever is pending when the connection can take something (no timers): at little load every message goes at once,
-//! at much load they share frames.
+//! Written is whatever is pending when the connection can take something (no timers): at little load every message goes
+//! at once, at much load they share frames.
 //!
 //! | file | |
 //! |---|---|
@@ -95,8 +95,9 @@ impl std::fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// Listens at `listen` (if given) on that network, and keeps what is needed to dial. `cluster` is the cluster that this node belongs
-    /// to, `None` while it is no member of one. Tasks run on the runtime of the caller until [`shutdown`](Self::shutdown).
+    /// Listens at `listen` (if given) on that network, and keeps what is needed to dial. `cluster` is the cluster that
+    /// this node belongs to, `None` while it is no member of one. Tasks run on the runtime of the caller until
+    /// [`shutdown`](Self::shutdown).
     ///
     /// # Errors
     /// When the address cannot be listened at, certificates cannot be used, or limits contradict each other.
@@ -137,8 +138,9 @@ impl Transport {
         self.local
     }
 
-    /// Whom to be connected with, and where they are (`host:port`, from the map; our own id is ignored). Links to others are closed. Only
-    /// these are members: others are refused, but for [`call_of_stranger`](Handler::call_of_stranger).
+    /// Whom to be connected with, and where they are (`host:port`, from the map; our own id is ignored). Links to
+    /// others are closed. Only these are members: others are refused, but for
+    /// [`call_of_stranger`](Handler::call_of_stranger).
     pub fn wanted(&self, peers: Vec<(NodeId, String)>) {
         let inner = &self.inner;
         let ours = inner.identity.id.node;
@@ -169,7 +171,8 @@ impl Transport {
         }
     }
 
-    /// The feature level that the cluster is at: who does not know it is refused from now on. Links that work go on. 0 until it is said.
+    /// The feature level that the cluster is at: who does not know it is refused from now on. Links that work go on. 0
+    /// until it is said.
     pub fn set_feature_level_in_use(&self, level: u32) {
         self.inner.feature_level_in_use.store(level, Ordering::Relaxed);
     }
@@ -196,8 +199,9 @@ impl Transport {
         Ok((calls.ok_or(CallError::NotConnected)?, request))
     }
 
-    /// A request to whoever is at an address (`host:port`), over a connection of its own that is closed afterwards; who it was, as it says,
-    /// and its answer. The other side need not know this node: it gives the request to [`Handler::call_of_stranger`].
+    /// A request to whoever is at an address (`host:port`), over a connection of its own that is closed afterwards; who
+    /// it was, as it says, and its answer. The other side need not know this node: it gives the request to
+    /// [`Handler::call_of_stranger`].
     ///
     /// # Errors
     /// As [`call`](Self::call); also when one side refuses the other, and says why.
@@ -259,9 +263,9 @@ impl Transport {
         }
     }
 
-    /// Sends chunks over a connection of their own, no faster than `bulk_bytes_per_second` together with all others of this node; the
-    /// peer's answer. Dropped, the transfer breaks off, and the peer's chunks end with an error. It has no deadline: a peer that
-    /// lives may take as long as it likes.
+    /// Sends chunks over a connection of their own, no faster than `bulk_bytes_per_second` together with all others of
+    /// this node; the peer's answer. Dropped, the transfer breaks off, and the peer's chunks end with an error. It has
+    /// no deadline: a peer that lives may take as long as it likes.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -333,7 +337,8 @@ impl Transport {
         self.inner.net.wall_clock()
     }
 
-    /// Until when the certificate that other nodes are shown is good, in seconds since the Unix epoch; `None`: links have none.
+    /// Until when the certificate that other nodes are shown is good, in seconds since the Unix epoch; `None`: links
+    /// have none.
     pub fn certificate_not_after(&self) -> Option<i64> {
         self.inner.security.not_after()
     }

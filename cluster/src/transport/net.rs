@@ -49,7 +49,8 @@ pub trait Net: Clone + Send + Sync + 'static {
     }
 }
 
-/// TCP: without delay (one message is one segment), and with the kernel's own questions whether the other end is still there.
+/// TCP: without delay (one message is one segment), and with the kernel's own questions whether the other end is still
+/// there.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 

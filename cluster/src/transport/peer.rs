@@ -1,7 +1,8 @@
 //! Peer state. One other node: which connections with it work.
 //!
-//! Of each kind there is one at a time. A connection is *held* from the moment when both sides have said Hello; whoever comes later from
-//! the same process, or from a later one of the node, takes its place, and an earlier process is refused while a later one is connected.
+//! Of each kind there is one at a time. A connection is *held* from the moment when both sides have said Hello; whoever
+//! comes later from the same process, or from a later one of the node, takes its place, and an earlier process is
+//! refused while a later one is connected.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

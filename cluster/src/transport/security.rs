@@ -1,5 +1,5 @@
-//! TLS between nodes: both sides show a certificate of the same authority for the cluster's name. Whoever has one may be any node of
-//! the cluster; nobody else is heard.
+//! TLS between nodes: both sides show a certificate of the same authority for the cluster's name. Whoever has one may
+//! be any node of the cluster; nobody else is heard.
 
 use std::{
     error::Error,
@@ -30,8 +30,9 @@ use crate::certificate_file::{CertificateFile, identity};
 pub enum Security {
     /// Not at all: whoever reaches the port can be any node. For loopback and tests.
     Plain,
-    /// TLS 1.3, both sides with a certificate that `ca` has signed for the cluster's name (a dNSName among the subject's alternative
-    /// names), good for servers and for clients. What is read from files is read again when they change; links that work go on.
+    /// TLS 1.3, both sides with a certificate that `ca` has signed for the cluster's name (a dNSName among the
+    /// subject's alternative names), good for servers and for clients. What is read from files is read again when they
+    /// change; links that work go on.
     Mtls {
         /// The certificate, and those between it and `ca`.
         certificate: Pem,

@@ -1,4 +1,5 @@
-//! Staggered connection attempts to a name with several addresses (RFC 8305 §5): one that is silent holds up none of the others.
+//! Staggered connection attempts to a name with several addresses (RFC 8305 §5): one that is silent holds up none of
+//! the others.
 
 use std::{future::Future, io, net::SocketAddr, time::Duration};
 
@@ -11,8 +12,8 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Addresses of one name that are tried, so that all of them have begun within a handshake's time.
 const ADDRESSES_MAX: usize = 16;
 
-/// The first connection that comes about; the other attempts end. Each time another address goes first, for who accepts a connection may still be
-/// the wrong one, or say nothing.
+/// The first connection that comes about; the other attempts end. Each time another address goes first, for who accepts
+/// a connection may still be the wrong one, or say nothing.
 pub(super) async fn connect<S, F: Future<Output = io::Result<S>>>(
     mut addresses: Vec<SocketAddr>,
     attempt: impl Fn(SocketAddr) -> F,

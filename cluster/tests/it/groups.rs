@@ -385,8 +385,8 @@ async fn a_store_may_fail_at_any_write() {
     );
 }
 
-/// A crash after any number of proposals, with any part of the unsynced writes on the disk: what was committed is found, and
-/// what is found is a prefix of what was proposed.
+/// A crash after any number of proposals, with any part of the unsynced writes on the disk: what was committed is
+/// found, and what is found is a prefix of what was proposed.
 #[tokio::test]
 async fn a_crash_at_any_write_loses_nothing_that_was_committed_and_leaves_no_hole() {
     for synced in 0..6 {

@@ -1,5 +1,5 @@
-//! Groups and links, from outside: what is proposed is committed, once, in order, and found again; what is sent arrives in order or
-//! the link breaks.
+//! Groups and links, from outside: what is proposed is committed, once, in order, and found again; what is sent arrives
+//! in order or the link breaks.
 
 #![allow(clippy::unwrap_used)]
 

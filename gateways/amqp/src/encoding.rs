@@ -1,6 +1,7 @@
 //! Validation of the type encoding (AMQP 1.0 §1.2).
 //!
-//! The library's decoder recurses without a limit and allocates whatever a length announces. It gets only bytes that passed here.
+//! The library's decoder recurses without a limit and allocates whatever a length announces. It gets only bytes that
+//! passed here.
 
 /// Lists, maps and arrays within each other.
 const DEPTH_MAX: usize = 16;

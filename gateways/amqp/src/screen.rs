@@ -1,4 +1,5 @@
-//! Screening of incoming frames (AMQP 1.0 §2.3): valid encodings, and bounds on what a connection makes the library buffer.
+//! Screening of incoming frames (AMQP 1.0 §2.3): valid encodings, and bounds on what a connection makes the library
+//! buffer.
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -1,7 +1,7 @@
 //! Claims: which process runs which job.
 //!
-//! A claim is a record `KIND/NAME` that names a session of the service account. It is valid while that session exists, so it needs no renewal.
-//! Another process takes it by compare-and-swap once the broker says that the session is gone.
+//! A claim is a record `KIND/NAME` that names a session of the service account. It is valid while that session exists,
+//! so it needs no renewal. Another process takes it by compare-and-swap once the broker says that the session is gone.
 
 use std::{
     collections::HashMap,
@@ -147,7 +147,8 @@ impl Gateway {
         gone.into_values().try_for_each(|known| known.map(drop))
     }
 
-    /// Makes this process run a job exactly if its claim says so. Takes the claim if it has no holder, or the one that is `gone`.
+    /// Makes this process run a job exactly if its claim says so. Takes the claim if it has no holder, or the one that
+    /// is `gone`.
     async fn reconcile(&self, key: &str, gone: Option<&str>) -> Result<(), Error> {
         let claims = &self.0.claims;
         let Some((runner, name)) = claims.runner(key) else {

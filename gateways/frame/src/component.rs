@@ -98,7 +98,8 @@ impl Component {
         self.domain.as_str()
     }
 
-    /// Queues a stanza; without `from` it is from the domain. XEP-0114 has no acknowledgements, so it is lost if the connection breaks.
+    /// Queues a stanza; without `from` it is from the domain. XEP-0114 has no acknowledgements, so it is lost if the
+    /// connection breaks.
     ///
     /// # Errors
     /// `TooLarge` for a stanza over which the broker would end the connection.
@@ -126,7 +127,8 @@ impl Component {
 }
 
 impl Stanzas {
-    /// Calls `answer` for each stanza: in order for one sending account, concurrently for different ones. An error is sent back.
+    /// Calls `answer` for each stanza: in order for one sending account, concurrently for different ones. An error is
+    /// sent back.
     pub async fn serve<F: Future<Output = Result<(), StanzaError>>>(self, answer: impl Fn(Stanza) -> F) {
         let Self {
             component,

@@ -20,7 +20,8 @@ pub struct Config {
     pub pubsub_service: String,
     /// The `gateway.accept` listeners of edges, tried in order.
     pub broker: Vec<Server>,
-    /// A PEM file that the edges' certificate is verified with. Without it only SCRAM's channel binding authenticates an edge.
+    /// A PEM file that the edges' certificate is verified with. Without it only SCRAM's channel binding authenticates
+    /// an edge.
     pub broker_ca: Option<PathBuf>,
     /// The broker's `gateway.secret`.
     pub secret: Secret,

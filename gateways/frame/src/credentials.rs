@@ -18,12 +18,14 @@ pub(crate) enum Form {
     Grant(Grant),
 }
 
-/// The right to log in to an account until its password changes: its SCRAM client keys, encrypted with the gateways' secret.
+/// The right to log in to an account until its password changes: its SCRAM client keys, encrypted with the gateways'
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant(String);
 
 impl Credentials {
-    /// An account's JID, or its name in the first domain, and its password. If the password is a token, that names the account.
+    /// An account's JID, or its name in the first domain, and its password. If the password is a token, that names the
+    /// account.
     pub fn password(user: impl Into<String>, password: impl Into<String>) -> Self {
         let (user, password) = (user.into(), password.into());
         match Token::parse(&password) {

@@ -58,7 +58,8 @@ impl Feed {
         self.subscription.missed()
     }
 
-    /// Names the value that was taken last, until it is committed. The name is the same when the value is repeated after a restart.
+    /// Names the value that was taken last, until it is committed. The name is the same when the value is repeated
+    /// after a restart.
     pub fn sequence(&self) -> String {
         format!("{}+{}", self.committed, self.taken)
     }

@@ -189,7 +189,8 @@ impl std::fmt::Debug for CurrentCertificate {
 
 fn trust(ca: Option<&Path>) -> Result<Trust, StartError> {
     let Some(path) = ca else {
-        // Only SCRAM with channel binding is used, which proves that the other end of this TLS connection has the account's keys.
+        // Only SCRAM with channel binding is used, which proves that the other end of this TLS connection has the
+        // account's keys.
         return Ok(Trust::dangerous_accept_any());
     };
     std::fs::read(path)

@@ -14,8 +14,8 @@ const ID_BYTES_MAX: usize = 1024;
 
 /// The jobs of one kind, each described by an `S`.
 ///
-/// One process at a time runs a job, in its owner's session. It pauses while the account is disabled, stops when the password changes (until it
-/// is put again), and is removed with the account.
+/// One process at a time runs a job, in its owner's session. It pauses while the account is disabled, stops when the
+/// password changes (until it is put again), and is removed with the account.
 #[derive(Debug)]
 pub struct Jobs<S> {
     gateway: Gateway,
@@ -44,7 +44,8 @@ struct Stored<S> {
 }
 
 impl Gateway {
-    /// Registers the function that runs jobs of a kind. `Ok` removes the job; after an error it is started again, with backoff.
+    /// Registers the function that runs jobs of a kind. `Ok` removes the job; after an error it is started again, with
+    /// backoff.
     pub fn jobs<S, F, T>(&self, kind: &'static str, run: F) -> Jobs<S>
     where
         S: Serialize + DeserializeOwned + Send + Sync + 'static,

@@ -1,8 +1,8 @@
 //! The frame of all gateways: logins, sessions, topics, durable state, listeners and callbacks.
 //!
-//! A gateway translates one protocol. It logs each device in with the device's own [`Credentials`] and acts through that [`Session`], so the
-//! broker's rights and limits apply. What must outlive the process is in the broker: a [`Store`] for records, [`Jobs`] for work.
-//! `gateways/README.md` shows how to write one.
+//! A gateway translates one protocol. It logs each device in with the device's own [`Credentials`] and acts through
+//! that [`Session`], so the broker's rights and limits apply. What must outlive the process is in the broker: a
+//! [`Store`] for records, [`Jobs`] for work. `gateways/README.md` shows how to write one.
 
 mod callback;
 mod claims;

@@ -18,7 +18,8 @@ use crate::{
     subscription::Followers,
 };
 
-/// With a negative priority a session is available but gets no messages for the bare JID (RFC 6121 §8.5.2.1): the broker stores them.
+/// With a negative priority a session is available but gets no messages for the bare JID (RFC 6121 §8.5.2.1): the
+/// broker stores them.
 pub(crate) const NOT_READING: i8 = -1;
 
 pub(crate) struct Link {

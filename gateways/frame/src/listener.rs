@@ -41,7 +41,8 @@ struct Slot {
 }
 
 impl Gateway {
-    /// Listens at the addresses of a configuration key, and runs `serve` as a task for each connection within the limits.
+    /// Listens at the addresses of a configuration key, and runs `serve` as a task for each connection within the
+    /// limits.
     ///
     /// # Errors
     /// An address cannot be bound.

@@ -76,7 +76,8 @@ impl Session {
         }
         let message = message.with_to(to.clone()).with_id(&*id);
         fits(&message)?;
-        // Stanzas to one account keep their order, so a bounce comes before the answer to the query, and that before the echo.
+        // Stanzas to one account keep their order, so a bounce comes before the answer to the query, and that before
+        // the echo.
         let echo = Stanza::message(MessageType::Headline, [])
             .with_to(self.jid())
             .with_id(&*id);
@@ -92,7 +93,8 @@ impl Session {
         bounce.map_or(Ok(()), |error| Err(Error::from(&error)))
     }
 
-    /// Follows the account's other sessions and its contacts; for an account in `gateway.presence_observers`, all devices.
+    /// Follows the account's other sessions and its contacts; for an account in `gateway.presence_observers`, all
+    /// devices.
     pub fn connections(&self) -> Connections {
         let own = Jid::from(self.jid());
         let tap = self.tap(move |stanza| {
@@ -141,7 +143,8 @@ fn is_annotation(element: &Element) -> bool {
 }
 
 impl Connections {
-    /// The next event; `None` as for [`Tap::next`]. Devices that were connected before may be reported at the start. Cancel safe.
+    /// The next event; `None` as for [`Tap::next`]. Devices that were connected before may be reported at the start.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Option<Connection> {
         loop {
             let presence = self.tap.next().await?;

@@ -19,7 +19,8 @@ use crate::{Error, Gateway, Origin, link::NOT_READING, lock, retry::Backoff};
 /// How long another process may take to answer.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Interval and timeout of pings. A process that is cut off stops its jobs after twice this, before the broker ends its session.
+/// Interval and timeout of pings. A process that is cut off stops its jobs after twice this, before the broker ends its
+/// session.
 const PING: Duration = Duration::from_secs(15);
 
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
@@ -71,7 +72,8 @@ impl Gateway {
         }
     }
 
-    /// Closes a token's sessions everywhere. A process that does not answer closes them when it notices that it is cut off.
+    /// Closes a token's sessions everywhere. A process that does not answer closes them when it notices that it is cut
+    /// off.
     pub(crate) async fn announce_revocation(&self, account: &BareJid, id: &str) -> Result<(), Error> {
         self.close_token(account, id);
         let client = self.own_client().await?;

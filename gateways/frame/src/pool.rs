@@ -1,7 +1,7 @@
 //! The session pool: one connection for each account, shared by all of its requests.
 //!
-//! Only the broker judges credentials. What it has accepted from an address is cached as long as the connection lasts, and the broker ends that
-//! when the password changes or the account is disabled.
+//! Only the broker judges credentials. What it has accepted from an address is cached as long as the connection lasts,
+//! and the broker ends that when the password changes or the account is disabled.
 
 use std::{
     collections::HashMap,
@@ -54,11 +54,12 @@ struct Attempt {
 }
 
 impl Gateway {
-    /// The session of the account that the credentials are for; cheap enough to call for each request. The broker applies its bans and its limit
-    /// on failed logins to `peer`.
+    /// The session of the account that the credentials are for; cheap enough to call for each request. The broker
+    /// applies its bans and its limit on failed logins to `peer`.
     ///
     /// # Errors
-    /// `Unauthorized` for wrong credentials, `Busy` at a limit or for a banned address, `Unavailable` without the broker.
+    /// `Unauthorized` for wrong credentials, `Busy` at a limit or for a banned address, `Unavailable` without the
+    /// broker.
     pub async fn login(&self, credentials: &Credentials, peer: Option<IpAddr>) -> Result<Session, Error> {
         let result = self.check_credentials(credentials, peer).await;
         if let (Err(error), Some(peer)) = (&result, peer)
@@ -161,7 +162,8 @@ impl Gateway {
     }
 
     async fn connect(&self, attempt: &Attempt) -> Result<(Client, Events), Error> {
-        // Keys that no longer fit make the client fall back to the password: for a grant that is one which no account has.
+        // Keys that no longer fit make the client fall back to the password: for a grant that is one which no account
+        // has.
         let password = attempt.password.clone().or_else(|| Password::new(&random_id()).ok());
         let secret = heronry_client::Secret::new(password.ok_or_else(Error::unauthorized)?);
         let options = |secret| self.options(attempt.account.clone(), secret, Origin::Client(attempt.address));
@@ -226,7 +228,8 @@ impl Pool {
             .collect()
     }
 
-    /// After a failed login the address has to ask the broker again. Otherwise the cache would confirm guesses that the broker throttles.
+    /// After a failed login the address has to ask the broker again. Otherwise the cache would confirm guesses that the
+    /// broker throttles.
     fn distrust(&self, attempt: &Attempt) {
         if let Some(entry) = lock(&self.entries).get_mut(&attempt.account) {
             entry.others.remove(&attempt.address);

@@ -1,4 +1,5 @@
-//! Registration with a gateway (XEP-0100): users leave their login for a foreign system at an address of a [`Component`].
+//! Registration with a gateway (XEP-0100): users leave their login for a foreign system at an address of a
+//! [`Component`].
 
 use heronry_xmpp::{
     jid::{BareJid, Jid},
@@ -29,8 +30,8 @@ pub struct Registrations {
 }
 
 impl Gateway {
-    /// As [`login`](Self::login), with credentials that came over XMPP. Failures count against the sender, or against its domain if that is
-    /// foreign.
+    /// As [`login`](Self::login), with credentials that came over XMPP. Failures count against the sender, or against
+    /// its domain if that is foreign.
     pub async fn login_for(&self, credentials: &Credentials, sender: &BareJid) -> Result<Session, Error> {
         let sender = if self.serves(sender) {
             sender
@@ -72,7 +73,8 @@ impl Registrations {
             }))
     }
 
-    /// Answers a request to register, edit or unregister (§4.1 to §4.3), or a presence (§4.4, §4.5). `verify` tries a new login.
+    /// Answers a request to register, edit or unregister (§4.1 to §4.3), or a presence (§4.4, §4.5). `verify` tries a
+    /// new login.
     ///
     /// # Errors
     /// What the sender is to be told: `not-acceptable` if `verify` fails with `Unauthorized` or `Forbidden`.

@@ -85,7 +85,8 @@ impl Secret {
         [&address.octets()[..], &self.derive("origin", &[&address.octets()])].concat()
     }
 
-    /// An address in `fd00::/8` for logins without a client, so that the failures of one account's jobs do not throttle others.
+    /// An address in `fd00::/8` for logins without a client, so that the failures of one account's jobs do not throttle
+    /// others.
     pub(crate) fn stand_in(&self, account: &BareJid) -> IpAddr {
         let hash = self.number("address", &[account.as_str().as_bytes()]);
         Ipv6Addr::from((0xfd << 120) | (hash >> 8)).into()

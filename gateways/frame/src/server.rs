@@ -137,7 +137,8 @@ impl Gateway {
         Ok(response)
     }
 
-    /// Only bytes that have arrived count against `bodies_bytes_max`: announcing a large body takes nothing from others.
+    /// Only bytes that have arrived count against `bodies_bytes_max`: announcing a large body takes nothing from
+    /// others.
     async fn read_body(&self, mut body: Incoming) -> Result<(Body, SemaphorePermit<'_>), (StatusCode, &'static str)> {
         let reserve = |bytes: usize| {
             let room = self.0.bodies.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));

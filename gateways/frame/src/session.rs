@@ -84,7 +84,8 @@ impl Session {
         Ok(self.things().read(thing, names).await?)
     }
 
-    /// Sets parameters of a thing (XEP-0325) or executes a command. Returns the parameters that it names as set, or the command's notes.
+    /// Sets parameters of a thing (XEP-0325) or executes a command. Returns the parameters that it names as set, or the
+    /// command's notes.
     pub async fn control(&self, thing: impl Into<Jid>, order: Order) -> Result<Vec<String>, Error> {
         // Only a session that has the roster hears that a thing denies its presence.
         self.client().roster().await?;

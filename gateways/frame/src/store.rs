@@ -10,7 +10,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{Error, ErrorKind, Gateway};
 
-/// A namespace of records. A key has at most 1024 bytes and a value 32 KiB; an account holds 10 000 records, the cluster-wide store a million.
+/// A namespace of records. A key has at most 1024 bytes and a value 32 KiB; an account holds 10 000 records, the
+/// cluster-wide store a million.
 #[derive(Clone, Debug)]
 pub struct Store {
     gateway: Gateway,

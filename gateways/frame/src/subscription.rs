@@ -20,7 +20,8 @@ type Shared = Arc<tokio::sync::Mutex<Option<Subscribed>>>;
 #[derive(Default)]
 pub(crate) struct Followers(Mutex<HashMap<String, (usize, Shared)>>);
 
-/// The values of a topic, in order. What does not fit a slow reader's queue is fetched from the topic, as far as it is still stored.
+/// The values of a topic, in order. What does not fit a slow reader's queue is fetched from the topic, as far as it is
+/// still stored.
 #[derive(Debug)]
 pub struct Subscription {
     share: Share,

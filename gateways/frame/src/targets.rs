@@ -1,4 +1,5 @@
-//! The operator's rule for callback targets. It is applied to the addresses that are dialed, so a name cannot lead around it.
+//! The operator's rule for callback targets. It is applied to the addresses that are dialed, so a name cannot lead
+//! around it.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Callbacks, Error, ErrorKind};
 
-/// Loopback, private, shared, link-local, multicast and reserved ranges (RFC 6890), and the IPv6 ranges that embed IPv4 addresses.
+/// Loopback, private, shared, link-local, multicast and reserved ranges (RFC 6890), and the IPv6 ranges that embed IPv4
+/// addresses.
 pub const NOT_PUBLIC: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 \
     192.168.0.0/16 198.18.0.0/15 224.0.0.0/3 ::/8 2001::/32 2002::/16 fc00::/6";
 

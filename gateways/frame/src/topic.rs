@@ -15,7 +15,8 @@ const NAME_BYTES_MAX: usize = 1023;
 /// Among how many of the newest items the time of one is looked for.
 const TIMED_MAX: usize = 100;
 
-/// A topic, whether it exists or not. Requests for a missing one fail with `NotFound`, except for publishing, which creates it.
+/// A topic, whether it exists or not. Requests for a missing one fail with `NotFound`, except for publishing, which
+/// creates it.
 #[derive(Clone, Debug)]
 pub struct Topic {
     pub(crate) session: Session,

@@ -1,7 +1,8 @@
 //! XML documents as HTTP clients send them.
 //!
-//! XMPP allows a subset of XML: UTF-8 without comments and processing instructions. A document is reduced to that subset and then
-//! parsed as strictly as a stanza. Document type declarations are refused, so no entity is ever expanded or fetched.
+//! XMPP allows a subset of XML: UTF-8 without comments and processing instructions. A document is reduced to that
+//! subset and then parsed as strictly as a stanza. Document type declarations are refused, so no entity is ever
+//! expanded or fetched.
 
 use std::borrow::Cow;
 

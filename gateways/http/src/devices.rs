@@ -1,4 +1,5 @@
-//! `/v1/messages` and `/v1/things`: messages to devices, an owner's things, read-outs (XEP-0323), control (XEP-0325) and commands (XEP-0050).
+//! `/v1/messages` and `/v1/things`: messages to devices, an owner's things, read-outs (XEP-0323), control (XEP-0325)
+//! and commands (XEP-0050).
 
 use axum::{
     extract::Path,

@@ -25,7 +25,8 @@ impl Version {
 }
 
 impl Packet {
-    /// Reads a packet of a connection that speaks `version`. CONNECT is read in the version that it names. Reason codes are taken as they come.
+    /// Reads a packet of a connection that speaks `version`. CONNECT is read in the version that it names. Reason codes
+    /// are taken as they come.
     ///
     /// # Errors
     /// The packet is malformed or breaks a rule, which includes invalid topic names and filters.

@@ -12,7 +12,8 @@ const BRIDGE: u8 = 0x80;
 /// How a connection differs from the [`Version`] in which its packets are read and written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dialect {
-    /// MQTT 3.1 (`MQIsdp`). Its packets are those of 3.1.1, but unused flags may have any value, and CONNACK has no Session Present.
+    /// MQTT 3.1 (`MQIsdp`). Its packets are those of 3.1.1, but unused flags may have any value, and CONNACK has no
+    /// Session Present.
     pub is_3_1: bool,
     /// The client is a bridge. It expects No Local and Retain As Published, which it cannot ask for before MQTT 5.
     pub is_bridge: bool,

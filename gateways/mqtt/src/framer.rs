@@ -20,7 +20,8 @@ impl Frame {
     pub const CONNECT: u8 = kind::header(kind::CONNECT);
 }
 
-/// Puts packets together, however their bytes arrive. It holds no memory between packets, and never more than has arrived.
+/// Puts packets together, however their bytes arrive. It holds no memory between packets, and never more than has
+/// arrived.
 #[derive(Debug, Default)]
 pub struct Framer(Option<Box<Partial>>);
 

@@ -1,7 +1,8 @@
 //! MQTT 3.1.1 and 5 packets, without I/O, for servers and clients. MQTT 3.1 is a [`Dialect`] of 3.1.1.
 //!
-//! A [`Framer`] cuts a byte stream into frames, [`Packet::decode`] checks and reads one, and [`Packet::encode`] writes one. Both versions
-//! share the types of MQTT 5; what 3.1.1 lacks is left out on the wire. Section numbers refer to the OASIS standard MQTT Version 5.0.
+//! A [`Framer`] cuts a byte stream into frames, [`Packet::decode`] checks and reads one, and [`Packet::encode`] writes
+//! one. Both versions share the types of MQTT 5; what 3.1.1 lacks is left out on the wire. Section numbers refer to the
+//! OASIS standard MQTT Version 5.0.
 //!
 //! ```
 //! use heronry_mqtt::{Framer, Packet, Publish, Version};

@@ -121,7 +121,8 @@ impl Property {
     }
 }
 
-/// The properties of a packet, kept as they are on the wire so that a server passes them on without work. Built with `collect`.
+/// The properties of a packet, kept as they are on the wire so that a server passes them on without work. Built with
+/// `collect`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(Bytes);
 

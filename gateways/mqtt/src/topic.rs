@@ -27,7 +27,8 @@ pub fn shared(filter: &str) -> Option<(&str, &str)> {
     filter.strip_prefix(SHARE)?.split_once('/')
 }
 
-/// Whether a valid filter, without `$share/GROUP/`, matches `name`. A leading wildcard matches no name that begins with `$` (§4.7.2).
+/// Whether a valid filter, without `$share/GROUP/`, matches `name`. A leading wildcard matches no name that begins with
+/// `$` (§4.7.2).
 pub fn matches(filter: &str, name: &str) -> bool {
     if name.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;

@@ -1,7 +1,8 @@
 //! The O-MI gateway: topics as an O-DF tree, for QLM, O-MI 1.0 and O-MI 2.0, and a client for partners' nodes.
 //!
-//! A `transport` parses an `envelope` and logs its sender in. `node` hands each request to `topics`, `subscription`, `device` or `partner`.
-//! What outlives a request is in the broker: a `ticket` if the client polls, a job if it has named a `callback`.
+//! A `transport` parses an `envelope` and logs its sender in. `node` hands each request to `topics`, `subscription`,
+//! `device` or `partner`. What outlives a request is in the broker: a `ticket` if the client polls, a job if it has
+//! named a `callback`.
 
 mod callback;
 mod config;

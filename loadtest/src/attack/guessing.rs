@@ -1,5 +1,5 @@
-//! Wrong passwords, as cheaply as can be had: SCRAM with a proof that is none, or inside TLS the password itself, which the server has
-//! to hash.
+//! Wrong passwords, as cheaply as can be had: SCRAM with a proof that is none, or inside TLS the password itself, which
+//! the server has to hash.
 
 use std::{convert::Infallible, io, net::IpAddr, rc::Rc, sync::Arc};
 

@@ -1,7 +1,7 @@
 //! Attackers: strangers that stand in the door, devices that do not read, stanzas without end, wrong passwords.
 //!
-//! They work in a thread of their own that gives way to everybody else, so that what is measured at the same time is the server and not
-//! them. Each kind comes from an address of its own.
+//! They work in a thread of their own that gives way to everybody else, so that what is measured at the same time is
+//! the server and not them. Each kind comes from an address of its own.
 
 mod guessing;
 mod insiders;
@@ -42,8 +42,8 @@ const HEARD_BYTES_MAX: usize = 8 * 1024;
 pub struct Plan {
     /// Whom.
     pub server: ServerOptions,
-    /// The first account that attackers with a password may use. There are as many as [`slow_readers`](Self::slow_readers) and
-    /// [`oversized`](Self::oversized) together.
+    /// The first account that attackers with a password may use. There are as many as
+    /// [`slow_readers`](Self::slow_readers) and [`oversized`](Self::oversized) together.
     pub first_account: usize,
     /// Connections that never log in.
     pub strangers: usize,
@@ -120,7 +120,8 @@ impl Attack {
         let (stop, stopped) = oneshot::channel();
         let counted = Arc::clone(&ledger);
         let thread = thread::Builder::new().name("attackers".to_owned()).spawn(move || {
-            // On Linux a thread has a niceness of its own. Without it the attackers take more time from what is measured.
+            // On Linux a thread has a niceness of its own. Without it the attackers take more time from what is
+            // measured.
             let _ = rustix::process::nice(19);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             tokio::task::LocalSet::new().block_on(&runtime, async {

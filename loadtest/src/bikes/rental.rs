@@ -82,7 +82,8 @@ impl Rental {
         })
     }
 
-    /// Makes an account that only reads the telemetry. If it falls behind and loses its session, the owner's requests go on.
+    /// Makes an account that only reads the telemetry. If it falls behind and loses its session, the owner's requests
+    /// go on.
     pub(super) async fn add_display(&self) -> anyhow::Result<(Owner, Service)> {
         let account = address("display", 0)?;
         let display = Owner::connect(self.accounts.register(account.clone(), self.accounts.server).await?).await?;

@@ -1,5 +1,5 @@
-//! What a login with contacts is: the roster is asked for, presence is said, and everybody's presence comes (RFC 6121 §2.2, §4.2,
-//! §4.3).
+//! What a login with contacts is: the roster is asked for, presence is said, and everybody's presence comes (RFC 6121
+//! §2.2, §4.2, §4.3).
 
 use std::{collections::HashSet, time::Duration};
 

@@ -1,8 +1,8 @@
 //! Contacts of simulated accounts: who they are, how they become contacts, and what a login with them is.
 //!
-//! Accounts that log in and accounts that stay are two halves of the fleet: account n of the first half has the next contacts
-//! of the second from n on, and so each of the second has as many of the first. Those who stay are there all the time, so that
-//! every login gets the presence of all of its contacts.
+//! Accounts that log in and accounts that stay are two halves of the fleet: account n of the first half has the next
+//! contacts of the second from n on, and so each of the second has as many of the first. Those who stay are there all
+//! the time, so that every login gets the presence of all of its contacts.
 
 pub mod arrival;
 pub mod online;

@@ -1,5 +1,5 @@
-//! Making accounts each other's contacts as people do it: each asks to see the other's presence, and the other agrees (RFC 6121
-//! §3.1). Rosters that are as they should be are left alone, so that a second run begins at once.
+//! Making accounts each other's contacts as people do it: each asks to see the other's presence, and the other agrees
+//! (RFC 6121 §3.1). Rosters that are as they should be are left alone, so that a second run begins at once.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -53,8 +53,8 @@ pub async fn subscribe(fleet: &Fleet, circle: Circle, concurrency: usize) -> any
     Ok(())
 }
 
-/// Waits until every wanted contact and the account see each other. In a circle the last answer that an account owes is to a
-/// request that came before its own contact saw it, so who is done owes nobody anything.
+/// Waits until every wanted contact and the account see each other. In a circle the last answer that an account owes is
+/// to a request that came before its own contact saw it, so who is done owes nobody anything.
 async fn befriend(client: &Client, wanted: HashSet<BareJid>) -> anyhow::Result<()> {
     let mut presences = client.presence();
     let mut roster = client.roster().await.context("asking for the roster")?;

@@ -1,7 +1,8 @@
-//! A crowd: as many resumable sessions as one process may hold, driven by commands. `loadtest/compare/million.py` starts one for each edge.
+//! A crowd: as many resumable sessions as one process may hold, driven by commands. `loadtest/compare/million.py`
+//! starts one for each edge.
 //!
-//! Each line of standard input is a command in JSON, answered by one line of standard output. The process ends with its input. Devices are
-//! paired: the even one sends and publishes, the odd one receives, and is the one that is cut off.
+//! Each line of standard input is a command in JSON, answered by one line of standard output. The process ends with its
+//! input. Devices are paired: the even one sends and publishes, the odd one receives, and is the one that is cut off.
 
 mod device;
 
@@ -55,7 +56,8 @@ pub struct CrowdOptions {
 enum Command {
     /// Log devices in until there are so many.
     LogIn(usize),
-    /// Send so many messages, pair after pair. Each is acknowledged, and has arrived unless its recipient is unreachable.
+    /// Send so many messages, pair after pair. Each is acknowledged, and has arrived unless its recipient is
+    /// unreachable.
     Send(usize),
     /// Give so many pairs a pubsub node and a subscription, unless they have one.
     Subscribe(usize),
@@ -79,7 +81,8 @@ struct Answer {
     connected: usize,
     /// Logins that were tried again after a temporary failure.
     retries: u32,
-    /// Messages and items that the server has acknowledged; those of them that have not arrived; duplicates and reordered ones.
+    /// Messages and items that the server has acknowledged; those of them that have not arrived; duplicates and
+    /// reordered ones.
     acknowledged: u64,
     missing: u64,
     misplaced: u64,

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct Event {
     /// Microseconds since the history began. Only told to people: what counts is the order of the events.
     pub at: u64,
-    /// Who: the address of a device (`juliet@localhost/balcony`), or the name of a node. A device keeps its name when it reconnects, also if it
-    /// binds another resource.
+    /// Who: the address of a device (`juliet@localhost/balcony`), or the name of a node. A device keeps its name when
+    /// it reconnects, also if it binds another resource.
     pub by: String,
     /// What.
     #[serde(flatten)]
@@ -19,7 +19,8 @@ pub struct Event {
 
 /// What was seen or done.
 ///
-/// A `session` is the device's name for what begins with a bind, and goes on through resumptions (XEP-0198 §5): unique in the history.
+/// A `session` is the device's name for what begins with a bind, and goes on through resumptions (XEP-0198 §5): unique
+/// in the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum What {
@@ -28,8 +29,8 @@ pub enum What {
         /// The new one.
         session: String,
     },
-    /// A device begins to send a message. Once in each session: what XEP-0198 sends again after a resumption is not recorded, what the
-    /// device says again of its own accord in another session is.
+    /// A device begins to send a message. Once in each session: what XEP-0198 sends again after a resumption is not
+    /// recorded, what the device says again of its own accord in another session is.
     Sent {
         /// The sender's session.
         session: String,
@@ -68,7 +69,8 @@ pub enum What {
         /// Which.
         id: String,
     },
-    /// A device begins to read or write a row (private XML, a roster item) that somebody else may read or write at the same time.
+    /// A device begins to read or write a row (private XML, a roster item) that somebody else may read or write at the
+    /// same time.
     Called {
         /// Names this call.
         call: String,

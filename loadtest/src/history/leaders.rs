@@ -1,4 +1,5 @@
-//! A row has one writer: one process leads a shard in a term, and replicas that have applied the same entries are the same.
+//! A row has one writer: one process leads a shard in a term, and replicas that have applied the same entries are the
+//! same.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! What devices saw of a server, and whether it kept its promises.
 //!
-//! A workload records [`Event`]s as they happen, on one clock and in one order; [`check`] reads the [`History`] when the devices have
-//! come to rest (everything that was stored has been asked for), and says what was promised and does not hold:
+//! A workload records [`Event`]s as they happen, on one clock and in one order; [`check`] reads the [`History`] when
+//! the devices have come to rest (everything that was stored has been asked for), and says what was promised and does
+//! not hold:
 //!
 //! | file | promise |
 //! |---|---|
@@ -11,8 +12,9 @@
 //! | `nodes.rs` | a pubsub node has one order, keeps what it has confirmed, tells each session of everything once, and of nothing that it refused |
 //! | `leaders.rs` | a row has one writer: one process leads a shard in a term, and its replicas are the same |
 //!
-//! The workload must give each message an id and a body that no other message has. Nothing here does I/O but [`History::read`] and
-//! [`History::write`], which turn a history into lines of JSON and back, so that it can be judged elsewhere or again.
+//! The workload must give each message an id and a body that no other message has. Nothing here does I/O but
+//! [`History::read`] and [`History::write`], which turn a history into lines of JSON and back, so that it can be judged
+//! elsewhere or again.
 
 mod event;
 mod leaders;

@@ -1,8 +1,9 @@
-//! A pubsub node has one order for everybody, keeps what it has confirmed, tells each session of everything once, and has and tells nothing
-//! that it has refused.
+//! A pubsub node has one order for everybody, keeps what it has confirmed, tells each session of everything once, and
+//! has and tells nothing that it has refused.
 //!
-//! The order is that of the numbers that notifications carry. It is the real one: what was confirmed before another item was published comes
-//! before it. A session is told of everything from the first number that it hears, to its end; before that it may not have been there.
+//! The order is that of the numbers that notifications carry. It is the real one: what was confirmed before another
+//! item was published comes before it. A session is told of everything from the first number that it hears, to its end;
+//! before that it may not have been there.
 
 use std::collections::BTreeMap;
 

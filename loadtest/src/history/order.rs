@@ -1,11 +1,12 @@
 //! What one session sends to one address arrives in that order.
 //!
-//! An account and a resource of it are two addresses: what is for the account waits until a device is available, what is for the resource does
-//! not (RFC 6121 §8.5).
+//! An account and a resource of it are two addresses: what is for the account waits until a device is available, what
+//! is for the resource does not (RFC 6121 §8.5).
 //!
-//! Judged by when the account, by whichever of its devices, received a message for the first time. A message that the device has sent in
-//! several sessions may have come from any of them, so two messages are only compared when no session has sent them the other way round; and when two
-//! machines were dead at a time and a later session has sent both again, it may be that the first time only the second of them arrived: then that one comes again.
+//! Judged by when the account, by whichever of its devices, received a message for the first time. A message that the
+//! device has sent in several sessions may have come from any of them, so two messages are only compared when no
+//! session has sent them the other way round; and when two machines were dead at a time and a later session has sent
+//! both again, it may be that the first time only the second of them arrived: then that one comes again.
 
 use std::collections::BTreeMap;
 

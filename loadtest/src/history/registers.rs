@@ -1,8 +1,8 @@
-//! Reads and writes of a row are linearizable: there is one order of all calls, in which each comes after those that had returned
-//! before it was called, and each read returns what was written last.
+//! Reads and writes of a row are linearizable: there is one order of all calls, in which each comes after those that
+//! had returned before it was called, and each read returns what was written last.
 //!
-//! Found by trying (Wing and Gong): of the calls that nothing else has to precede, one is next. What has been tried is remembered, so that
-//! a row costs as much as its calls overlap.
+//! Found by trying (Wing and Gong): of the calls that nothing else has to precede, one is next. What has been tried is
+//! remembered, so that a row costs as much as its calls overlap.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

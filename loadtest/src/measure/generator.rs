@@ -23,8 +23,8 @@ pub const LAG_MAX: Duration = Duration::from_millis(20);
 
 const LAG_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Watches this process while something is measured. Made and ended on the thread whose event loop does the work, inside
-/// a [`tokio::task::LocalSet`].
+/// Watches this process while something is measured. Made and ended on the thread whose event loop does the work,
+/// inside a [`tokio::task::LocalSet`].
 #[derive(Debug)]
 pub struct Watch {
     started: Instant,
@@ -110,7 +110,8 @@ impl Verdict {
         }
     }
 
-    /// With another process of the same generator: CPU time is that of both, and else it fared as the one that fared worse.
+    /// With another process of the same generator: CPU time is that of both, and else it fared as the one that fared
+    /// worse.
     #[must_use]
     pub fn with(self, other: &Self) -> Self {
         Self {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 const MICROSECONDS_MAX: u64 = 600_000_000;
 
-/// Records latencies; takes some 200 KB whatever the number of records. For another process it is a list of latencies and how often each was
-/// recorded.
+/// Records latencies; takes some 200 KB whatever the number of records. For another process it is a list of latencies
+/// and how often each was recorded.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]
 pub struct Latencies(Histogram<u64>);
@@ -69,8 +69,8 @@ impl Latencies {
         );
     }
 
-    /// Records a latency of something that was due every `interval`, together with those that could not happen meanwhile:
-    /// after a pause of ten intervals, nine more of them were late too.
+    /// Records a latency of something that was due every `interval`, together with those that could not happen
+    /// meanwhile: after a pause of ten intervals, nine more of them were late too.
     pub fn record_periodic(&mut self, latency: Duration, interval: Duration) {
         let microseconds = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let latency = microseconds(latency).clamp(1, MICROSECONDS_MAX);

@@ -18,10 +18,11 @@ pub struct Sample {
     pub rss_bytes: u64,
     /// Of that, what no file backs. The rest, such as the program's text, comes and goes with the page cache.
     pub anonymous_bytes: u64,
-    /// Resident memory in bytes with shared pages divided by their users; `None` when the kernel does not let us read it.
+    /// Resident memory in bytes with shared pages divided by their users; `None` when the kernel does not let us read
+    /// it.
     pub pss_bytes: Option<u64>,
-    /// User and system time since the process started, without that of children that have ended. The kernel reports it in
-    /// ticks, usually of 10 ms.
+    /// User and system time since the process started, without that of children that have ended. The kernel reports it
+    /// in ticks, usually of 10 ms.
     #[serde(rename = "cpu_seconds", serialize_with = "super::machine::seconds")]
     pub cpu: Duration,
     /// Threads.
@@ -61,7 +62,8 @@ impl Process {
     /// Reads `/proc` now.
     ///
     /// # Errors
-    /// When the process does not exist (any more) or `/proc` cannot be read. A descendant that ends meanwhile is left out.
+    /// When the process does not exist (any more) or `/proc` cannot be read. A descendant that ends meanwhile is left
+    /// out.
     pub fn sample(&self) -> io::Result<Sample> {
         self.sum(sample_one, Sample::plus)
     }
@@ -74,8 +76,8 @@ impl Process {
         self.sum(|pid| Ok(Stat::read(pid)?.cpu), |a, b| a + b)
     }
 
-    /// The CPU time of each thread by its id, to the nanosecond: [`cpu`](Self::cpu) is too coarse for an idle process. Empty where the kernel
-    /// keeps no scheduler statistics.
+    /// The CPU time of each thread by its id, to the nanosecond: [`cpu`](Self::cpu) is too coarse for an idle process.
+    /// Empty where the kernel keeps no scheduler statistics.
     pub fn thread_times(&self) -> HashMap<OsString, Duration> {
         let time = |thread: fs::DirEntry| {
             let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
@@ -87,8 +89,8 @@ impl Process {
         threads.flatten().flatten().filter_map(time).collect()
     }
 
-    /// Forgets the most memory that it ever had, so that [`peak`](Self::peak) counts from now on. Where the system does not allow that,
-    /// it counts from the beginning.
+    /// Forgets the most memory that it ever had, so that [`peak`](Self::peak) counts from now on. Where the system does
+    /// not allow that, it counts from the beginning.
     pub fn forget_peak(&self) {
         for pid in self.roots.iter().copied().chain(self.descendants()) {
             // proc(5), clear_refs: 5 sets the peak to what there is now.
@@ -96,8 +98,8 @@ impl Process {
         }
     }
 
-    /// The most resident memory it has had, in bytes. For a process tree the sum of its processes' peaks, which need not have been at
-    /// the same time.
+    /// The most resident memory it has had, in bytes. For a process tree the sum of its processes' peaks, which need
+    /// not have been at the same time.
     ///
     /// # Errors
     /// When the process does not exist (any more).
@@ -109,7 +111,8 @@ impl Process {
         self.sum(peak, |a, b| a + b)
     }
 
-    /// Adds up what is read of each. The processes themselves must be there; a descendant that ends meanwhile is left out.
+    /// Adds up what is read of each. The processes themselves must be there; a descendant that ends meanwhile is left
+    /// out.
     fn sum<T>(&self, read: impl Fn(u32) -> io::Result<T>, plus: impl Fn(T, T) -> T) -> io::Result<T> {
         let roots: Vec<T> = self.roots.iter().map(|pid| read(*pid)).collect::<io::Result<_>>()?;
         let descendants = self.descendants().into_iter().filter_map(|pid| read(pid).ok());

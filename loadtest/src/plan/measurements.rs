@@ -1,4 +1,5 @@
-//! The measurements that a plan rests on. `loadtest/compare/million.py` and `scale_out.py` write their parts of `measured.json`.
+//! The measurements that a plan rests on. `loadtest/compare/million.py` and `scale_out.py` write their parts of
+//! `measured.json`.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The capacity model: nodes, memory, disk and network for a fleet, extrapolated linearly from measurements (docs/capacity.md).
+//! The capacity model: nodes, memory, disk and network for a fleet, extrapolated linearly from measurements
+//! (docs/capacity.md).
 
 mod measurements;
 

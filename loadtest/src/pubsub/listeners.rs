@@ -21,8 +21,8 @@ use crate::{
     traffic::{End, Stopped},
 };
 
-/// Every subscriber of a process has an item. An item's number is the time at which it was written ([`monotonic_us`]), so that every
-/// process knows how old it is.
+/// Every subscriber of a process has an item. An item's number is the time at which it was written ([`monotonic_us`]),
+/// so that every process knows how old it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Complete {
     /// Which.

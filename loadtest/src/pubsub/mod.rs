@@ -1,6 +1,7 @@
 //! Publish-subscribe traffic: who publishes, who is notified, and how long that takes.
 //!
-//! Sessions are raw, as for messages: a subscriber costs the generator a read and a search for the number in the payload.
+//! Sessions are raw, as for messages: a subscriber costs the generator a read and a search for the number in the
+//! payload.
 
 mod audience;
 mod listeners;

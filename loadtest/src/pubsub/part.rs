@@ -1,7 +1,7 @@
 //! Subscribers in processes of their own: a process may only open so many files, and has one event loop.
 //!
-//! A part is this program with the same arguments and two more. It speaks with the one that publishes by lines of JSON on its standard output
-//! and input, and ends with the latter.
+//! A part is this program with the same arguments and two more. It speaks with the one that publishes by lines of JSON
+//! on its standard output and input, and ends with the latter.
 
 use std::{
     io::{self, Write},
@@ -82,8 +82,8 @@ pub struct Part {
 }
 
 impl Part {
-    /// Starts this program once more, with the arguments of this one and `arguments`, and waits until all of its subscribers have subscribed.
-    /// From then on it says to `complete` when all have an item.
+    /// Starts this program once more, with the arguments of this one and `arguments`, and waits until all of its
+    /// subscribers have subscribed. From then on it says to `complete` when all have an item.
     ///
     /// # Errors
     /// When they cannot subscribe.

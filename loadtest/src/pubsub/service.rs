@@ -50,7 +50,8 @@ pub struct Service {
 /// The request that publishes an item, all but its number.
 #[derive(Clone, Debug)]
 pub struct Publication {
-    /// What is before the number in the id of the request, between that and the one in the id of the item, and after the payload.
+    /// What is before the number in the id of the request, between that and the one in the id of the item, and after
+    /// the payload.
     pub(super) start: &'static str,
     pub(super) between_ids: String,
     pub(super) end: &'static str,

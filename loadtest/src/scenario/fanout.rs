@@ -1,8 +1,8 @@
-//! One publisher, many subscribers: server CPU time per notification, time until the last subscriber has an item; and whether those who read
-//! are held up by some who do not.
+//! One publisher, many subscribers: server CPU time per notification, time until the last subscriber has an item; and
+//! whether those who read are held up by some who do not.
 //!
-//! The first account owns the node and publishes, the others subscribe; each with its full JID, without presence and without stream
-//! management. Where one process or one edge is not enough, they are shared among several of each.
+//! The first account owns the node and publishes, the others subscribe; each with its full JID, without presence and
+//! without stream management. Where one process or one edge is not enough, they are shared among several of each.
 
 use std::{net::SocketAddr, ops::Range, rc::Rc, time::Duration};
 

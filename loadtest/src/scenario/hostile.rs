@@ -1,5 +1,5 @@
-//! What well-behaved devices notice of an attack: the same messages are exchanged first alone, then while others do what they can to
-//! keep the server from passing them on.
+//! What well-behaved devices notice of an attack: the same messages are exchanged first alone, then while others do
+//! what they can to keep the server from passing them on.
 
 use std::{cell::Cell, rc::Rc, time::Duration};
 

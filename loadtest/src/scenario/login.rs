@@ -1,8 +1,8 @@
-//! Logins: connect, TLS if asked for, SCRAM, bind, close, again. Logins per second of server CPU time. With contacts, a login
-//! goes on until the presence of every contact has come.
+//! Logins: connect, TLS if asked for, SCRAM, bind, close, again. Logins per second of server CPU time. With contacts, a
+//! login goes on until the presence of every contact has come.
 //!
-//! Keys derived from passwords are kept from the first round, and TLS sessions are not: the server does all of its work, the
-//! generator as little as possible.
+//! Keys derived from passwords are kept from the first round, and TLS sessions are not: the server does all of its
+//! work, the generator as little as possible.
 
 use std::{
     cell::{Cell, RefCell},

@@ -1,6 +1,7 @@
 //! Messages between pairs of sessions: server CPU time per message, latencies, messages per second.
 //!
-//! The second half of the accounts receives what the first half sends, to full JIDs, without presence and without stream management.
+//! The second half of the accounts receives what the first half sends, to full JIDs, without presence and without
+//! stream management.
 
 use std::{rc::Rc, time::Duration};
 

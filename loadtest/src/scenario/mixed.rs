@@ -1,4 +1,5 @@
-//! What a broker of things does all day, at once: sensors publish, everybody hears of a configuration, and a few exchange messages.
+//! What a broker of things does all day, at once: sensors publish, everybody hears of a configuration, and a few
+//! exchange messages.
 
 use std::{cell::Cell, rc::Rc};
 

@@ -1,4 +1,5 @@
-//! Overload: the server's capacity is measured in a closed loop. Then half of it is offered, more than all of it, and half again.
+//! Overload: the server's capacity is measured in a closed loop. Then half of it is offered, more than all of it, and
+//! half again.
 
 use std::{ops::Range, rc::Rc, time::Duration};
 

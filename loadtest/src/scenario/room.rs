@@ -1,4 +1,5 @@
-//! A room beside a pubsub node with the same audience, in one run: server CPU time per delivery of each, and memory per occupant.
+//! A room beside a pubsub node with the same audience, in one run: server CPU time per delivery of each, and memory per
+//! occupant.
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 

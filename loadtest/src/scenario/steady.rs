@@ -1,5 +1,5 @@
-//! Devices that talk at a steady rate, while something happens to the server: sockets lost, sessions resumed, messages lost, the longest
-//! wait.
+//! Devices that talk at a steady rate, while something happens to the server: sockets lost, sessions resumed, messages
+//! lost, the longest wait.
 
 use std::{
     io::Write as _,

@@ -1,8 +1,9 @@
-//! A power cut: all devices lose their connection at once and come back at once. How long it takes until all are back, and what that
-//! costs the server.
+//! A power cut: all devices lose their connection at once and come back at once. How long it takes until all are back,
+//! and what that costs the server.
 //!
-//! A device comes back as the device SDK does: it asks for everything in one request, waits longer after each failure, and heeds a server
-//! that says when it would have it. TLS sessions are not resumed, so the server does all of its work.
+//! A device comes back as the device SDK does: it asks for everything in one request, waits longer after each failure,
+//! and heeds a server that says when it would have it. TLS sessions are not resumed, so the server does all of its
+//! work.
 
 use std::{
     cell::{Cell, RefCell},
@@ -68,7 +69,8 @@ pub struct Storm {
     pub put_off_and_back: usize,
     /// Attempts that failed otherwise, by what went wrong.
     pub errors: BTreeMap<String, u64>,
-    /// CPU time of the server for each return, with what it does about lost connections; `None` when its process id was not given.
+    /// CPU time of the server for each return, with what it does about lost connections; `None` when its process id was
+    /// not given.
     pub server_cpu_us_per_return: Option<f64>,
     /// The most memory the server had, from the cut on.
     pub server_peak_bytes: Option<u64>,

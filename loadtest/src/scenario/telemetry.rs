@@ -1,7 +1,7 @@
 //! Many publishers, few subscribers: server CPU time per publish, publishes per second.
 //!
-//! The first account owns all nodes, the next ones listen, the others publish. A publish is an item that is kept, a confirmation, and one
-//! notification.
+//! The first account owns all nodes, the next ones listen, the others publish. A publish is an item that is kept, a
+//! confirmation, and one notification.
 
 use std::{cell::Cell, rc::Rc};
 
@@ -110,8 +110,8 @@ pub(super) struct Field {
 }
 
 impl Field {
-    /// Makes a node for each publisher, owned by the first account, and subscribes to all of them in turn. The accounts of listeners
-    /// and publishers are those behind `first`.
+    /// Makes a node for each publisher, owned by the first account, and subscribes to all of them in turn. The accounts
+    /// of listeners and publishers are those behind `first`.
     pub(super) async fn make(
         fleet: &Fleet,
         first: usize,

@@ -1,4 +1,5 @@
-//! Things (XEP-0347, XEP-0324): the time of searches in a full registry, CPU time per decision, memory per registered thing.
+//! Things (XEP-0347, XEP-0324): the time of searches in a full registry, CPU time per decision, memory per registered
+//! thing.
 //!
 //! Each account is a concentrator with self-owned nodes. Every page is checked against the tags that were registered.
 
@@ -76,7 +77,8 @@ pub struct Things {
     pub server_rss_bytes: Option<Vec<u64>>,
 }
 
-/// The tags that searches use, and how many values each has. The numbers have no common divisor, so the tags are independent.
+/// The tags that searches use, and how many values each has. The numbers have no common divisor, so the tags are
+/// independent.
 const MAN: (&str, usize) = ("MAN", 10);
 const CITY: (&str, usize) = ("CITY", 101);
 const MODEL: (&str, usize) = ("MODEL", 99);

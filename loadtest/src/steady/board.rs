@@ -62,7 +62,8 @@ impl Board {
         Ok(boards)
     }
 
-    /// Publishes an item, every fourth time where that is refused. Gives what there is to be written down before and after.
+    /// Publishes an item, every fourth time where that is refused. Gives what there is to be written down before and
+    /// after.
     pub(super) async fn publish(&self, round: u32, item: &str, saw: impl Fn(What)) {
         let node = match &self.strange {
             Some(strange) if round % 4 == 3 => strange,

@@ -1,10 +1,10 @@
-//! Devices that talk all the time, and come back when their connection is lost: for seeing what a server does for them while something
-//! happens to it.
+//! Devices that talk all the time, and come back when their connection is lost: for seeing what a server does for them
+//! while something happens to it.
 //!
-//! The devices stand in a ring. Each sends messages to the account of the next one and waits until the server has acknowledged them
-//! (XEP-0198), and every few rounds it writes or reads a row of its account (XEP-0049), and publishes an item (XEP-0060) to a node that it
-//! shares with its neighbours. What they do and see goes to a [`Recorder`],
-//! for [`history::check`](crate::history::check).
+//! The devices stand in a ring. Each sends messages to the account of the next one and waits until the server has
+//! acknowledged them (XEP-0198), and every few rounds it writes or reads a row of its account (XEP-0049), and publishes
+//! an item (XEP-0060) to a node that it shares with its neighbours. What they do and see goes to a [`Recorder`], for
+//! [`history::check`](crate::history::check).
 
 mod board;
 mod device;
@@ -77,8 +77,8 @@ pub struct Steady {
 }
 
 impl Steady {
-    /// Logs the devices in and lets them talk. Of their options, those that this is about are set here: resource, stream management,
-    /// reconnecting, and no receipts.
+    /// Logs the devices in and lets them talk. Of their options, those that this is about are set here: resource,
+    /// stream management, reconnecting, and no receipts.
     ///
     /// # Errors
     /// When one cannot log in; it is named.
@@ -129,8 +129,8 @@ impl Steady {
         Arc::clone(&self.tally)
     }
 
-    /// Lets the devices come to rest: they send nothing more, and everything that was acknowledged arrives or comes back. Gives the
-    /// messages of which that has not become true within `patience`.
+    /// Lets the devices come to rest: they send nothing more, and everything that was acknowledged arrives or comes
+    /// back. Gives the messages of which that has not become true within `patience`.
     pub async fn rest(&mut self, patience: Duration) -> Vec<String> {
         self.sends.send_replace(false);
         let until = Instant::now() + patience;

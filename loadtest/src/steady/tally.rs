@@ -52,7 +52,8 @@ pub struct Tally(Mutex<Inner>);
 struct Inner {
     seen: Seen,
     recorder: Recorder,
-    /// Messages sent that have not arrived and not come back, by name. Holds what is under way, which the devices bound.
+    /// Messages sent that have not arrived and not come back, by name. Holds what is under way, which the devices
+    /// bound.
     under_way: HashMap<String, UnderWay>,
     /// The last numbers that devices have heard of pubsub nodes in their sessions: by node and device.
     nodes: HashMap<String, HashMap<String, u64>>,
@@ -88,7 +89,8 @@ impl Tally {
         self.inner().seen
     }
 
-    /// The longest that a message was under way: of those that arrived since this was last asked, and of those that are under way now.
+    /// The longest that a message was under way: of those that arrived since this was last asked, and of those that are
+    /// under way now.
     pub fn longest(&self) -> Duration {
         let oldest = self.oldest();
         std::mem::take(&mut self.inner().longest).max(oldest)

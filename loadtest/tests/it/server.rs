@@ -1,5 +1,5 @@
-//! A server just good enough for the scenarios: logs everybody in whose password is theirs, passes messages on, and knows who
-//! sees whom.
+//! A server just good enough for the scenarios: logs everybody in whose password is theirs, passes messages on, and
+//! knows who sees whom.
 
 use std::{
     collections::{HashMap, HashSet},

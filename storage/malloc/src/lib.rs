@@ -1,9 +1,10 @@
-//! Has the C library's allocator, which RocksDB uses, give memory back. It is a crate so that the others can forbid unsafe code.
+//! Has the C library's allocator, which RocksDB uses, give memory back. It is a crate so that the others can forbid
+//! unsafe code.
 
 /// Has freed blocks of 128 KiB or more go back to the kernel, unless `MALLOC_MMAP_THRESHOLD_` is set (mallopt(3)).
 ///
-/// glibc starts with that threshold, but raises it to the largest block that was freed, and then keeps the memory of flushed memtables
-/// for ever. With another C library this does nothing.
+/// glibc starts with that threshold, but raises it to the largest block that was freed, and then keeps the memory of
+/// flushed memtables for ever. With another C library this does nothing.
 pub fn return_large_blocks() {
     #[cfg(target_env = "gnu")]
     if std::env::var_os("MALLOC_MMAP_THRESHOLD_").is_none() {
@@ -12,8 +13,8 @@ pub fn return_large_blocks() {
     }
 }
 
-/// Gives free pages between small blocks back to the kernel (malloc_trim(3)). It locks each arena while it walks its free blocks, so it is
-/// for an idle process. With another C library this does nothing.
+/// Gives free pages between small blocks back to the kernel (malloc_trim(3)). It locks each arena while it walks its
+/// free blocks, so it is for an idle process. With another C library this does nothing.
 pub fn return_free_pages() {
     #[cfg(target_env = "gnu")]
     // SAFETY: it takes an integer, and is thread-safe.

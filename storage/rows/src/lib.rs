@@ -1,9 +1,9 @@
 //! Row types: what the broker, the cluster and the store share.
 //!
 //! A row is a key and a value, both bytes. Keys start with the slot of the address they belong to (2 bytes, big endian;
-//! slots `0..4096` are addresses, `4096 + shard` holds a shard's own rows), so that a set of slots is a set of key ranges and
-//! can move between shards. What follows the slot is one byte for the table and then the table's own key; values are prost
-//! messages. The order of keys is the order of their bytes.
+//! slots `0..4096` are addresses, `4096 + shard` holds a shard's own rows), so that a set of slots is a set of key
+//! ranges and can move between shards. What follows the slot is one byte for the table and then the table's own key;
+//! values are prost messages. The order of keys is the order of their bytes.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ pub enum Write {
     Put(Key, Value),
     /// Removes the row; removing what is not there is no error.
     Delete(Key),
-    /// Removes the rows from the first key up to, but not including, the second, without reading them. Both keys are of one slot, and the first is
-    /// the lower one. Needs feature level 8.
+    /// Removes the rows from the first key up to, but not including, the second, without reading them. Both keys are of
+    /// one slot, and the first is the lower one. Needs feature level 8.
     DeleteRange(Key, Key),
 }
 

@@ -21,7 +21,8 @@ pub(super) fn release_memory(shared: &Shared) {
     empty_block_cache(shared);
 }
 
-/// Each login reads its account once. The operating system keeps those pages, too, and gives them up when it needs the room.
+/// Each login reads its account once. The operating system keeps those pages, too, and gives them up when it needs the
+/// room.
 fn empty_block_cache(shared: &Shared) {
     let mut cache = shared.db.cache.clone();
     if cache.get_usage().saturating_sub(cache.get_pinned_usage()) > IDLE_CACHE_BYTES {

@@ -55,8 +55,8 @@ const LEVEL0_FILES: &str = "rocksdb.num-files-at-level0";
 
 /// A [`Store`] in a directory.
 ///
-/// The directory holds `lock` (who has it open), `synced` (see [`sync_mark`]), `store` (RocksDB) and `incoming` (see [`staging`]). It stays locked until the
-/// store and every [`ShardRows`] of it are dropped.
+/// The directory holds `lock` (who has it open), `synced` (see [`sync_mark`]), `store` (RocksDB) and `incoming` (see
+/// [`staging`]). It stays locked until the store and every [`ShardRows`] of it are dropped.
 pub struct RocksStore {
     shared: Arc<Shared>,
     writer: Mutex<Option<Writer>>,
@@ -442,7 +442,8 @@ impl Store for RocksStore {
         let mut batch = write_batch(batches.iter().map(Batch::size).sum::<usize>() + applied.len());
         match current.load(Ordering::Acquire) {
             0 => {
-                // The first rows of this shard. The lock is held until the number is written, so that none is given out twice.
+                // The first rows of this shard. The lock is held until the number is written, so that none is given out
+                // twice.
                 let _generations = shared.generations();
                 let generation = shared.new_generation(&mut batch)?;
                 batch.put_cf(
@@ -583,14 +584,15 @@ impl Shared {
     }
 }
 
-/// A write batch with room for so many bytes of keys and values. One that grows is copied, and from 128 KiB on into new pages each time.
+/// A write batch with room for so many bytes of keys and values. One that grows is copied, and from 128 KiB on into new
+/// pages each time.
 fn write_batch(bytes: usize) -> WriteBatch {
     // RocksDB adds a header, and a few bytes to each record.
     WriteBatch::with_capacity_bytes(bytes + bytes / 8 + 64)
 }
 
-/// The last write of each row, in the order of keys: a memtable finds the place of a key from that of the one before. With a range
-/// deletion among them, all writes as they were made.
+/// The last write of each row, in the order of keys: a memtable finds the place of a key from that of the one before.
+/// With a range deletion among them, all writes as they were made.
 fn net_writes(batches: &[Batch]) -> Vec<&Write> {
     let mut writes: Vec<&Write> = batches.iter().flat_map(|batch| &batch.writes).collect();
     if !writes.iter().any(|write| matches!(write, Write::DeleteRange(..))) {

@@ -30,13 +30,17 @@ const MEMTABLES: i32 = 4;
 pub(super) const MEMTABLES_PRESSED: u64 = 3;
 /// Write-ahead logs kept to be written again: a sync of a file that does not grow need not wait for its metadata.
 const RECYCLED_LOGS: usize = 4;
-/// What of a memtable's size a filter of its keys may take: 10 bits a key need less than this when rows have some 100 bytes.
+/// What of a memtable's size a filter of its keys may take: 10 bits a key need less than this when rows have some 100
+/// bytes.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.015;
-/// Range deletions after which a memtable of rows is flushed: the first read after each of them sorts all that the memtable has.
+/// Range deletions after which a memtable of rows is flushed: the first read after each of them sorts all that the
+/// memtable has.
 const MEMTABLE_RANGE_DELETIONS_MAX: u32 = 1024;
-/// Bytes of a part of a file's index, or of its filter. A look-up reads one of each instead of the whole, which for a million rows is a megabyte.
+/// Bytes of a part of a file's index, or of its filter. A look-up reads one of each instead of the whole, which for a
+/// million rows is a megabyte.
 const METADATA_PART_BYTES: usize = 4 << 10;
-/// A part of the block cache has at least so many bytes: it must hold the index and the filter of a file that has them in one piece.
+/// A part of the block cache has at least so many bytes: it must hold the index and the filter of a file that has them
+/// in one piece.
 const CACHE_PART_BYTES_MIN: usize = 4 << 20;
 /// More parts of the block cache make no difference to the threads that read.
 const CACHE_PART_BITS_MAX: u32 = 6;
@@ -257,9 +261,11 @@ fn database_options(options: &Options) -> rocksdb::Options {
     rocks.create_if_missing(true);
     rocks.create_missing_column_families(true);
     rocks.set_paranoid_checks(true);
-    // What a crash leaves is a prefix of what was written. That the prefix is long enough is ours to check: `sync_mark`.
+    // What a crash leaves is a prefix of what was written. That the prefix is long enough is ours to check:
+    // `sync_mark`.
     rocks.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    // Applied rows reach the file with the next commit of the log writer, which syncs it: until then they are in the log twice.
+    // Applied rows reach the file with the next commit of the log writer, which syncs it: until then they are in the
+    // log twice.
     rocks.set_manual_wal_flush(true);
     // A writer that finds another at work sleeps, instead of spinning on a processor that the other may need.
     rocks.set_enable_write_thread_adaptive_yield(false);
@@ -287,7 +293,8 @@ pub(super) fn row_file_options() -> rocksdb::Options {
     rocks
 }
 
-/// New files of rows get a filter, and it and the index in parts. Those that have them in one piece are read as they are.
+/// New files of rows get a filter, and it and the index in parts. Those that have them in one piece are read as they
+/// are.
 fn filter_rows(blocks: &mut BlockBasedOptions) {
     blocks.set_bloom_filter(10.0, false);
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
@@ -317,7 +324,8 @@ fn descriptors(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor> 
                 .expect("RocksDB knows the option");
             filter_rows(&mut blocks);
             blocks.set_pin_top_level_index_and_filter(true);
-            // Rows that are not there are asked for as often as others: what is in memory need not be searched for them.
+            // Rows that are not there are asked for as often as others: what is in memory need not be searched for
+            // them.
             rocks.set_memtable_whole_key_filtering(true);
             rocks.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
         }

@@ -26,7 +26,8 @@ impl Drop for OpenStore {
     }
 }
 
-/// Waits until this process has no store on disk open, but not longer than that; says whether it has none. To be called before it ends.
+/// Waits until this process has no store on disk open, but not longer than that; says whether it has none. To be called
+/// before it ends.
 pub fn wait_until_closed(within: Duration) -> bool {
     let count = COUNT.lock().unwrap_or_else(PoisonError::into_inner);
     let (count, _) = CLOSED

@@ -27,7 +27,8 @@ pub(super) fn export(db: &Arc<Db>, shard: ShardId) -> Chunks {
     Box::new(chunks.flatten())
 }
 
-/// The rows of a shard at one moment. A thread holds them, for RocksDB's snapshots and iterators borrow from their database.
+/// The rows of a shard at one moment. A thread holds them, for RocksDB's snapshots and iterators borrow from their
+/// database.
 pub(super) struct View {
     applied: Bytes,
     reader: Arc<Reader>,
@@ -257,8 +258,8 @@ impl Shared {
         self.db.rocks.write(batch).map_err(|failure| self.fail(error(failure)))
     }
 
-    /// Writes a batch; it is durable when this returns. In two steps, as the log writer does it: a write that asks to be synced would hold up
-    /// the rows of all shards for as long as the disk takes.
+    /// Writes a batch; it is durable when this returns. In two steps, as the log writer does it: a write that asks to
+    /// be synced would hold up the rows of all shards for as long as the disk takes.
     pub(super) fn write_synced(&self, batch: WriteBatch) -> Result<(), StoreError> {
         self.write(batch)?;
         let flushed = self.db.rocks.flush_wal(true);

@@ -1,8 +1,9 @@
-//! A snapshot that comes becomes sorted files beside the store, and then a generation of it: neither write-ahead log nor memtables see its
-//! rows, so the shards that are served do not notice.
+//! A snapshot that comes becomes sorted files beside the store, and then a generation of it: neither write-ahead log
+//! nor memtables see its rows, so the shards that are served do not notice.
 //!
-//! `incoming/SHARD/` holds what has come: `state` (`heronry.raft.v1.Staged`), written anew after each file, and the files it counts; other files
-//! there are nobody's. The files' keys have a generation of their own that no other filling will get.
+//! `incoming/SHARD/` holds what has come: `state` (`heronry.raft.v1.Staged`), written anew after each file, and the
+//! files it counts; other files there are nobody's. The files' keys have a generation of their own that no other
+//! filling will get.
 
 use std::{
     fs::{self, File},

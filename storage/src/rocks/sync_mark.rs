@@ -1,9 +1,9 @@
 //! Sync mark: how far the store is known to have been synced.
 //!
-//! RocksDB cannot tell a write that a crash cut off from one that was synced and has been damaged since: it drops both, and
-//! all that follows, without a word. So the number of the last synced write is kept in a file of its own, overwritten in place
-//! after every fsync and not synced itself. It may be behind after a power cut, but never ahead; so a store that opens with less
-//! than it says has lost something that was acknowledged.
+//! RocksDB cannot tell a write that a crash cut off from one that was synced and has been damaged since: it drops both,
+//! and all that follows, without a word. So the number of the last synced write is kept in a file of its own,
+//! overwritten in place after every fsync and not synced itself. It may be behind after a power cut, but never ahead;
+//! so a store that opens with less than it says has lost something that was acknowledged.
 //!
 //! The same holds for the manifest, RocksDB's list of sorted files: with its end the last files are forgotten, while
 //! later writes are still found in the write-ahead log. So its synced length is kept as well.

@@ -22,8 +22,8 @@ pub(super) enum Op {
 
 /// An [`Op`] in the queue.
 ///
-/// The queue itself has no bound, since what has been decided must be written; what goes in is bounded by whoever decides, who
-/// asks [`Health::pressed`](crate::Health) first (`queue_bytes_max`).
+/// The queue itself has no bound, since what has been decided must be written; what goes in is bounded by whoever
+/// decides, who asks [`Health::pressed`](crate::Health) first (`queue_bytes_max`).
 pub(super) struct Pending {
     pub(super) op: Op,
     pub(super) bytes: usize,
@@ -136,8 +136,8 @@ impl Commit {
         }
     }
 
-    /// Written and synced in two steps: RocksDB lets others write (rows, that is) while a file is synced, but not while a write
-    /// asks to be synced.
+    /// Written and synced in two steps: RocksDB lets others write (rows, that is) while a file is synced, but not while
+    /// a write asks to be synced.
     fn write(self, shared: &Shared, mark: &mut SyncMark) -> Result<(), StoreError> {
         shared.alive()?;
         let _busy = shared.pressure.busy(&shared.pressure.committing);

@@ -1,4 +1,5 @@
-//! A process killed with SIGKILL at any moment: what it was told is durable is found, and rows are never ahead of the log.
+//! A process killed with SIGKILL at any moment: what it was told is durable is found, and rows are never ahead of the
+//! log.
 
 use std::{
     io::{BufRead, BufReader},
@@ -77,7 +78,8 @@ fn what_was_acknowledged_before_a_kill_is_found() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    // Longer each time, so that every phase of a process's life is cut somewhere: opening, founding, recovering, writing.
+    // Longer each time, so that every phase of a process's life is cut somewhere: opening, founding, recovering,
+    // writing.
     for round in 0..30u64 {
         let lifetime = Duration::from_millis(if round % 3 == 0 { round * 4 } else { 50 + round * 25 });
         let told = kill_after(directory.path(), lifetime);

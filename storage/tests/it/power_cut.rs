@@ -1,7 +1,8 @@
 //! A power cut: what the disk has is what was synced, whatever the kernel still held.
 //!
-//! The store is on a file system in a file. The file, copied while nobody writes, is what a machine would find after its power
-//! was cut at that moment: pages that were only written, and not synced, are in the kernel's cache above it. (Needs root.)
+//! The store is on a file system in a file. The file, copied while nobody writes, is what a machine would find after
+//! its power was cut at that moment: pages that were only written, and not synced, are in the kernel's cache above it.
+//! (Needs root.)
 
 use heronry_storage::{Options, RocksStore, Rows, ShardId, Store};
 
@@ -68,7 +69,8 @@ fn what_was_acknowledged_is_on_the_disk_and_rows_are_not_ahead() {
         assert!(applied < next);
         found.close().unwrap();
     }
-    // What nobody waited for was lost now and then, or this would prove nothing: the last row is applied, and not synced.
+    // What nobody waited for was lost now and then, or this would prove nothing: the last row is applied, and not
+    // synced.
     let last = text(&next.to_string());
     store.apply(SHARD, &[batch([put(1, "last", "row")])], last).unwrap();
     let after = disk.cut();

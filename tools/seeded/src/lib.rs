@@ -1,8 +1,8 @@
 //! Seeded randomness: what the operating system gives as random is drawn from a seed, on threads that ask for it. For
 //! simulations, and only there: a program that links this has no secrets on such a thread.
 //!
-//! The standard library's hash maps draw their keys once for each thread, so the order in which they are walked differs from run to run. It
-//! calls `getrandom` of the C library as a symbol that others may replace; this replaces it.
+//! The standard library's hash maps draw their keys once for each thread, so the order in which they are walked differs
+//! from run to run. It calls `getrandom` of the C library as a symbol that others may replace; this replaces it.
 
 use std::{
     cell::Cell,

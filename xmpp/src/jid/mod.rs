@@ -1,8 +1,8 @@
 //! Addresses (RFC 7622): `[local "@"] domain ["/" resource]`.
 //!
 //! A value of one of these types is *prepared*: PRECIS and IDNA mapping are done when it is made, so two addresses are
-//! equal exactly when their bytes are. One address is one shared allocation; a clone, and the bare part of a full address,
-//! cost a reference count.
+//! equal exactly when their bytes are. One address is one shared allocation; a clone, and the bare part of a full
+//! address, cost a reference count.
 
 mod prepare;
 mod slot;

@@ -1,7 +1,7 @@
 //! Preparation and enforcement of the three parts of an address.
 //!
-//! Each part has a fast path for what nearly all addresses are (lower-case ASCII), which borrows, and goes through PRECIS or
-//! IDNA otherwise. A part that these refuse is tried again as it was [typed](crate::typed) to mean.
+//! Each part has a fast path for what nearly all addresses are (lower-case ASCII), which borrows, and goes through
+//! PRECIS or IDNA otherwise. A part that these refuse is tried again as it was [typed](crate::typed) to mean.
 
 use std::borrow::Cow;
 use std::net::Ipv6Addr;
@@ -53,8 +53,8 @@ pub enum JidError {
     UnexpectedResource,
 }
 
-/// Where localpart and domainpart end, when `text` is an address that is prepared already: lower-case ASCII, as nearly all
-/// are. `None` says nothing: the parts must be looked at one by one.
+/// Where localpart and domainpart end, when `text` is an address that is prepared already: lower-case ASCII, as nearly
+/// all are. `None` says nothing: the parts must be looked at one by one.
 pub(super) fn plain(text: &str) -> Option<(u16, u16)> {
     let bytes = text.as_bytes();
     let class = |byte: &u8| PLAIN[usize::from(*byte)];
@@ -179,8 +179,9 @@ fn as_typed<'a>(
     })
 }
 
-/// What a newer Unicode has assigned is taken as the symbol it most likely is: precis-core knows Unicode 6.3, as the registry
-/// of IANA does, and would refuse each emoji since. PRECIS is meant to be applied to newer versions (RFC 8264 §11.1).
+/// What a newer Unicode has assigned is taken as the symbol it most likely is: precis-core knows Unicode 6.3, as the
+/// registry of IANA does, and would refuse each emoji since. PRECIS is meant to be applied to newer versions (RFC 8264
+/// §11.1).
 fn opaque(text: &str) -> Result<Cow<'_, str>, JidError> {
     if text.len() > INPUT_BYTES_MAX {
         return Err(JidError::TooLong);
@@ -207,8 +208,8 @@ fn is_newer_than_precis(c: char) -> bool {
     unassigned && !matches!(group(), GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator)
 }
 
-/// Applies a PRECIS profile until nothing changes (RFC 8264 §7: a few profiles are not idempotent; such strings that keep
-/// changing must be refused).
+/// Applies a PRECIS profile until nothing changes (RFC 8264 §7: a few profiles are not idempotent; such strings that
+/// keep changing must be refused).
 fn stable<'a>(
     text: &'a str,
     error: JidError,
@@ -241,7 +242,8 @@ fn within_length(part: Cow<'_, str>, empty: JidError) -> Result<Cow<'_, str>, Ji
 
 /// A domain name with U-labels, an IPv4 address or an IP literal in brackets (RFC 7622 §3.2).
 pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
-    // The final label separator goes before any other step (RFC 3490 §3.1 lists four). Only one: "a.." has an empty label.
+    // The final label separator goes before any other step (RFC 3490 §3.1 lists four). Only one: "a.." has an empty
+    // label.
     let text = text
         .strip_suffix(['.', '\u{3002}', '\u{FF0E}', '\u{FF61}'])
         .unwrap_or(text);
@@ -276,8 +278,8 @@ fn is_plain_domain(text: &str) -> bool {
     bytes.len() <= 253 && is_plain_label(&bytes[label..])
 }
 
-/// Of letters, digits and hyphens: whether the hyphens are where they may be (RFC 5890 §2.3.1: those in the third and fourth
-/// place are reserved, and "xn--" is an A-label).
+/// Of letters, digits and hyphens: whether the hyphens are where they may be (RFC 5890 §2.3.1: those in the third and
+/// fourth place are reserved, and "xn--" is an A-label).
 fn is_plain_label(label: &[u8]) -> bool {
     matches!(label.len(), 1..=63)
         && label[0] != b'-'

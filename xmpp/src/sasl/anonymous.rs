@@ -1,7 +1,7 @@
 //! ANONYMOUS (RFC 4505, XEP-0175): a temporary account that nobody had before, and nobody has after.
 //!
-//! Such an account has no row. What it is shows in its address: localparts of this form are given to nobody else, so every part
-//! of the broker knows one when it sees it, also after a failover.
+//! Such an account has no row. What it is shows in its address: localparts of this form are given to nobody else, so
+//! every part of the broker knows one when it sees it, also after a failover.
 
 use super::Failure;
 use crate::jid::BareJid;

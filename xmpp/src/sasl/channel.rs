@@ -10,7 +10,8 @@ pub enum BindingType {
     TlsUnique,
     /// `tls-server-end-point` (RFC 5929 §4): the hash of the server's certificate.
     TlsServerEndPoint,
-    /// `tls-exporter` (RFC 9266 §2): 32 bytes exported under the label `EXPORTER-Channel-Binding` with an empty context.
+    /// `tls-exporter` (RFC 9266 §2): 32 bytes exported under the label `EXPORTER-Channel-Binding` with an empty
+    /// context.
     TlsExporter,
 }
 
@@ -53,8 +54,8 @@ impl ChannelBindings {
         }
     }
 
-    /// The client has shown a certificate with these names, whose issuer is trusted. That binds nothing, and is as much a fact of the
-    /// channel.
+    /// The client has shown a certificate with these names, whose issuer is trusted. That binds nothing, and is as much
+    /// a fact of the channel.
     #[must_use]
     pub fn with_client(mut self, names: Vec<CertifiedName>) -> Self {
         self.client = (!names.is_empty()).then(|| names.into());
@@ -118,7 +119,8 @@ impl ChannelBindings {
 pub enum ClientBinding<'a> {
     /// `n`: we have none that this server knows.
     Unsupported,
-    /// `y`: we have one, and the server offered no `-PLUS`. A server that did offer it refuses, since someone cut its list.
+    /// `y`: we have one, and the server offered no `-PLUS`. A server that did offer it refuses, since someone cut its
+    /// list.
     NotOffered,
     /// `p`: bound to this, with a `-PLUS` mechanism.
     Bound(BindingType, &'a [u8]),

@@ -20,7 +20,8 @@ impl Secret {
         Self { password, kept: None }
     }
 
-    /// With keys of an earlier exchange: they save the derivation (milliseconds) as long as the server announces the same salt.
+    /// With keys of an earlier exchange: they save the derivation (milliseconds) as long as the server announces the
+    /// same salt.
     #[must_use]
     pub fn with_keys(mut self, keys: ClientKeys) -> Self {
         self.kept = Some(keys);
@@ -60,8 +61,8 @@ enum State {
 }
 
 impl ClientExchange {
-    /// Begins an exchange; gives the initial response. `binding` is [`Bound`](ClientBinding::Bound) exactly for the `-PLUS`
-    /// mechanisms.
+    /// Begins an exchange; gives the initial response. `binding` is [`Bound`](ClientBinding::Bound) exactly for the
+    /// `-PLUS` mechanisms.
     ///
     /// # Errors
     /// When `binding` contradicts the mechanism.
@@ -97,8 +98,8 @@ impl ClientExchange {
         self
     }
 
-    /// Begins an exchange with a token instead of a password; `channel` is the value of the mechanism's channel binding, empty for
-    /// none.
+    /// Begins an exchange with a token instead of a password; `channel` is the value of the mechanism's channel
+    /// binding, empty for none.
     pub fn with_token(username: &str, token: &str, channel: &[u8], secret: Secret) -> (Self, Zeroizing<Vec<u8>>) {
         let message = token::write(username, token, channel);
         let state = State::Token {
@@ -111,7 +112,8 @@ impl ClientExchange {
     /// Takes a challenge, gives the response. Takes milliseconds when keys must be derived.
     ///
     /// # Errors
-    /// When the server does not keep to the mechanism, or cannot prove that it knows the password. The exchange is over then.
+    /// When the server does not keep to the mechanism, or cannot prove that it knows the password. The exchange is over
+    /// then.
     pub fn challenge(&mut self, message: &[u8]) -> Result<Vec<u8>, ClientError> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Introduced(introduced) => {
@@ -131,8 +133,8 @@ impl ClientExchange {
     /// Takes the server's success. For SCRAM gives the keys, to be kept for the next time.
     ///
     /// # Errors
-    /// When the server claims success without having proven that it knows the password (RFC 5802 §5): then it is not the
-    /// server it seems to be, and nothing may be sent to it.
+    /// When the server claims success without having proven that it knows the password (RFC 5802 §5): then it is not
+    /// the server it seems to be, and nothing may be sent to it.
     pub fn success(self, additional: Option<&[u8]>) -> Result<Option<ClientKeys>, ClientError> {
         match (self.state, additional) {
             (State::Plain, None | Some([])) => Ok(None),

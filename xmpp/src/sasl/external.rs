@@ -1,10 +1,11 @@
-//! EXTERNAL (RFC 4422 appendix A, XEP-0178 §2): TLS has proven who the client is. It says no more than as which of its names it comes.
+//! EXTERNAL (RFC 4422 appendix A, XEP-0178 §2): TLS has proven who the client is. It says no more than as which of its
+//! names it comes.
 
 use super::{Condition, Failure};
 use crate::jid::{BareJid, Jid};
 
-/// A name in the certificate that a client has shown, and for which one vouches whom we trust. Names of no other kind say who somebody is:
-/// the subject's common name is text that nobody has checked (RFC 9525 §2).
+/// A name in the certificate that a client has shown, and for which one vouches whom we trust. Names of no other kind
+/// say who somebody is: the subject's common name is text that nobody has checked (RFC 9525 §2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertifiedName {
     /// `id-on-xmppAddr` (RFC 6120 §13.7.1.4): an address.

@@ -77,8 +77,8 @@ pub struct Failure {
     pub condition: Condition,
     /// A sentence for a person reading a log; never tells an unknown user from a wrong password.
     pub text: Option<Cow<'static, str>>,
-    /// No more is wrong than how the client binds the channel, or that it does not: nothing was said that could be a guess, and with another
-    /// mechanism it may get in.
+    /// No more is wrong than how the client binds the channel, or that it does not: nothing was said that could be a
+    /// guess, and with another mechanism it may get in.
     pub is_of_channel: bool,
 }
 

@@ -26,8 +26,8 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
-    /// Those that take a token instead of a password, weakest first. `tls-unique` is for clients that know nothing newer, and those know no
-    /// tokens.
+    /// Those that take a token instead of a password, weakest first. `tls-unique` is for clients that know nothing
+    /// newer, and those know no tokens.
     pub const TOKENS: [Self; 3] = [
         Self::Token { binding: None },
         Self::Token {

@@ -1,13 +1,14 @@
-//! Authentication exchanges (SASL, RFC 4422) as state machines, both sides: SCRAM (RFC 5802, RFC 7677), PLAIN (RFC 4616), EXTERNAL, ANONYMOUS
-//! (RFC 4505) and hashed tokens (draft-ietf-kitten-sasl-ht).
+//! Authentication exchanges (SASL, RFC 4422) as state machines, both sides: SCRAM (RFC 5802, RFC 7677), PLAIN (RFC
+//! 4616), EXTERNAL, ANONYMOUS (RFC 4505) and hashed tokens (draft-ietf-kitten-sasl-ht).
 //!
-//! What goes over a stream is wrapped in XML and base64 by [`crate::stream`]; here are the mechanisms' own messages. Nothing in
-//! this module fetches, waits or computes for long: a server's exchange *asks* for credentials ([`ServerStep::AskCredentials`])
-//! and for the one costly computation there is ([`ServerStep::VerifyPassword`]), and continues when its caller has them.
+//! What goes over a stream is wrapped in XML and base64 by [`crate::stream`]; here are the mechanisms' own messages.
+//! Nothing in this module fetches, waits or computes for long: a server's exchange *asks* for credentials
+//! ([`ServerStep::AskCredentials`]) and for the one costly computation there is ([`ServerStep::VerifyPassword`]), and
+//! continues when its caller has them.
 //!
-//! Who authenticated is decided in one place ([`ServerExchange`]): the account is made from the authentication identity and
-//! the stream's domain alone, and an authorization identity is refused unless it is that very account. With ANONYMOUS it is one
-//! that is made up.
+//! Who authenticated is decided in one place ([`ServerExchange`]): the account is made from the authentication identity
+//! and the stream's domain alone, and an authorization identity is refused unless it is that very account. With
+//! ANONYMOUS it is one that is made up.
 //!
 //! Secrets are compared in constant time, wiped when dropped, and show nothing of themselves when printed.
 

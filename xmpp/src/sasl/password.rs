@@ -7,8 +7,8 @@ use crate::jid::opaque_string;
 /// The longest password we take, in bytes (RFC 4616 §2 asks for 255 at least).
 const BYTES_MAX: usize = 1024;
 
-/// A password, prepared by the OpaqueString profile (RFC 8265 §4.2, the successor of SASLprep). So it is the same bytes whatever
-/// keyboard it was typed on, and may be the input of a hash.
+/// A password, prepared by the OpaqueString profile (RFC 8265 §4.2, the successor of SASLprep). So it is the same bytes
+/// whatever keyboard it was typed on, and may be the input of a hash.
 #[derive(Clone)]
 pub struct Password(Zeroizing<String>);
 

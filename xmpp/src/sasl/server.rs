@@ -103,8 +103,8 @@ pub enum Credentials {
         /// Every hash function that the account has keys for; empty when that is not known.
         hashes: Box<[ScramHash]>,
     },
-    /// There is no such account, or it has no keys for that hash function. The client is not told: it goes through the exchange and
-    /// fails at its end. (A log may say which it was.)
+    /// There is no such account, or it has no keys for that hash function. The client is not told: it goes through the
+    /// exchange and fails at its end. (A log may say which it was.)
     UnknownUser,
     /// Nobody can say now.
     Unavailable,
@@ -141,8 +141,8 @@ impl std::fmt::Debug for VerifyPassword {
 pub struct PasswordVerdict(bool);
 
 impl ServerExchange {
-    /// An exchange on a stream to `domain`. `bindings` are those of the TLS channel if `-PLUS` mechanisms were offered on this
-    /// stream, and none otherwise.
+    /// An exchange on a stream to `domain`. `bindings` are those of the TLS channel if `-PLUS` mechanisms were offered
+    /// on this stream, and none otherwise.
     pub fn new(mechanism: Mechanism, domain: &str, bindings: ChannelBindings) -> Self {
         Self {
             mechanism,
@@ -153,7 +153,8 @@ impl ServerExchange {
         }
     }
 
-    /// On a stream on which this was offered: SCRAM tells the client, so that it sees what somebody has taken away (XEP-0474).
+    /// On a stream on which this was offered: SCRAM tells the client, so that it sees what somebody has taken away
+    /// (XEP-0474).
     #[must_use]
     pub fn with_offer(mut self, offer: Offer) -> Self {
         self.offer = offer;

@@ -1,5 +1,5 @@
-//! HT-SHA-256-… (draft-ietf-kitten-sasl-ht): a client that has been given a token proves in its only message that it has it, and the
-//! server in its answer that it has it, too. Neither sends it.
+//! HT-SHA-256-… (draft-ietf-kitten-sasl-ht): a client that has been given a token proves in its only message that it
+//! has it, and the server in its answer that it has it, too. Neither sends it.
 
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;

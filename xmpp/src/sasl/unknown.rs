@@ -8,8 +8,9 @@ use super::scram::SALT_BYTES;
 use super::{ScramHash, ScramKeys};
 use crate::jid::BareJid;
 
-/// Makes credentials for accounts that do not exist: the same for the same address on every cluster node and after every restart,
-/// different for each address, and no password fits. So neither asking twice nor asking two nodes tells who has an account.
+/// Makes credentials for accounts that do not exist: the same for the same address on every cluster node and after
+/// every restart, different for each address, and no password fits. So neither asking twice nor asking two nodes tells
+/// who has an account.
 ///
 /// It must be made from the same secret and counts on all nodes.
 pub struct UnknownUsers {
@@ -21,8 +22,9 @@ pub struct UnknownUsers {
 }
 
 impl UnknownUsers {
-    /// `secret` is the cluster's (at least 16 random bytes). `iterations` are the counts that real accounts have, each as often as
-    /// its share is; the address picks one. Nothing means [`ITERATIONS_DEFAULT`](super::ITERATIONS_DEFAULT).
+    /// `secret` is the cluster's (at least 16 random bytes). `iterations` are the counts that real accounts have, each
+    /// as often as its share is; the address picks one. Nothing means
+    /// [`ITERATIONS_DEFAULT`](super::ITERATIONS_DEFAULT).
     pub fn new(secret: &[u8], iterations: &[u32]) -> Self {
         let iterations = if iterations.is_empty() {
             &[super::ITERATIONS_DEFAULT]
@@ -44,7 +46,8 @@ impl UnknownUsers {
         self
     }
 
-    /// From now on the secret is this one, which all cluster nodes have: what each had before can be told apart. Only the first counts.
+    /// From now on the secret is this one, which all cluster nodes have: what each had before can be told apart. Only
+    /// the first counts.
     pub fn agree(&self, secret: &[u8]) {
         let _ = self.agreed.set(Zeroizing::new(secret.to_vec()));
     }

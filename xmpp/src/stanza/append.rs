@@ -30,7 +30,8 @@ impl Stanza {
         }
     }
 
-    /// The stanza with the children of `others` after its own. All of them are the broker's: nothing in them depends on a start tag.
+    /// The stanza with the children of `others` after its own. All of them are the broker's: nothing in them depends on
+    /// a start tag.
     #[must_use]
     pub fn with_children_of<'a>(&self, others: impl IntoIterator<Item = &'a Self>) -> Self {
         let (content, end_tag) = self.content();

@@ -1,7 +1,9 @@
-//! A stanza as bytes for rows and for messages between cluster nodes: compact, stable, and read back without parsing XML.
+//! A stanza as bytes for rows and for messages between cluster nodes: compact, stable, and read back without parsing
+//! XML.
 //!
-//! Version 1: the version byte; a byte for kind and type; a byte of flags, which fields are there; then `to`, `from`, `id`,
-//! `lang` and `extra`, each a number of bytes and UTF-8; where the payload's name is; the body to the end. Numbers are LEB128.
+//! Version 1: the version byte; a byte for kind and type; a byte of flags, which fields are there; then `to`, `from`,
+//! `id`, `lang` and `extra`, each a number of bytes and UTF-8; where the payload's name is; the body to the end.
+//! Numbers are LEB128.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

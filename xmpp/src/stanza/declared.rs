@@ -11,8 +11,8 @@ use super::Stanza;
 static DECLARATION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("xmlns"));
 
 impl Stanza {
-    /// Whether an element may be in the stanza whose namespace `wanted` says yes to: that is asked of each namespace as it is written. No
-    /// is certain; yes is to be looked at, the declaration may stand anywhere in the stanza.
+    /// Whether an element may be in the stanza whose namespace `wanted` says yes to: that is asked of each namespace as
+    /// it is written. No is certain; yes is to be looked at, the declaration may stand anywhere in the stanza.
     pub fn may_have(&self, wanted: impl Fn(&str) -> bool) -> bool {
         let parts = [self.extra.as_bytes(), &self.body];
         parts.into_iter().any(|part| {

@@ -210,7 +210,8 @@ impl StanzaError {
         error.with_children(self.application.iter().cloned())
     }
 
-    /// Reads an `<error/>` element. What is missing or unknown becomes `undefined-condition` and the condition's usual type.
+    /// Reads an `<error/>` element. What is missing or unknown becomes `undefined-condition` and the condition's usual
+    /// type.
     pub fn from_element(error: &Element) -> Self {
         let known = |child: &Element| Condition::of(child.name()).filter(|_| child.ns() == STANZAS);
         let condition = error.children().find_map(|child| Some((known(child)?, child)));

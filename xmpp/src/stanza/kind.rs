@@ -176,7 +176,8 @@ impl IqType {
         }
     }
 
-    /// What an attribute means; nothing when it is missing or not one of these, which is a `bad-request` (RFC 6120 §8.2.3).
+    /// What an attribute means; nothing when it is missing or not one of these, which is a `bad-request` (RFC 6120
+    /// §8.2.3).
     pub fn of(attribute: Option<&str>) -> Option<Self> {
         Some(match attribute? {
             "get" => Self::Get,

@@ -1,7 +1,7 @@
 //! The three stanza kinds (RFC 6120 §8): a header that was read once, and a body that stays bytes.
 //!
-//! Whoever routes a stanza needs its header; the body is read by the handler it is for and by nobody else. What devices wrote
-//! into it arrives byte for byte.
+//! Whoever routes a stanza needs its header; the body is read by the handler it is for and by nobody else. What devices
+//! wrote into it arrives byte for byte.
 
 mod append;
 mod codec;
@@ -48,7 +48,8 @@ pub struct Stanza {
 }
 
 impl Stanza {
-    /// A stanza with these children, not addressed yet: set [`to`](Self::to), [`from`](Self::from) and [`id`](Self::id).
+    /// A stanza with these children, not addressed yet: set [`to`](Self::to), [`from`](Self::from) and
+    /// [`id`](Self::id).
     pub fn new<'a>(kind: Kind, children: impl IntoIterator<Item = &'a Element>) -> Self {
         let mut payload = None;
         let mut body = String::new();
@@ -134,13 +135,14 @@ impl Stanza {
     /// Reads the first child element.
     ///
     /// # Errors
-    /// `not-well-formed` when there is none; otherwise only when the stanza came from [`decode`](Self::decode) and what was
-    /// encoded was no stanza.
+    /// `not-well-formed` when there is none; otherwise only when the stanza came from [`decode`](Self::decode) and what
+    /// was encoded was no stanza.
     pub fn payload_element(&self) -> Result<Element, XmlError> {
         self.payload_keeping(|_| false)
     }
 
-    /// As [`payload_element`](Self::payload_element); child elements of those that `keeps` names are kept as they were written.
+    /// As [`payload_element`](Self::payload_element); child elements of those that `keeps` names are kept as they were
+    /// written.
     ///
     /// # Errors
     /// As [`payload_element`](Self::payload_element).
@@ -169,8 +171,8 @@ impl Stanza {
         Self::new(Kind::Iq(IqType::Result), payload).answering(self)
     }
 
-    /// The answer that says `error`: same kind and id, addresses swapped. None when this stanza must not be answered with an
-    /// error: errors themselves and iq results (RFC 6120 §8.3.1).
+    /// The answer that says `error`: same kind and id, addresses swapped. None when this stanza must not be answered
+    /// with an error: errors themselves and iq results (RFC 6120 §8.3.1).
     pub fn error(&self, error: &StanzaError) -> Option<Self> {
         let kind = match self.kind {
             Kind::Message(MessageType::Error) | Kind::Presence(PresenceType::Error) => return None,

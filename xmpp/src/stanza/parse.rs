@@ -14,10 +14,11 @@ use crate::xml::{CLIENT, Element, Limits, SERVER, StreamPrefixes, XmlError};
 pub enum Parsed {
     /// A stanza.
     Stanza(Stanza),
-    /// A stanza that cannot be processed, which its sender is to be told: [`Stanza::error`] of `head` makes the answer, if
-    /// there may be one.
+    /// A stanza that cannot be processed, which its sender is to be told: [`Stanza::error`] of `head` makes the answer,
+    /// if there may be one.
     Refused {
-        /// The stanza as far as it was understood: without a `to` that is no address; an iq of no known type is a `set`.
+        /// The stanza as far as it was understood: without a `to` that is no address; an iq of no known type is a
+        /// `set`.
         head: Stanza,
         /// What is wrong with it.
         error: StanzaError,
@@ -27,12 +28,13 @@ pub enum Parsed {
 }
 
 impl Stanza {
-    /// Reads a [`Frame::Element`](crate::xml::Frame). Everything in it is checked; nothing of the body is kept but its bytes.
+    /// Reads a [`Frame::Element`](crate::xml::Frame). Everything in it is checked; nothing of the body is kept but its
+    /// bytes.
     ///
     /// # Errors
-    /// What the stream ends with. Beyond what any XML can fail with: `invalid-namespace` for a stanza of another content
-    /// namespace, `unsupported-stanza-type` for an element in the content namespace that is no stanza, `bad-namespace-prefix`
-    /// for a content namespace with a prefix, `invalid-from` for a `from` that is no address.
+    /// What the stream ends with. Beyond what any XML can fail with: `invalid-namespace` for a stanza of another
+    /// content namespace, `unsupported-stanza-type` for an element in the content namespace that is no stanza,
+    /// `bad-namespace-prefix` for a content namespace with a prefix, `invalid-from` for a `from` that is no address.
     pub fn parse(frame: Bytes, limits: &Limits, scope: &StreamPrefixes) -> Result<Parsed, XmlError> {
         let mut reader = Reader::new(Document::new(&frame, limits)?, limits, Some(scope));
         if !matches!(reader.next()?, Event::Start) {
@@ -128,8 +130,8 @@ impl Head {
         })
     }
 
-    /// RFC 6120 §4.8.5: what only the stream header declares must be declared where the stanza goes. That it is declared there is no reason
-    /// to end the stream then.
+    /// RFC 6120 §4.8.5: what only the stream header declares must be declared where the stanza goes. That it is
+    /// declared there is no reason to end the stream then.
     fn declare<'a>(&mut self, borrowed: impl Iterator<Item = (&'a str, &'a str)>) {
         let mut declarations = String::new();
         for (prefix, ns) in borrowed {

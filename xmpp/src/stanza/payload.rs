@@ -1,4 +1,5 @@
-//! The name of a stanza's first child: read on every iq, so it is remembered as places in the body and costs no allocation.
+//! The name of a stanza's first child: read on every iq, so it is remembered as places in the body and costs no
+//! allocation.
 
 use bytes::Bytes;
 
@@ -10,8 +11,8 @@ use crate::xml::{CLIENT, Element};
 pub struct Payload<'a> {
     /// Name without prefix.
     pub name: &'a str,
-    /// Namespace; empty for none. What is in the content namespace is in [`CLIENT`], also on a stream between servers: a
-    /// stanza means the same on either (RFC 6120 §4.8.3).
+    /// Namespace; empty for none. What is in the content namespace is in [`CLIENT`], also on a stream between servers:
+    /// a stanza means the same on either (RFC 6120 §4.8.3).
     pub ns: &'a str,
 }
 

@@ -26,8 +26,8 @@ pub(super) struct Offer<'a> {
     pub(super) limits: Option<Element>,
     /// Resource binding, and the session that nobody needs any more.
     pub(super) bind: bool,
-    /// What is only said and not negotiated: roster versioning, subscription pre-approval (RFC 6121 §2.6.1, §3.4) and client state
-    /// (XEP-0352).
+    /// What is only said and not negotiated: roster versioning, subscription pre-approval (RFC 6121 §2.6.1, §3.4) and
+    /// client state (XEP-0352).
     pub(super) said: bool,
     /// Stream management (XEP-0198).
     pub(super) management: bool,

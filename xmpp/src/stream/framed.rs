@@ -1,7 +1,8 @@
-//! Framed streams: WebSocket (RFC 7395) and BOSH (XEP-0206) carry the elements of a stream without the `<stream:stream>` around them.
+//! Framed streams: WebSocket (RFC 7395) and BOSH (XEP-0206) carry the elements of a stream without the
+//! `<stream:stream>` around them.
 //!
-//! Negotiation and sessions know RFC 6120's form only. This module cuts that form into [`Piece`]s, and makes its header from the attributes of
-//! `<open/>` or `<body/>`.
+//! Negotiation and sessions know RFC 6120's form only. This module cuts that form into [`Piece`]s, and makes its header
+//! from the attributes of `<open/>` or `<body/>`.
 
 use super::header::CLOSE;
 use crate::xml::{self, CLIENT, Frame, Framer, Limits, OpenTag, STREAM, XmlError, escape_attr};

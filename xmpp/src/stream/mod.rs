@@ -1,8 +1,8 @@
 //! Streams (RFC 6120 §4): how they are negotiated, on both sides, and why they end.
 //!
-//! [`Responder`] is the server's side of a negotiation, [`Initiator`] the client's. Both are fed [`Frame`](crate::xml::Frame)s and
-//! say what to do next; neither sends, waits or looks anything up. When a negotiation is over its machine is dropped: stanzas
-//! are the session's.
+//! [`Responder`] is the server's side of a negotiation, [`Initiator`] the client's. Both are fed
+//! [`Frame`](crate::xml::Frame)s and say what to do next; neither sends, waits or looks anything up. When a negotiation
+//! is over its machine is dropped: stanzas are the session's.
 
 mod error;
 mod features;

@@ -37,8 +37,8 @@ impl Profile {
     }
 }
 
-/// What is in an element of XEP-0388 (§2.2): an empty one is an empty message. White space should not be there, but is in the document's
-/// own examples.
+/// What is in an element of XEP-0388 (§2.2): an empty one is an empty message. White space should not be there, but is
+/// in the document's own examples.
 pub(super) fn data(element: &Element) -> Result<Zeroizing<Vec<u8>>, Failure> {
     if element.children().next().is_some() {
         return Err(Failure::malformed("elements where base64 belongs"));

@@ -27,7 +27,8 @@ const NOT_FRAMED: XmlError = XmlError::InvalidNamespace("a WebSocket stream has 
 /// Reads one message of a client; `None` for white space. `framer` keeps track of whether the stream is open.
 ///
 /// # Errors
-/// What the stream ends with: the message is not exactly one element (§3.3.3), is beyond `limits`, or is no header where one is due (§3.4).
+/// What the stream ends with: the message is not exactly one element (§3.3.3), is beyond `limits`, or is no header
+/// where one is due (§3.4).
 pub fn read(message: &[u8], framer: &mut Framer, limits: &Limits) -> Result<Option<Frame>, XmlError> {
     let mut root = framed::root(message);
     if root.is_empty() {

@@ -54,7 +54,8 @@ pub(crate) const fn is_char(c: char) -> bool {
     matches!(c, '\t' | '\n' | '\r' | ' '..='\u{D7FF}' | '\u{E000}'..='\u{FFFD}' | '\u{10000}'..='\u{10FFFF}')
 }
 
-/// Whether `is_meant` picks any of `bytes`: looked at in blocks and without branches, so that the compiler can vectorise it.
+/// Whether `is_meant` picks any of `bytes`: looked at in blocks and without branches, so that the compiler can
+/// vectorise it.
 #[inline(always)]
 fn any(bytes: &[u8], is_meant: impl Fn(u8) -> bool) -> bool {
     let (blocks, rest) = bytes.as_chunks::<16>();
@@ -67,8 +68,8 @@ fn any(bytes: &[u8], is_meant: impl Fn(u8) -> bool) -> bool {
         }
 }
 
-/// Whether `text` has no control characters (tab and line ends among them), no references, and nothing that may be U+FFFE or
-/// U+FFFF. Then all of it are XML characters, and attribute values mean what is written.
+/// Whether `text` has no control characters (tab and line ends among them), no references, and nothing that may be
+/// U+FFFE or U+FFFF. Then all of it are XML characters, and attribute values mean what is written.
 pub(crate) fn is_plain(text: &str) -> bool {
     !any(text.as_bytes(), |byte| (byte < 0x20) | (byte == b'&') | (byte == 0xEF))
 }

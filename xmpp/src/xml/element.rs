@@ -368,8 +368,8 @@ impl Element {
         self
     }
 
-    /// Appends the element as XML. `parent_ns` is the default namespace where it will stand: an element that is in it needs
-    /// no declaration.
+    /// Appends the element as XML. `parent_ns` is the default namespace where it will stand: an element that is in it
+    /// needs no declaration.
     pub fn write(&self, out: &mut Vec<u8>, parent_ns: &str) {
         let mut text = String::new();
         self.write_str(&mut text, parent_ns);

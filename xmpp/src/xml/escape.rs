@@ -4,8 +4,8 @@ use super::chars::{IN_TEXT, IN_VALUE, class};
 
 /// Appends `text` as element content.
 ///
-/// `>` is escaped because `]]>` must not appear (XML §2.4), and carriage return because parsers turn it into a line feed
-/// (XML §2.11). The text must consist of XML characters, as everything that was parsed does.
+/// `>` is escaped because `]]>` must not appear (XML §2.4), and carriage return because parsers turn it into a line
+/// feed (XML §2.11). The text must consist of XML characters, as everything that was parsed does.
 pub fn escape_text(text: &str, out: &mut String) {
     escape(text, IN_TEXT, |piece| out.push_str(piece));
 }

@@ -1,8 +1,8 @@
 //! Framer. Where a stream's bytes are cut: the header, each top-level element, the closing tag.
 //!
-//! The framer looks at no more than it must to find the end of a frame while bounding what it keeps: tags and their nesting,
-//! quotes, CDATA. It refuses at once what no later byte can mend: comments, processing instructions, DTDs (RFC 6120 §11.1),
-//! mismatched tags, text between elements. All else is the reader's to check, on the whole frame.
+//! The framer looks at no more than it must to find the end of a frame while bounding what it keeps: tags and their
+//! nesting, quotes, CDATA. It refuses at once what no later byte can mend: comments, processing instructions, DTDs (RFC
+//! 6120 §11.1), mismatched tags, text between elements. All else is the reader's to check, on the whole frame.
 
 mod scan;
 
@@ -15,7 +15,8 @@ use super::{Excess, Limits, XmlError};
 /// A piece of a stream that means something on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// The stream header: an XML declaration, if there is one, and the start tag. Read it with [`open::parse`](super::open).
+    /// The stream header: an XML declaration, if there is one, and the start tag. Read it with
+    /// [`open::parse`](super::open).
     Open(Bytes),
     /// One whole top-level element.
     Element(Bytes),
@@ -87,7 +88,8 @@ impl Framer {
         }
     }
 
-    /// A framer that expects top-level elements without a stream around them, as WebSocket messages are (RFC 7395 §3.3.3).
+    /// A framer that expects top-level elements without a stream around them, as WebSocket messages are (RFC 7395
+    /// §3.3.3).
     pub const fn headless() -> Self {
         Self {
             phase: Phase::Open(Root::Other),
@@ -96,8 +98,8 @@ impl Framer {
         }
     }
 
-    /// Takes bytes from the front of `input` up to the end of one frame; what follows stays there. `None`: all of `input`
-    /// was taken and the frame goes on.
+    /// Takes bytes from the front of `input` up to the end of one frame; what follows stays there. `None`: all of
+    /// `input` was taken and the frame goes on.
     ///
     /// # Errors
     /// The stream is broken: send the error, call no more. Bytes kept so far are dropped.
@@ -108,8 +110,8 @@ impl Framer {
         }
     }
 
-    /// Expects a new stream header, as after STARTTLS and SASL (RFC 6120 §4.3.3). Bytes kept so far are forgotten; the caller
-    /// drops what it has not yet handed over (RFC 6120 §5.4.3.3).
+    /// Expects a new stream header, as after STARTTLS and SASL (RFC 6120 §4.3.3). Bytes kept so far are forgotten; the
+    /// caller drops what it has not yet handed over (RFC 6120 §5.4.3.3).
     pub fn restart(&mut self) {
         *self = Self::new();
         // What ends the line of the last element may come only now.
@@ -236,8 +238,8 @@ impl Framer {
 
     fn not_a_tag(&self, input: &[u8]) -> XmlError {
         match self.phase {
-            // RFC 6120 §11.6: a byte order mark is no mark here but a character, and no character may be here. One of UTF-16, or
-            // a zero byte, says that what follows is not UTF-8.
+            // RFC 6120 §11.6: a byte order mark is no mark here but a character, and no character may be here. One of
+            // UTF-16, or a zero byte, says that what follows is not UTF-8.
             Phase::Start if matches!(input[0], 0x00 | 0xFE | 0xFF) => XmlError::UnsupportedEncoding("not UTF-8"),
             Phase::Start | Phase::BeforeHeader => XmlError::NotWellFormed("text before the stream header"),
             Phase::Open(_) => XmlError::BadFormat("text between stanzas"),

@@ -5,7 +5,8 @@ pub const DEPTH_CEILING: u16 = 256;
 
 /// Bounds on one frame: a stream header or one top-level element. What goes beyond is `policy-violation`.
 ///
-/// Bytes and depth are counted while reading, so memory is bounded before a frame is complete; the others while it is parsed.
+/// Bytes and depth are counted while reading, so memory is bounded before a frame is complete; the others while it is
+/// parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of a frame, tags included.

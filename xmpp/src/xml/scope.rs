@@ -4,8 +4,8 @@ use super::{CLIENT, OpenTag, STREAM};
 
 /// What the stream header lets stanzas leave undeclared (RFC 6120 §4.8.5), and which content namespace the stream has.
 ///
-/// One machine word: nearly all client streams declare `jabber:client` as default and `stream` for the stream namespace, and
-/// need no record of it.
+/// One machine word: nearly all client streams declare `jabber:client` as default and `stream` for the stream
+/// namespace, and need no record of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamPrefixes(Option<Box<Declared>>);
 

@@ -1,8 +1,9 @@
 //! The only file that knows quick-xml: a frame's text as tags, attributes and character data.
 //!
-//! quick-xml finds where the pieces begin and end, matches end tags to start tags and resolves references. It is lenient: what
-//! it lets through and XML does not is refused here as far as it is about the pieces' surroundings, and by
-//! [`reader`](super::reader) as far as it is about what is in them. `docs/decisions/0003-xml-reading.md` has the list.
+//! quick-xml finds where the pieces begin and end, matches end tags to start tags and resolves references. It is
+//! lenient: what it lets through and XML does not is refused here as far as it is about the pieces' surroundings, and
+//! by [`reader`](super::reader) as far as it is about what is in them. `docs/decisions/0003-xml-reading.md` has the
+//! list.
 
 use std::borrow::Cow;
 

@@ -3,8 +3,9 @@
 use super::reader::{Event, Reader};
 use super::{XmlError, escape_attr};
 
-/// An element whose prefixes, order of attributes, references and white space are its writer's: text that is signed is still that
-/// text. Declarations of namespaces that stood outside of it and that it uses are added to its start tag, and nothing else.
+/// An element whose prefixes, order of attributes, references and white space are its writer's: text that is signed is
+/// still that text. Declarations of namespaces that stood outside of it and that it uses are added to its start tag,
+/// and nothing else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verbatim {
     xml: Box<str>,

@@ -1,5 +1,5 @@
-//! Our reader against rxml, a strict implementation of the same restricted XML: they accept the same documents and see the same
-//! tree in them, so no text that is inside a stanza for us begins a second one for somebody else.
+//! Our reader against rxml, a strict implementation of the same restricted XML: they accept the same documents and see
+//! the same tree in them, so no text that is inside a stanza for us begins a second one for somebody else.
 
 use heronry_xmpp::xml::{Element, Limits, XmlError};
 use proptest::prelude::*;
@@ -41,8 +41,8 @@ fn rxml(document: &[u8]) -> Option<Element> {
     root
 }
 
-/// The document with its line ends normalised, which XML §2.11 says means the same. rxml gets this one: it forgets a CR before
-/// the end of an attribute value and refuses one before a character that is not ASCII.
+/// The document with its line ends normalised, which XML §2.11 says means the same. rxml gets this one: it forgets a CR
+/// before the end of an attribute value and refuses one before a character that is not ASCII.
 fn with_plain_line_ends(document: &[u8]) -> Vec<u8> {
     let mut plain = Vec::with_capacity(document.len());
     for (at, byte) in document.iter().enumerate() {

@@ -189,7 +189,8 @@ proptest! {
         }
     }
 
-    /// Right or wrong, what the bytes mean does not depend on how they are cut; and nothing is refused that the reader takes.
+    /// Right or wrong, what the bytes mean does not depend on how they are cut; and nothing is refused that the reader
+    /// takes.
     #[test]
     fn any_bytes_are_judged_alike_however_they_are_cut(
         document in nearly_right(),

@@ -1,5 +1,5 @@
-//! What the framer, the reader, elements and stanzas promise, tested from outside: by tables, by properties, against another
-//! parser, and by fuzz targets that replay their corpus.
+//! What the framer, the reader, elements and stanzas promise, tested from outside: by tables, by properties, against
+//! another parser, and by fuzz targets that replay their corpus.
 
 // Tests may fail loudly.
 #![allow(clippy::unwrap_used, missing_docs)]

@@ -205,7 +205,8 @@ fn scope(header_attributes: &str, content: &'static str) -> StreamPrefixes {
     StreamPrefixes::declared(&open, content)
 }
 
-/// RFC 6120 §4.8.5: "an entity MUST ensure that such namespaces are properly declared when routing or delivering stanzas".
+/// RFC 6120 §4.8.5: "an entity MUST ensure that such namespaces are properly declared when routing or delivering
+/// stanzas".
 #[test]
 fn prefixes_of_the_header_are_declared_where_the_stanza_goes() {
     let scope = scope(

@@ -6,8 +6,8 @@ use heronry_xmpp::xml::{DEPTH_CEILING, Element, Excess, Frame, Limits, StreamPre
 
 use crate::{HEADER, frames};
 
-/// The condition a stream ends with when these bytes follow its header; `accepted` when it goes on, `incomplete` when it waits
-/// for more. Fed at once and byte by byte: both must come to the same.
+/// The condition a stream ends with when these bytes follow its header; `accepted` when it goes on, `incomplete` when
+/// it waits for more. Fed at once and byte by byte: both must come to the same.
 fn verdict(bytes: &[u8], limits: &Limits) -> &'static str {
     let stream = [HEADER.as_bytes(), bytes].concat();
     let judge = |(frames, error): (Vec<Frame>, Option<XmlError>)| {
@@ -199,8 +199,8 @@ fn what_is_not_well_formed_is_refused() {
     );
 }
 
-/// Frames come to the reader through the framer, which has refused some of this; rows and frames from other nodes do not. And
-/// quick-xml lets all of it pass that is not about the ends of tags.
+/// Frames come to the reader through the framer, which has refused some of this; rows and frames from other nodes do
+/// not. And quick-xml lets all of it pass that is not about the ends of tags.
 #[test]
 fn the_reader_relies_on_nobody() {
     let table: [(&str, &[&str]); 2] = [

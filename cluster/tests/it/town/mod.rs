@@ -1,4 +1,5 @@
-//! Several nodes in one process, in virtual time, on disks that forget what was not synced, with a network that does as it is told.
+//! Several nodes in one process, in virtual time, on disks that forget what was not synced, with a network that does as
+//! it is told.
 
 mod replicated;
 mod slow_disks;

@@ -33,8 +33,8 @@ struct History {
     reads: u64,
 }
 
-/// One client of a shard: it writes 1, 2, 3... each upon the one before it, and reads in between. What it reads under a lease is
-/// at least what was acknowledged.
+/// One client of a shard: it writes 1, 2, 3... each upon the one before it, and reads in between. What it reads under a
+/// lease is at least what was acknowledged.
 async fn client(town: Town, shard: ShardId, history: Arc<Mutex<History>>, until: Instant) {
     let mut rounds: BTreeMap<Term, u32> = BTreeMap::new();
     while Instant::now() < until {

@@ -106,7 +106,8 @@ async fn certificates_that_are_not_good_are_refused_on_both_sides() {
     };
     let two = |_: &Process, two: &Process| two.address();
 
-    // The peer refuses ours: of another authority that we trust beside theirs, for another name, expired, not yet valid, for servers only.
+    // The peer refuses ours: of another authority that we trust beside theirs, for another name, expired, not yet
+    // valid, for servers only.
     let both = format!("{}{}", ca.pem, other.pem);
     let cases = [
         (mtls(other.signs("colony", |_| {}), &both), "UnknownCA"),

@@ -1,4 +1,5 @@
-//! A host name for each page, so that absolute paths, cookies and storage work. The link moves its ticket into a cookie of that host.
+//! A host name for each page, so that absolute paths, cookies and storage work. The link moves its ticket into a cookie
+//! of that host.
 
 use axum::{
     extract::Request,

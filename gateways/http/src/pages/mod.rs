@@ -1,6 +1,7 @@
 //! Web pages of devices. A link holds a ticket, which reaches one device and nothing else of the API.
 //!
-//! A page is a stranger's code, so it never runs in the API's origin: it gets a host name of its own ([`hosts`]), or the opaque origin of a sandbox.
+//! A page is a stranger's code, so it never runs in the API's origin: it gets a host name of its own ([`hosts`]), or
+//! the opaque origin of a sandbox.
 
 mod hosts;
 mod tunnel;

@@ -1,4 +1,5 @@
-//! XEP-0332: HTTP over XMPP, as its client. Bodies are `text`, `xml`, `base64` or `chunkedBase64` (§4.2); the other encodings are declined.
+//! XEP-0332: HTTP over XMPP, as its client. Bodies are `text`, `xml`, `base64` or `chunkedBase64` (§4.2); the other
+//! encodings are declined.
 
 use std::{collections::BTreeMap, time::Duration};
 

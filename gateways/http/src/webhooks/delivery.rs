@@ -1,4 +1,5 @@
-//! Delivery of webhooks, signed as Standard Webhooks 1.0 says. Each topic has one request in flight: it keeps its order and holds up no other.
+//! Delivery of webhooks, signed as Standard Webhooks 1.0 says. Each topic has one request in flight: it keeps its order
+//! and holds up no other.
 
 use std::{
     convert::Infallible,

@@ -1,6 +1,7 @@
 //! URIs, in which collections and IDs alternate: `heronry/applications/lamp/containers/state`.
 //!
-//! Containers do not nest in ETSI M2M, so the ID of one may be several levels of a topic's name, with `%2F` between them.
+//! Containers do not nest in ETSI M2M, so the ID of one may be several levels of a topic's name, with `%2F` between
+//! them.
 
 use crate::{
     Result,

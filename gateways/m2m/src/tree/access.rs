@@ -1,6 +1,7 @@
 //! Access control: oneM2M's policies and ETSI's access rights.
 //!
-//! The policies of a container become the access model and the affiliations of its topic, so they hold over every protocol.
+//! The policies of a container become the access model and the affiliations of its topic, so they hold over every
+//! protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,8 @@
 //! Requests to devices, as the requester sees them.
 //!
-//! A request waits in the device's `queue` until it can ride on a response. The answer goes into the requester's ticket. Both are records in
-//! the broker, so the two parties may use different gateway processes; a message wakes the one that waits.
+//! A request waits in the device's `queue` until it can ride on a response. The answer goes into the requester's
+//! ticket. Both are records in the broker, so the two parties may use different gateway processes; a message wakes the
+//! one that waits.
 
 mod queue;
 mod thing;

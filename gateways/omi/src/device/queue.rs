@@ -1,6 +1,7 @@
 //! A device's queue of requests to piggy-back.
 //!
-//! One request is outstanding at a time, because a device need not repeat the `requestID`: its next response is the answer.
+//! One request is outstanding at a time, because a device need not repeat the `requestID`: its next response is the
+//! answer.
 
 use heronry_gateway::{Error, ErrorKind, Gateway, Record, Session, Store, Tap};
 use heronry_xmpp::jid::BareJid;

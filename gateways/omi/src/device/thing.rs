@@ -1,4 +1,5 @@
-//! Requests to XMPP things (XEP-0323, XEP-0325) through their twins. A field or parameter is an InfoItem of the thing's Object.
+//! Requests to XMPP things (XEP-0323, XEP-0325) through their twins. A field or parameter is an InfoItem of the thing's
+//! Object.
 
 use heronry_client::{RequestError, things::Order};
 use heronry_gateway::{Error, Session};

@@ -1,6 +1,7 @@
 //! O-DF: a tree of Objects with InfoItems and their values.
 //!
-//! Parsing is lenient about order and namespaces, and keeps only what the schemas allow. So whatever is written is valid.
+//! Parsing is lenient about order and namespaces, and keeps only what the schemas allow. So whatever is written is
+//! valid.
 
 mod parse;
 mod path;
@@ -158,7 +159,8 @@ impl Details {
         element_size("", &self.attributes) + labels.chain(metadata).sum::<usize>()
     }
 
-    /// Adds `newer`, which replaces attributes, names and metadata of the same name and descriptions in the same language.
+    /// Adds `newer`, which replaces attributes, names and metadata of the same name and descriptions in the same
+    /// language.
     pub(crate) fn merge(&mut self, newer: Self) {
         self.attributes.extend(newer.attributes);
         if !newer.names.is_empty() {

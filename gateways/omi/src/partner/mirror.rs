@@ -28,7 +28,8 @@ struct Mirror {
     partner: Arc<Partner>,
     session: Session,
     state: Store,
-    /// Held from a request until the last answer to what was piggy-backed on it, because the partner may match answers by order.
+    /// Held from a request until the last answer to what was piggy-backed on it, because the partner may match answers
+    /// by order.
     turn: Mutex<()>,
 }
 

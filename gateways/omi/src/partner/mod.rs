@@ -27,8 +27,8 @@ pub(crate) fn registrations(gateway: &Gateway, partner: Option<&Partner>) -> Reg
     }
 }
 
-/// Passes a request on to a node of its `nodeList`. A partner gets the login that the requester has registered; otherwise the URL is subject
-/// to the rules for callbacks.
+/// Passes a request on to a node of its `nodeList`. A partner gets the login that the requester has registered;
+/// otherwise the URL is subject to the rules for callbacks.
 pub(crate) async fn forward(
     node: &Node,
     requester: &BareJid,

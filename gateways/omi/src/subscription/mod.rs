@@ -90,7 +90,8 @@ impl Subscription {
             .collect())
     }
 
-    /// For a new InfoItem it is a position of no topic, after which all values are new. `None` if the topic stores nothing.
+    /// For a new InfoItem it is a position of no topic, after which all values are new. `None` if the topic stores
+    /// nothing.
     fn position(&self, path: &Path) -> Option<Position> {
         self.positions.get(path).map_or("0@", String::as_str).parse().ok()
     }

@@ -49,7 +49,8 @@ impl Subscription {
     }
 }
 
-/// For each InfoItem and tick, the value that was current. Each InfoItem gets an equal share of the response, for its latest ticks.
+/// For each InfoItem and tick, the value that was current. Each InfoItem gets an equal share of the response, for its
+/// latest ticks.
 async fn sample(session: &Session, items: Vec<Path>, ticks: &[Time]) -> Result<Tree, Error> {
     let (mut tree, share) = (Tree::default(), RESPONSE_BYTES_MAX / items.len().max(1));
     let mut reads = each(

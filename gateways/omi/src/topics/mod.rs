@@ -1,4 +1,5 @@
-//! The O-DF tree in the broker. An InfoItem is a topic; the details of a path are the one item of the topic `$odf/PATH`.
+//! The O-DF tree in the broker. An InfoItem is a topic; the details of a path are the one item of the topic
+//! `$odf/PATH`.
 
 mod opaque;
 mod read;

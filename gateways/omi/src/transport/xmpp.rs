@@ -1,4 +1,5 @@
-//! O-MI over XMPP: an envelope in an iq or a message. The component's domain is this node, and `NAME@` before it a partner.
+//! O-MI over XMPP: an envelope in an iq or a message. The component's domain is this node, and `NAME@` before it a
+//! partner.
 
 use std::sync::Arc;
 

@@ -63,8 +63,8 @@ impl Introduced {
         self.offer = offer;
     }
 
-    /// Takes `server-first-message`, gives `client-final-message`. Unless `secret` has fitting keys they are derived here, which
-    /// takes milliseconds.
+    /// Takes `server-first-message`, gives `client-final-message`. Unless `secret` has fitting keys they are derived
+    /// here, which takes milliseconds.
     pub(in super::super) fn answer(self, message: &[u8], secret: &Secret) -> Result<(Vec<u8>, Proven), ClientError> {
         let first = ServerFirst::parse(message).map_err(ClientError::Malformed)?;
         // The server must add something of its own, or it could replay another exchange.

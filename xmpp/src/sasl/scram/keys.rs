@@ -23,8 +23,8 @@ pub const SALT_BYTES: usize = 16;
 /// The longest salt we take from elsewhere.
 const SALT_BYTES_MAX: usize = 256;
 
-/// What a server stores of an account for one hash function (RFC 5802 §3): enough to check a proof and to give one, not enough to
-/// log in with.
+/// What a server stores of an account for one hash function (RFC 5802 §3): enough to check a proof and to give one, not
+/// enough to log in with.
 #[derive(Clone)]
 pub struct ScramKeys {
     hash: ScramHash,
@@ -58,7 +58,8 @@ impl ScramKeys {
         })
     }
 
-    /// The keys of a password. Costs `iterations` times two hashes: milliseconds, so not on a thread that others wait for.
+    /// The keys of a password. Costs `iterations` times two hashes: milliseconds, so not on a thread that others wait
+    /// for.
     ///
     /// # Errors
     /// When salt or iterations protect too little or are beyond reason.
@@ -76,14 +77,16 @@ impl ScramKeys {
         Ok(ClientKeys::of_salted_password(hash, salt, iterations, &salted).server_side())
     }
 
-    /// Fresh keys of a password, with a salt of their own and [`ITERATIONS_DEFAULT`]; what it costs: see [`derive`](Self::derive).
+    /// Fresh keys of a password, with a salt of their own and [`ITERATIONS_DEFAULT`]; what it costs: see
+    /// [`derive`](Self::derive).
     pub fn generate(hash: ScramHash, password: &Password, random: &mut dyn Random) -> Self {
         let mut salt = [0; SALT_BYTES];
         random.fill(&mut salt);
         Self::derive(hash, password, &salt, ITERATIONS_DEFAULT).expect("salt and iterations are our own")
     }
 
-    /// Whether these are the keys of `password`; in constant time but for the derivation, whose cost is [`derive`](Self::derive)'s.
+    /// Whether these are the keys of `password`; in constant time but for the derivation, whose cost is
+    /// [`derive`](Self::derive)'s.
     pub fn verify(&self, password: &Password) -> bool {
         Self::derive(self.hash, password, &self.salt, self.iterations)
             .is_ok_and(|keys| keys.stored_key.ct_eq(&self.stored_key).into())
@@ -139,8 +142,8 @@ impl ScramKeys {
     }
 }
 
-/// What a client may keep instead of the password, so that it need not derive it again as long as the server announces the
-/// same salt and count (RFC 5802 §5.1, attribute `i`). Whoever has them can log in.
+/// What a client may keep instead of the password, so that it need not derive it again as long as the server announces
+/// the same salt and count (RFC 5802 §5.1, attribute `i`). Whoever has them can log in.
 #[derive(Clone)]
 pub struct ClientKeys {
     hash: ScramHash,

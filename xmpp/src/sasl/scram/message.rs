@@ -1,5 +1,5 @@
-//! The four messages (RFC 5802 §7), parsed as strictly as the grammar is: what does not match it exactly is refused, since both
-//! sides sign what they read.
+//! The four messages (RFC 5802 §7), parsed as strictly as the grammar is: what does not match it exactly is refused,
+//! since both sides sign what they read.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

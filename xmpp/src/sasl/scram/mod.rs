@@ -1,5 +1,5 @@
-//! SCRAM (RFC 5802) with SHA-1, SHA-256 (RFC 7677) and SHA-512: both sides prove that they know keys made from the password, and
-//! neither learns anything it could use elsewhere.
+//! SCRAM (RFC 5802) with SHA-1, SHA-256 (RFC 7677) and SHA-512: both sides prove that they know keys made from the
+//! password, and neither learns anything it could use elsewhere.
 //!
 //! `message` is the only file that knows what the messages look like; `server` and `client` are what they mean.
 

@@ -54,8 +54,8 @@ impl Introduced {
         })
     }
 
-    /// Gives `server-first-message`, with the hash of what was offered. When the user is not `known` the exchange goes on to its end and
-    /// fails there.
+    /// Gives `server-first-message`, with the hash of what was offered. When the user is not `known` the exchange goes
+    /// on to its end and fails there.
     pub(in super::super) fn challenge(self, keys: ScramKeys, known: bool, offer: &Offer) -> (Vec<u8>, Challenged) {
         let offer = offer.is_known().then(|| self.hash.digest(offer.as_bytes()));
         let offer = offer.as_ref().map(Digest::as_slice);

@@ -40,7 +40,8 @@ const SHA_256: Example = Example {
     verifier: "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=",
 };
 
-/// No RFC has an example: the one of RFC 7677 computed with another implementation (Python's hashlib), which gives the two above.
+/// No RFC has an example: the one of RFC 7677 computed with another implementation (Python's hashlib), which gives the
+/// two above.
 const SHA_512: Example = Example {
     hash: ScramHash::Sha512,
     proof: "gMGXRcevScNtxZ6/8lQYpGtnsNAc3mGcmNomv+xnoOMw+3R2xNJdMNnzMlTN8PPC6wdp6dybEmDYXYTxwnYPJQ==",
@@ -266,7 +267,8 @@ fn a_servers_first_message_against_the_grammar_is_malformed() {
     }
 }
 
-/// What the client says to a server that answers its first message with `challenge` (where `{}` stands for the client's nonce).
+/// What the client says to a server that answers its first message with `challenge` (where `{}` stands for the client's
+/// nonce).
 fn challenged(challenge: &str) -> ClientError {
     let (_, client) =
         client::Introduced::with_nonce(ScramHash::Sha1, "user", ClientBinding::Unsupported, "mine".to_owned());

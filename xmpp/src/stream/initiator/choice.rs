@@ -58,8 +58,8 @@ impl Choice {
         self.left.pop()
     }
 
-    /// `failed` did not get us in. An account may have keys for another hash function; but nobody who makes an exchange fail
-    /// gets us to bind no channel, or to say the password itself.
+    /// `failed` did not get us in. An account may have keys for another hash function; but nobody who makes an exchange
+    /// fail gets us to bind no channel, or to say the password itself.
     pub(super) fn fall_back_from(&mut self, failed: Mechanism) {
         self.left.retain(|mechanism| match (failed, mechanism) {
             // Nothing has been said of the password.

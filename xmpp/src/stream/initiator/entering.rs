@@ -17,8 +17,8 @@ use crate::xml::Element;
 
 /// What a client says and wants besides a session, where it can say it all at once.
 ///
-/// With a [`resource`](super::InitiatorConfig::resource) of its own choice it gets that in a second step: here the server makes the
-/// name, and makes the same for the same client.
+/// With a [`resource`](super::InitiatorConfig::resource) of its own choice it gets that in a second step: here the
+/// server makes the name, and makes the same for the same client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AtOnce {
     /// Which installation of the software this is: a UUID that is kept. Nobody but the server learns it.
@@ -35,7 +35,8 @@ pub struct AtOnce {
     pub wants_token: bool,
 }
 
-/// How a session has begun, as [`AtOnce`] wants it. A server does not confirm these, but says before that it can (XEP-0386 §3.1).
+/// How a session has begun, as [`AtOnce`] wants it. A server does not confirm these, but says before that it can
+/// (XEP-0386 §3.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BegunWith {
     /// There are carbons.

@@ -1,8 +1,10 @@
-//! The client's side of a negotiation (RFC 6120 §4 to §7): TLS, the strongest mechanism, and then a session, earlier or new.
+//! The client's side of a negotiation (RFC 6120 §4 to §7): TLS, the strongest mechanism, and then a session, earlier or
+//! new.
 //!
-//! Where the server speaks XEP-0388 and the client wants to, all of that but TLS is one request ([`entering`]). Otherwise the order is
-//! fixed: STARTTLS when it is offered and wanted, SASL, resumption when there is something to resume, else resource
-//! binding, the session of RFC 3921 where a server insists on it, and stream management when it is wanted (XEP-0170).
+//! Where the server speaks XEP-0388 and the client wants to, all of that but TLS is one request ([`entering`]).
+//! Otherwise the order is fixed: STARTTLS when it is offered and wanted, SASL, resumption when there is something to
+//! resume, else resource binding, the session of RFC 3921 where a server insists on it, and stream management when it
+//! is wanted (XEP-0170).
 
 mod choice;
 mod entering;
@@ -58,8 +60,8 @@ pub struct InitiatorConfig {
     pub management: Option<sm::Enable>,
     /// The session to go on with, when there is one. When the server does not, a new one is bound.
     pub resume: Option<sm::Resume>,
-    /// What it asks for together with its authentication, inside TLS and where the server offers that (XEP-0388). `None`: one after the
-    /// other.
+    /// What it asks for together with its authentication, inside TLS and where the server offers that (XEP-0388).
+    /// `None`: one after the other.
     pub at_once: Option<AtOnce>,
 }
 
@@ -88,8 +90,9 @@ impl InitiatorConfig {
 pub enum InitiatorOutput {
     /// Write these bytes.
     Send(Vec<u8>),
-    /// Forget every byte read and not yet framed (they came in the clear), restart the framer, do the TLS handshake as the client,
-    /// verify the certificate against the account's domain (RFC 6120 §13.7.2) and call [`Initiator::tls_established`].
+    /// Forget every byte read and not yet framed (they came in the clear), restart the framer, do the TLS handshake as
+    /// the client, verify the certificate against the account's domain (RFC 6120 §13.7.2) and call
+    /// [`Initiator::tls_established`].
     StartTls,
     /// Restart the framer: a new stream header comes next.
     Restart,
@@ -127,8 +130,8 @@ pub enum InitiatorOutput {
 
 /// One client's negotiation.
 ///
-/// Its caller runs one timer over all of it and calls [`abort`](Self::abort) when the time is up. A [`frame`](Self::frame) with a
-/// SCRAM challenge takes milliseconds unless kept keys fit.
+/// Its caller runs one timer over all of it and calls [`abort`](Self::abort) when the time is up. A
+/// [`frame`](Self::frame) with a SCRAM challenge takes milliseconds unless kept keys fit.
 pub struct Initiator {
     config: InitiatorConfig,
     /// The TLS channel, once there is one.
@@ -163,8 +166,8 @@ enum Phase {
 type Outputs = Vec<InitiatorOutput>;
 
 impl Initiator {
-    /// A negotiation on a new connection. `tls` has the bindings of the channel when TLS is there from the beginning (direct TLS,
-    /// XEP-0368).
+    /// A negotiation on a new connection. `tls` has the bindings of the channel when TLS is there from the beginning
+    /// (direct TLS, XEP-0368).
     pub fn new(config: InitiatorConfig, tls: Option<ChannelBindings>) -> Self {
         Self {
             config,
@@ -177,7 +180,8 @@ impl Initiator {
         }
     }
 
-    /// What of the wishes for its session is fulfilled when the negotiation is over. The rest is to be asked for in the session.
+    /// What of the wishes for its session is fulfilled when the negotiation is over. The rest is to be asked for in the
+    /// session.
     pub const fn begun_with(&self) -> BegunWith {
         self.begun_with
     }

@@ -1,4 +1,5 @@
-//! A stream that has not authenticated: `<auth/>` or `<authenticate/>`, `<response/>`, `<abort/>` (RFC 6120 §6.4, XEP-0388 §2).
+//! A stream that has not authenticated: `<auth/>` or `<authenticate/>`, `<response/>`, `<abort/>` (RFC 6120 §6.4,
+//! XEP-0388 §2).
 
 use super::super::sasl::{self, Profile};
 use super::config::ResponderConfig;

@@ -1,4 +1,5 @@
-//! A stream that has authenticated: resource binding (RFC 6120 §7) or the resumption of an earlier session (XEP-0198 §5).
+//! A stream that has authenticated: resource binding (RFC 6120 §7) or the resumption of an earlier session (XEP-0198
+//! §5).
 
 use super::super::BIND;
 use super::Output;
@@ -17,7 +18,8 @@ pub struct BindRequest {
     pub generated: bool,
     /// The version of the credentials it authenticated with: the account's must still be that.
     pub version: u64,
-    /// Whether it is a name made for this very client, which may have it already on a connection that is dead (XEP-0386 §3.2.1).
+    /// Whether it is a name made for this very client, which may have it already on a connection that is dead (XEP-0386
+    /// §3.2.1).
     pub own: bool,
     /// Stream management is to begin with the session (XEP-0198 §9.1).
     pub enable: Option<sm::Enable>,

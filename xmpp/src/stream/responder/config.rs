@@ -32,21 +32,22 @@ pub enum TlsPolicy {
 
 /// What is the same for every client of a listener.
 pub struct ResponderConfig {
-    /// The domains that are served here, at least one; the first speaks for the server when a client names none of them.
+    /// The domains that are served here, at least one; the first speaks for the server when a client names none of
+    /// them.
     pub domains: Vec<BareJid>,
     /// Set for a listener that takes components (XEP-0114) instead of clients: their secrets by domain.
     pub component_secrets: Option<BTreeMap<BareJid, Box<str>>>,
     /// The policy for connections that do not begin with TLS.
     pub tls: TlsPolicy,
-    /// The mechanisms in the order of our preference. Of these a stream is offered what its state permits: `-PLUS` where there are
-    /// channel bindings, PLAIN inside TLS, SCRAM and ANONYMOUS outside only when TLS is not required.
+    /// The mechanisms in the order of our preference. Of these a stream is offered what its state permits: `-PLUS`
+    /// where there are channel bindings, PLAIN inside TLS, SCRAM and ANONYMOUS outside only when TLS is not required.
     pub mechanisms: Vec<Mechanism>,
     /// The only domain whose streams are offered ANONYMOUS; every domain when there is none.
     pub anonymous_domain: Option<BareJid>,
     /// PLAIN is offered without TLS too, where TLS is not required. Passwords travel in the clear then.
     pub plain_without_tls: bool,
-    /// Accounts can be made on a stream and changed in a session (XEP-0077), with keys for these hash functions. Offered without
-    /// TLS only where TLS is not required.
+    /// Accounts can be made on a stream and changed in a session (XEP-0077), with keys for these hash functions.
+    /// Offered without TLS only where TLS is not required.
     pub registration: Option<Box<[ScramHash]>>,
     /// Accounts can be made with an invitation (XEP-0445), also without `registration`.
     pub invitations: bool,

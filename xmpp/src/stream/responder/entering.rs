@@ -1,5 +1,5 @@
-//! A client that has authenticated by XEP-0388 and asked for more with it: an earlier session (XEP-0198 §9.2), or a new one as it
-//! should be (XEP-0386). It hears of all of it at once, in `<success/>`.
+//! A client that has authenticated by XEP-0388 and asked for more with it: an earlier session (XEP-0198 §9.2), or a new
+//! one as it should be (XEP-0386). It hears of all of it at once, in `<success/>`.
 
 use super::super::sasl;
 use super::binding::{BindRequest, ResumeRequest};
@@ -118,7 +118,8 @@ impl Entering {
         }
     }
 
-    /// A token first, which needs nothing else; then the earlier session, and a new one only when that is gone (XEP-0386 §3.2).
+    /// A token first, which needs nothing else; then the earlier session, and a new one only when that is gone
+    /// (XEP-0386 §3.2).
     pub(super) fn next(&mut self, config: &ResponderConfig, random: &mut dyn Random) -> Step {
         if let (Some(binding), Some(agent)) = (self.wishes.fast.wants.take(), self.wishes.agent)
             && config.tokens
@@ -191,8 +192,8 @@ impl Entering {
         self.not_resumed = Some(failed);
     }
 
-    /// No address was to be had. XEP-0386 has no words for that: the client hears that it has none, and may ask for one as RFC 6120 has
-    /// it, which has.
+    /// No address was to be had. XEP-0386 has no words for that: the client hears that it has none, and may ask for one
+    /// as RFC 6120 has it, which has.
     pub(super) fn entered(&mut self) -> Step {
         self.asked = Asked::Nothing;
         let account = self.account.as_str().to_owned();
@@ -208,8 +209,8 @@ impl Entering {
         self.success(jid.as_str(), resumed)
     }
 
-    /// There is a new session, `enabled` when stream management has begun with it. Gives what the client hears, and whether nobody looks at
-    /// its device.
+    /// There is a new session, `enabled` when stream management has begun with it. Gives what the client hears, and
+    /// whether nobody looks at its device.
     pub(super) fn bound(mut self, jid: &FullJid, enabled: Option<sm::Enabled>) -> (String, bool) {
         let Asked::Bind(bind) = std::mem::replace(&mut self.asked, Asked::Nothing) else {
             return (self.success(jid.as_str(), None), false);

@@ -1,4 +1,5 @@
-//! The server's side of a client's negotiation (RFC 6120 §4 to §7): header, STARTTLS, SASL, resource binding or resumption.
+//! The server's side of a client's negotiation (RFC 6120 §4 to §7): header, STARTTLS, SASL, resource binding or
+//! resumption.
 //!
 //! ```text
 //!            ┌──────────────── StartTls, tls_established ───────────────┐
@@ -8,8 +9,8 @@
 //!                             └──proven, XEP-0388──► Entering ──────success────────┴────success, bound, resumed──┘
 //! ```
 //!
-//! What was learned before TLS or before authentication is forgotten with the stream it was learned on; only the host stays
-//! fixed once somebody has authenticated for it.
+//! What was learned before TLS or before authentication is forgotten with the stream it was learned on; only the host
+//! stays fixed once somebody has authenticated for it.
 
 mod authenticating;
 mod binding;
@@ -51,8 +52,8 @@ use crate::xml::{CLIENT, Element, Frame, Limits, SERVER, STREAM, open};
 
 /// One client's negotiation. Between two frames it holds no bytes of the stream.
 ///
-/// Its caller runs one timer over all of it, calls [`error`](Self::error) when the time is up, the framer reports a fault or the
-/// server goes down, and feeds no frame while an answer [is awaited](Self::is_waiting).
+/// Its caller runs one timer over all of it, calls [`error`](Self::error) when the time is up, the framer reports a
+/// fault or the server goes down, and feeds no frame while an answer [is awaited](Self::is_waiting).
 pub struct Responder {
     config: Arc<ResponderConfig>,
     /// The TLS channel, once there is one.
@@ -92,8 +93,8 @@ enum Phase {
 }
 
 impl Responder {
-    /// A negotiation on a new connection. `tls` has the bindings of the channel when TLS is there from the beginning (direct TLS,
-    /// XEP-0368).
+    /// A negotiation on a new connection. `tls` has the bindings of the channel when TLS is there from the beginning
+    /// (direct TLS, XEP-0368).
     pub fn new(config: Arc<ResponderConfig>, tls: Option<ChannelBindings>) -> Box<Self> {
         Box::new(Self {
             config,
@@ -249,7 +250,8 @@ impl Responder {
         }
     }
 
-    /// The answer to [`Output::Bind`]: the client's address, and how stream management has begun, if it was to. The negotiation is over.
+    /// The answer to [`Output::Bind`]: the client's address, and how stream management has begun, if it was to. The
+    /// negotiation is over.
     pub fn bound(mut self: Box<Self>, jid: &FullJid, enabled: Option<sm::Enabled>) -> Established {
         match std::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Binding(binding) => self.established(binding.bound(jid), false),
@@ -282,8 +284,8 @@ impl Responder {
         self.bind_failed(send, random)
     }
 
-    /// The answer to [`Output::Resume`]: the session of `jid` goes on, `h` of the client's stanzas have been handled. The negotiation is
-    /// over; what the client has not acknowledged is to be sent next.
+    /// The answer to [`Output::Resume`]: the session of `jid` goes on, `h` of the client's stanzas have been handled.
+    /// The negotiation is over; what the client has not acknowledged is to be sent next.
     pub fn resumed(mut self: Box<Self>, jid: &FullJid, h: sm::Counter) -> Established {
         let send = match std::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Binding(binding) => binding.resumed(h),

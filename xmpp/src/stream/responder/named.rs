@@ -1,5 +1,5 @@
-//! The account that a client names in its stream header (RFC 6120 §4.7.1), before it has proven anything: XEP-0388 §2.1 has the server
-//! offer what that account can use.
+//! The account that a client names in its stream header (RFC 6120 §4.7.1), before it has proven anything: XEP-0388 §2.1
+//! has the server offer what that account can use.
 
 use crate::jid::BareJid;
 use crate::sasl::{Credentials, CredentialsRequest, ScramHash};
@@ -9,12 +9,13 @@ pub(super) struct Named {
     account: BareJid,
     /// Good for one authentication: after that they may have changed.
     credentials: Option<Credentials>,
-    /// Hash functions that it has keys for, and that are enabled. Empty when that is not known, also because there is no such account: it
-    /// is offered what everybody is.
+    /// Hash functions that it has keys for, and that are enabled. Empty when that is not known, also because there is
+    /// no such account: it is offered what everybody is.
     hashes: Vec<ScramHash>,
 }
 
-/// Those of `wanted` that are not among the `hashes` an account has keys for, strongest last. Where none are known nothing is lacking.
+/// Those of `wanted` that are not among the `hashes` an account has keys for, strongest last. Where none are known
+/// nothing is lacking.
 pub(super) fn lacking(hashes: &[ScramHash], wanted: impl Iterator<Item = ScramHash>) -> Vec<ScramHash> {
     let mut lacks: Vec<ScramHash> = wanted
         .filter(|hash| !hashes.is_empty() && !hashes.contains(hash))

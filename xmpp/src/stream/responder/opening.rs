@@ -68,7 +68,8 @@ impl Opened {
             return Err(StreamError::invalid_from().with_text("'from' is not an address"));
         }
         match to {
-            // §4.9.1.3. §4.7.2 would have us guess, but a client that names no domain cannot have checked whose certificate it saw.
+            // §4.9.1.3. §4.7.2 would have us guess, but a client that names no domain cannot have checked whose
+            // certificate it saw.
             None => return Err(StreamError::host_unknown().with_text("'to' is missing")),
             Some(Err(_)) => return Err(StreamError::improper_addressing().with_text("'to' is not an address")),
             Some(Ok(_)) => {}

@@ -13,21 +13,26 @@ use crate::xml::StreamPrefixes;
 pub enum Output {
     /// Write these bytes.
     Send(Vec<u8>),
-    /// When everything before is written: forget every byte read and not yet framed (they came in the clear), restart the
-    /// framer, do the TLS handshake as the server and call [`Responder::tls_established`](super::Responder::tls_established). When the handshake fails, close the
+    /// When everything before is written: forget every byte read and not yet framed (they came in the clear), restart
+    /// the framer, do the TLS handshake as the server and call
+    /// [`Responder::tls_established`](super::Responder::tls_established). When the handshake fails, close the
     /// connection without a word (RFC 6120 §5.4.3.2).
     StartTls,
     /// Answer with [`Responder::credentials`](super::Responder::credentials).
     AskCredentials(CredentialsRequest),
-    /// Run it on a thread that may be busy for milliseconds, and answer with [`Responder::password_verified`](super::Responder::password_verified).
+    /// Run it on a thread that may be busy for milliseconds, and answer with
+    /// [`Responder::password_verified`](super::Responder::password_verified).
     VerifyPassword(VerifyPassword),
     /// Have the account's shard do it, and answer with [`Responder::token`](super::Responder::token).
     Token(TokenRequest),
-    /// Make keys of the password on such a thread, make the account, and answer with [`Responder::registered`](super::Responder::registered).
+    /// Make keys of the password on such a thread, make the account, and answer with
+    /// [`Responder::registered`](super::Responder::registered).
     Register(RegisterRequest),
-    /// Check the token of an invitation (XEP-0445 §4), and answer with [`Responder::registered`](super::Responder::registered).
+    /// Check the token of an invitation (XEP-0445 §4), and answer with
+    /// [`Responder::registered`](super::Responder::registered).
     CheckInvitation(String),
-    /// Make keys of the password for these hash functions, for which the account has none, and add them to it. Nothing is to be answered.
+    /// Make keys of the password for these hash functions, for which the account has none, and add them to it. Nothing
+    /// is to be answered.
     Complete {
         /// Whose password it is.
         account: BareJid,
@@ -58,12 +63,14 @@ pub enum Output {
     NotAuthenticated(sasl::Condition),
     /// Restart the framer: a new stream header comes next. Bytes that were read already belong to the new stream.
     Restart,
-    /// Answer with [`Responder::bound`](super::Responder::bound) or [`Responder::bind_refused`](super::Responder::bind_refused).
+    /// Answer with [`Responder::bound`](super::Responder::bound) or
+    /// [`Responder::bind_refused`](super::Responder::bind_refused).
     Bind(BindRequest),
-    /// Answer with [`Responder::resumed`](super::Responder::resumed) or [`Responder::resume_refused`](super::Responder::resume_refused).
+    /// Answer with [`Responder::resumed`](super::Responder::resumed) or
+    /// [`Responder::resume_refused`](super::Responder::resume_refused).
     Resume(ResumeRequest),
-    /// The stream is over, its end tag is written: when everything is sent, wait a little for the client's end tag and close the
-    /// connection (RFC 6120 §4.4). The error is what the client was told, if anything.
+    /// The stream is over, its end tag is written: when everything is sent, wait a little for the client's end tag and
+    /// close the connection (RFC 6120 §4.4). The error is what the client was told, if anything.
     Close(Option<StreamError>),
 }
 

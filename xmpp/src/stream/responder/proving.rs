@@ -98,7 +98,8 @@ impl Responder {
         }
     }
 
-    /// The client has authenticated: its stream begins anew (RFC 6120 §6.4.6), or goes on with what else it wants (XEP-0388).
+    /// The client has authenticated: its stream begins anew (RFC 6120 §6.4.6), or goes on with what else it wants
+    /// (XEP-0388).
     fn proven(&mut self, proven: Proven, random: &mut dyn Random) -> Vec<Output> {
         let Proven {
             account,
@@ -108,8 +109,8 @@ impl Responder {
             password,
             wishes,
         } = proven;
-        // RFC 6120 §6.4.6: inside TLS nobody but the client can have written the header's 'from'. A domain alone is nobody: some
-        // clients write one there, or a name without its domain.
+        // RFC 6120 §6.4.6: inside TLS nobody but the client can have written the header's 'from'. A domain alone is
+        // nobody: some clients write one there, or a name without its domain.
         let claimed = self.stream.from.as_ref().filter(|_| self.tls.is_some());
         let claimed = claimed.filter(|from| from.local().is_some());
         if claimed.is_some_and(|claimed| *claimed != account) {

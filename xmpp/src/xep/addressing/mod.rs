@@ -18,7 +18,8 @@ impl Addresses {
     /// Reads the header of a stanza.
     ///
     /// # Errors
-    /// §9: `not-acceptable` for more than `max` addresses, `jid-malformed` for a recipient that is a URI or no JID; `bad-request` for what §4 forbids.
+    /// §9: `not-acceptable` for more than `max` addresses, `jid-malformed` for a recipient that is a URI or no JID;
+    /// `bad-request` for what §4 forbids.
     pub fn parse(stanza: &Element, max: usize) -> Result<Self, StanzaError> {
         let header = stanza.child("addresses", NS).ok_or_else(StanzaError::bad_request)?;
         let addresses = || header.children().filter(|child| child.is("address", NS));
@@ -39,7 +40,8 @@ impl Addresses {
         recipients
     }
 
-    /// The header of one recipient's copy (§6): addresses are marked as delivered, and blind copies of others are left out.
+    /// The header of one recipient's copy (§6): addresses are marked as delivered, and blind copies of others are left
+    /// out.
     pub fn header_for(&self, recipient: &Jid) -> Element {
         let shown = self
             .entries

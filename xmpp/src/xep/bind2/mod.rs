@@ -1,8 +1,8 @@
-//! XEP-0386: Bind 2. A resource, stream management, carbons and the client's state are asked for together with the authentication,
-//! and are there together. The elements are here; the shard does what they ask for in one step.
+//! XEP-0386: Bind 2. A resource, stream management, carbons and the client's state are asked for together with the
+//! authentication, and are there together. The elements are here; the shard does what they ask for in one step.
 //!
-//! §3.2 has the server forget what it stored for the account, since clients fetch that from an archive. There is no archive here, so it is
-//! kept and delivered as to every other client.
+//! §3.2 has the server forget what it stored for the account, since clients fetch that from an archive. There is no
+//! archive here, so it is kept and delivered as to every other client.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -47,7 +47,8 @@ pub struct Bind {
 }
 
 impl Bind {
-    /// Reads the `<bind/>` in an `<authenticate/>`. What is asked for and not known here is not done, as nobody is told that it is.
+    /// Reads the `<bind/>` in an `<authenticate/>`. What is asked for and not known here is not done, as nobody is told
+    /// that it is.
     pub(crate) fn of(authenticate: &Element) -> Option<Self> {
         let bind = authenticate.child("bind", NS)?;
         let enable = bind
@@ -74,8 +75,9 @@ impl Bind {
             .with_children(self.inactive.then(|| Element::new("inactive", csi::NS)))
     }
 
-    /// The address of the session (§3.2.1): the tag, and a name that is the same each time this client asks for it. So a client that
-    /// comes again takes the place of the session it had. One that does not say which it is gets a name that nobody has.
+    /// The address of the session (§3.2.1): the tag, and a name that is the same each time this client asks for it. So
+    /// a client that comes again takes the place of the session it had. One that does not say which it is gets a name
+    /// that nobody has.
     ///
     /// `None` when the tag cannot be a part of an address.
     pub fn address(&self, account: &BareJid, agent: Option<UserAgent>, random: &mut dyn Random) -> Option<FullJid> {

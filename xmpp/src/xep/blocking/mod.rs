@@ -35,8 +35,8 @@ impl Command {
     /// Reads the child of an iq of type get or set. Who may ask is not looked at.
     ///
     /// # Errors
-    /// - `bad-request`: something else; `<block/>` without an item (§3.3); an item without a `jid`; a list that is set, or a
-    ///   command that is got;
+    /// - `bad-request`: something else; `<block/>` without an item (§3.3); an item without a `jid`; a list that is set,
+    ///   or a command that is got;
     /// - `jid-malformed`: a `jid` that is no address.
     pub fn parse(type_: IqType, command: &Element) -> Result<Self, StanzaError> {
         let is = |name: &str| command.is(name, NS);

@@ -49,8 +49,8 @@ impl Request {
     /// Reads the body of an HTTP request.
     ///
     /// # Errors
-    /// `bad-request` for anything but one `<body/>` with a `rid` and complete elements (§6). `policy-violation` when the payloads, with the
-    /// namespace declarations that they inherit, are longer than `bytes_max`.
+    /// `bad-request` for anything but one `<body/>` with a `rid` and complete elements (§6). `policy-violation` when
+    /// the payloads, with the namespace declarations that they inherit, are longer than `bytes_max`.
     pub fn parse(document: &[u8], bytes_max: usize) -> Result<Self, Condition> {
         let (tag, body, rest) = start_tag(document)?;
         let text = |name| body.attr(name).map(Box::from);

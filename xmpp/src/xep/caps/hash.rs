@@ -99,7 +99,8 @@ fn identity(element: &Element) -> [&str; 4] {
 /// Its fields by their names, each with its values in their order.
 type Fields = BTreeSet<(String, Vec<String>)>;
 
-/// A form's type and its other fields; `None` within when it has no such type, outside when it has several (§5.4, rules 5 and 6).
+/// A form's type and its other fields; `None` within when it has no such type, outside when it has several (§5.4, rules
+/// 5 and 6).
 fn form(x: &Element) -> Option<Option<(String, Fields)>> {
     let mut types = BTreeSet::new();
     let mut fields = Fields::new();

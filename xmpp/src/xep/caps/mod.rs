@@ -1,7 +1,8 @@
 //! XEP-0115 and XEP-0390: Entity Capabilities, the hash that a device's presence has of its disco#info.
 //!
-//! A server asks a device for what it does not know yet, and knows it then of everybody who says the same; it says its own capabilities in the
-//! stream features. All that is read of a device's is which notifications it is interested in (XEP-0060 §9.2).
+//! A server asks a device for what it does not know yet, and knows it then of everybody who says the same; it says its
+//! own capabilities in the stream features. All that is read of a device's is which notifications it is interested in
+//! (XEP-0060 §9.2).
 
 mod hash;
 
@@ -19,7 +20,8 @@ pub const NS_2: &str = "urn:xmpp:caps";
 /// The namespace of XEP-0300.
 const NS_HASHES: &str = "urn:xmpp:hashes:2";
 
-/// What a feature ends with that says that notifications of a node are wanted; the node's id is before it (XEP-0060 §9.2).
+/// What a feature ends with that says that notifications of a node are wanted; the node's id is before it (XEP-0060
+/// §9.2).
 const NOTIFY: &str = "+notify";
 
 /// XEP-0115.
@@ -75,8 +77,8 @@ enum Algorithm {
     Sha512,
 }
 
-/// The `<c/>` with which presence or stream features say what `info`, the answer to a disco#info request, says (XEP-0115 §4). `node` names the
-/// software. `None` when `info` is ill-formed, such as with one feature twice (§5.4).
+/// The `<c/>` with which presence or stream features say what `info`, the answer to a disco#info request, says
+/// (XEP-0115 §4). `node` names the software. `None` when `info` is ill-formed, such as with one feature twice (§5.4).
 pub fn element(node: &str, info: &Element) -> Option<Element> {
     let hashed = hash::input(Format::Ver, info)?;
     let c = Element::new("c", NS)
@@ -95,7 +97,8 @@ pub fn element_2(info: &Element) -> Option<Element> {
     Some(Element::new("c", NS_2).with_child(hash))
 }
 
-/// The nodes at which whoever says [`element`] and [`element_2`] of `info` is asked for it (XEP-0115 §6.2, XEP-0390 §5.5).
+/// The nodes at which whoever says [`element`] and [`element_2`] of `info` is asked for it (XEP-0115 §6.2, XEP-0390
+/// §5.5).
 pub fn nodes(node: &str, info: &Element) -> Vec<String> {
     let of = |format, algorithm, prefix: &str| {
         let hashed = hash::input(format, info)?;
@@ -178,7 +181,8 @@ impl Caps {
             return (interests(features.filter_map(|feature| feature.attr("var"))), false);
         };
         let proven = self.proof.as_ref().is_some_and(|proof| proof.is_of(&hashed));
-        // Two answers with one hash can differ in what is a feature and what is in a form (XEP-0390 §1), but not in these words.
+        // Two answers with one hash can differ in what is a feature and what is in a form (XEP-0390 §1), but not in
+        // these words.
         (interests(hashed.split(format.separators())), proven)
     }
 }

@@ -59,9 +59,9 @@ impl Direction {
 
 /// Whether copies of a stanza are made (§6.1).
 ///
-/// A server does not remember what an error answers. The answers to eligible messages are nearly always to those sent to a bare
-/// JID: an error that comes from one is copied, an error from elsewhere is not (§10.3: the error that answers a copy comes from a
-/// resource).
+/// A server does not remember what an error answers. The answers to eligible messages are nearly always to those sent
+/// to a bare JID: an error that comes from one is copied, an error from elsewhere is not (§10.3: the error that answers
+/// a copy comes from a resource).
 pub fn is_eligible(stanza: &Stanza, direction: Direction) -> bool {
     let Kind::Message(type_) = stanza.kind else {
         return false;
@@ -107,8 +107,8 @@ fn is_bounce(stanza: &Stanza, direction: Direction) -> bool {
         && stanza.from.as_ref().is_some_and(|from| from.is_bare())
 }
 
-/// The copy of `message` for the resource `to` of `account`: of the same type, from the account itself (§7, §8), with what was
-/// said byte for byte (XEP-0297 §3.2).
+/// The copy of `message` for the resource `to` of `account`: of the same type, from the account itself (§7, §8), with
+/// what was said byte for byte (XEP-0297 §3.2).
 pub fn wrap(message: &Stanza, direction: Direction, account: &BareJid, to: &FullJid) -> Stanza {
     let wrapper = direction.element();
     let mut original = Vec::with_capacity(message.size());
@@ -263,7 +263,8 @@ mod tests {
         );
     }
 
-    /// Examples 12 and 13. The type, the language and what is inside stay as they are, also prefixes of the stanza's own.
+    /// Examples 12 and 13. The type, the language and what is inside stay as they are, also prefixes of the stanza's
+    /// own.
     #[test]
     fn a_copy_of_what_went() {
         let copy = wrapped(

@@ -1,5 +1,5 @@
-//! XEP-0157: Contact Addresses for XMPP Services: whom to tell about abuse, failures and holes, as a form in the broker's disco#info
-//! (XEP-0128).
+//! XEP-0157: Contact Addresses for XMPP Services: whom to tell about abuse, failures and holes, as a form in the
+//! broker's disco#info (XEP-0128).
 
 use crate::spec::Spec;
 use crate::xep::data_forms::{Field, FieldType, Form, Kind};

@@ -1,4 +1,5 @@
-//! XEP-0352: Client State Indication. The elements are here; what an inactive device is spared is decided by its server.
+//! XEP-0352: Client State Indication. The elements are here; what an inactive device is spared is decided by its
+//! server.
 
 use crate::spec::Spec;
 use crate::xml::Element;

@@ -40,7 +40,8 @@ fn civil(days: u64) -> (u64, u32, u32) {
     (days / ERA_DAYS * 400 + date.year() as u64, date.month(), date.day())
 }
 
-/// Reads a DateTime (XEP-0082 §3.2), with any offset and fraction of a second, as microseconds since the Unix epoch; years from 1970 to 9999.
+/// Reads a DateTime (XEP-0082 §3.2), with any offset and fraction of a second, as microseconds since the Unix epoch;
+/// years from 1970 to 9999.
 pub fn parse_date_time(text: &str) -> Option<u64> {
     let (date, time) = text.split_once('T')?;
     let mut date = date.split('-').map(digits);

@@ -17,7 +17,8 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// The stanza with the time since which `domain` has kept it (§2), in microseconds since the Unix epoch. It says that once: what was kept before has it already.
+/// The stanza with the time since which `domain` has kept it (§2), in microseconds since the Unix epoch. It says that
+/// once: what was kept before has it already.
 pub fn delayed(stanza: Stanza, since: u64, domain: &str) -> Stanza {
     let is_ours = |child: &Element| child.is("delay", NS) && child.attr("from") == Some(domain);
     if stanza.may_have(|ns| ns == NS) && stanza.root_element().is_ok_and(|root| root.children().any(is_ours)) {

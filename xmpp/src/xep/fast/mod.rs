@@ -1,5 +1,5 @@
-//! XEP-0484: Fast Authentication Streamlining Tokens. The elements are here; tokens are made, verified and forgotten by the account's
-//! shard, so that none leaves it but for the client it belongs to.
+//! XEP-0484: Fast Authentication Streamlining Tokens. The elements are here; tokens are made, verified and forgotten by
+//! the account's shard, so that none leaves it but for the client it belongs to.
 
 use super::date_time::{date_time, parse_date_time};
 use super::sasl2::UserAgent;

@@ -44,7 +44,8 @@ impl SlotRequest {
     /// Reads `<request/>`.
     ///
     /// # Errors
-    /// `bad-request`, with the attribute that is wrong; `feature-not-implemented` for a purpose other than `message` and `ephemeral`.
+    /// `bad-request`, with the attribute that is wrong; `feature-not-implemented` for a purpose other than `message`
+    /// and `ephemeral`.
     pub fn parse(request: &Element) -> Result<Self, StanzaError> {
         let filename = request.attr("filename").filter(|name| is_filename(name));
         let filename =

@@ -3,8 +3,8 @@
 use super::{Generation, Interface, NodeRef, renamed, rewritten};
 use crate::xml::Element;
 
-/// The operations that browse a concentrator, and the name of their result in the newer generations. In the XEP it is the operation's with
-/// `Response`.
+/// The operations that browse a concentrator, and the name of their result in the newer generations. In the XEP it is
+/// the operation's with `Response`.
 const BROWSING: [(&str, &str); 12] = [
     ("getCapabilities", "strings"),
     ("getAllDataSources", "dataSources"),
@@ -29,8 +29,8 @@ const STREAMING: [&str; 5] = [
     "startDatabaseReadout",
 ];
 
-/// A request in another generation. `None` for an operation that answers in messages and, between the XEP and a newer generation, for one
-/// that does more than browse.
+/// A request in another generation. `None` for an operation that answers in messages and, between the XEP and a newer
+/// generation, for one that does more than browse.
 pub fn request(request: &Element, to: Generation) -> Option<Element> {
     let operation = request.name();
     let is_known = !changes_names(request, to) || BROWSING.iter().any(|(name, _)| *name == operation);

@@ -1,4 +1,5 @@
-//! Event subscriptions: a device sends [sensor data](super::sensor_data) when a value has changed enough, or after a time.
+//! Event subscriptions: a device sends [sensor data](super::sensor_data) when a value has changed enough, or after a
+//! time.
 
 use super::selection::Named;
 use super::sensor_data::id_of;

@@ -1,7 +1,9 @@
-//! Interfaces of things: sensor data, events, control, the Thing Registry and provisioning, in four generations of namespaces.
+//! Interfaces of things: sensor data, events, control, the Thing Registry and provisioning, in four generations of
+//! namespaces.
 //!
-//! Each element is one type for all generations: `parse` reads any of them, `to_element` writes the one that is asked for. [`Generation::of`]
-//! says which generation and interface a namespace belongs to. What cannot be read is `bad-request`, with a text that names the attribute.
+//! Each element is one type for all generations: `parse` reads any of them, `to_element` writes the one that is asked
+//! for. [`Generation::of`] says which generation and interface a namespace belongs to. What cannot be read is
+//! `bad-request`, with a text that names the attribute.
 
 pub mod concentrator;
 pub mod control;

@@ -1,7 +1,7 @@
 //! Provisioning (XEP-0324): a device's query and its decision, the question to the owner, and the owner's rule.
 //!
-//! Requests without a type here are made with [`Generation::element`]: `clearCache` of [`Interface::Decisions`]; `clearCache`, `deleteRules`
-//! (both with the thing's `jid`), `getDevices` and `getQuestions` of [`Interface::Rules`].
+//! Requests without a type here are made with [`Generation::element`]: `clearCache` of [`Interface::Decisions`];
+//! `clearCache`, `deleteRules` (both with the thing's `jid`), `getDevices` and `getQuestions` of [`Interface::Rules`].
 
 use super::selection::Named;
 use super::{
@@ -200,8 +200,8 @@ impl Rule {
         }
     }
 
-    /// Reads `<isFriendRule/>`, `<canReadRule/>` or `<canControlRule/>`. An element that it does not know is an error: a misspelt
-    /// restriction must not allow more than was meant.
+    /// Reads `<isFriendRule/>`, `<canReadRule/>` or `<canControlRule/>`. An element that it does not know is an error:
+    /// a misspelt restriction must not allow more than was meant.
     pub fn parse(element: &Element) -> Result<Self, StanzaError> {
         let caller = || required_address(element, "remoteJid");
         let (mut scopes, mut nodes, mut partials) = (Vec::new(), Vec::new(), Vec::new());

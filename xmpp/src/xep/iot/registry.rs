@@ -1,4 +1,5 @@
-//! Thing Registry (XEP-0347): what things and owners ask of it, and what it tells them. [`search`](super::search) has the search.
+//! Thing Registry (XEP-0347): what things and owners ask of it, and what it tells them. [`search`](super::search) has
+//! the search.
 
 use super::{Generation, Interface, NodeRef, Tags, address, flag, required_address, set_flag, unknown};
 use crate::jid::BareJid;

@@ -152,8 +152,8 @@ impl Condition {
     }
 }
 
-/// Heronry's attribute of a list request that names where its page begins; empty for the first page. The result of such a request has it, too,
-/// when there is another page.
+/// Heronry's attribute of a list request that names where its page begins; empty for the first page. The result of such
+/// a request has it, too, when there is another page.
 pub const CURSOR: &str = "cursor";
 
 /// Which part of a list is wanted.

@@ -83,7 +83,8 @@ pub struct Readout {
     pub done: bool,
 }
 
-/// What a device says about a read. In the XEPs the iq result is always `Accepted`; in the newer generations it may be any of these.
+/// What a device says about a read. In the XEPs the iq result is always `Accepted`; in the newer generations it may be
+/// any of these.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
     /// Messages follow.

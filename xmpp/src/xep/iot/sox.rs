@@ -1,4 +1,5 @@
-//! Sensor-Over-XMPP: transducers as [fields](Field) and control parameters. The id of a transducer is the name of the field.
+//! Sensor-Over-XMPP: transducers as [fields](Field) and control parameters. The id of a transducer is the name of the
+//! field.
 
 use super::{Field, Value, ValueType, finite, flag, integer, own_children, required, set_text, text};
 use crate::stanza::StanzaError;
@@ -7,7 +8,8 @@ use crate::xml::Element;
 /// The namespace of its payloads.
 pub const NS: &str = "http://jabber.org/protocol/sox";
 
-/// The transducers of `<device/>` (§4.2), as fields without value and time. A scale becomes part of the unit: `1e3 hertz`.
+/// The transducers of `<device/>` (§4.2), as fields without value and time. A scale becomes part of the unit:
+/// `1e3 hertz`.
 pub fn parse_device(device: &Element) -> Result<Vec<Field>, StanzaError> {
     let field = |transducer: &Element| {
         // The document spells it both ways.

@@ -1,4 +1,5 @@
-//! Payloads of other protocols, Heronry's own element: bytes with their media type and properties, in a pubsub item or a message.
+//! Payloads of other protocols, Heronry's own element: bytes with their media type and properties, in a pubsub item or
+//! a message.
 //!
 //! ```xml
 //! <payload xmlns='urn:heronry:payload:0' type='application/json' retain='true'>{"t": 21.5}</payload>
@@ -18,7 +19,8 @@ use crate::xml::{Element, Limits, are_chars, escaped_text_len};
 /// The namespace of `<payload/>`.
 pub const NS: &str = "urn:heronry:payload:0";
 
-/// The item id under which a node's retained value is read (XEP-0060 §12.20). An item that is published with this id is retained.
+/// The item id under which a node's retained value is read (XEP-0060 §12.20). An item that is published with this id is
+/// retained.
 pub const RETAINED_ITEM: &str = "current";
 
 /// The boolean field of a node configuration or of publish options that makes a new node a topic.
@@ -135,12 +137,14 @@ impl Payload {
         })
     }
 
-    /// The payload of any item as bytes: the content of a `<payload/>`, the JSON of XEP-0335, and any other element as `application/xml`.
+    /// The payload of any item as bytes: the content of a `<payload/>`, the JSON of XEP-0335, and any other element as
+    /// `application/xml`.
     pub fn from_element(element: &Element) -> Self {
         Self::unwrapped(element).unwrap_or_else(|| Self::new(element.to_bytes(), Some("application/xml")))
     }
 
-    /// As [`from_element`](Self::from_element), for the text of an item that a broker has accepted. Other XML keeps its bytes.
+    /// As [`from_element`](Self::from_element), for the text of an item that a broker has accepted. Other XML keeps its
+    /// bytes.
     pub fn from_xml(xml: &str) -> Self {
         let may_be_wrapped = xml.contains(NS) || xml.contains(NS_JSON);
         may_be_wrapped

@@ -8,7 +8,8 @@ use crate::xml::{Element, Verbatim};
 
 /// The namespace of XEP-0357.
 pub const NS: &str = "urn:xmpp:push:0";
-/// The namespace of `<summary detail='…'/>` in `<enable/>`, by which a client chooses a [`Detail`]. It is Heronry's own.
+/// The namespace of `<summary detail='…'/>` in `<enable/>`, by which a client chooses a [`Detail`]. It is Heronry's
+/// own.
 pub const NS_DETAIL: &str = "urn:heronry:push:0";
 
 const FORM_SUMMARY: &str = "urn:xmpp:push:summary";

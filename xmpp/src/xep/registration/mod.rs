@@ -73,8 +73,8 @@ pub(crate) fn registration(query: &Element, domain: &str) -> Result<(BareJid, Pa
 /// Reads the new password of `account`.
 ///
 /// # Errors
-/// `bad-request` when something is missing, `not-allowed` when it is for somebody else (§3.3), `not-acceptable` when it cannot be
-/// a password.
+/// `bad-request` when something is missing, `not-allowed` when it is for somebody else (§3.3), `not-acceptable` when it
+/// cannot be a password.
 pub fn new_password(query: &Element, account: &BareJid) -> Result<Password, StanzaError> {
     let missing = || StanzaError::bad_request().with_text("the username and the new password are needed");
     let username = text(query, "username").ok_or_else(missing)?;

@@ -1,5 +1,5 @@
-//! XEP-0059: Result Set Management, the part of it that answers from an ordered store: pages after or before an entry, the last
-//! page, a count. Pages by index are not offered: nobody could jump to one without counting.
+//! XEP-0059: Result Set Management, the part of it that answers from an ordered store: pages after or before an entry,
+//! the last page, a count. Pages by index are not offered: nobody could jump to one without counting.
 
 use crate::spec::Spec;
 use crate::stanza::StanzaError;

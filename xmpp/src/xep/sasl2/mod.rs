@@ -1,4 +1,5 @@
-//! XEP-0388: Extensible SASL Profile. Its elements are here; what they do is done by the negotiation of a stream ([`crate::stream`]).
+//! XEP-0388: Extensible SASL Profile. Its elements are here; what they do is done by the negotiation of a stream
+//! ([`crate::stream`]).
 
 use sha2::{Digest as _, Sha256};
 use std::fmt;
@@ -23,7 +24,8 @@ pub static SPEC: Spec = Spec {
 /// The longest `id` of a `<user-agent/>` in bytes. It should be a UUID; some clients have other names for themselves.
 const ID_BYTES_MAX: usize = 256;
 
-/// One installation of a client, by what it says of itself (§2.3). Nobody else is to learn that, so it is known here by a hash.
+/// One installation of a client, by what it says of itself (§2.3). Nobody else is to learn that, so it is known here by
+/// a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserAgent(pub [u8; 16]);
 

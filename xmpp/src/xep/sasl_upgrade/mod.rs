@@ -1,5 +1,5 @@
-//! XEP-0480: SASL Upgrade Tasks. An account that was imported with keys for one hash function gets the others from a client that knows
-//! its password. The elements are here; the negotiation of a stream exchanges them.
+//! XEP-0480: SASL Upgrade Tasks. An account that was imported with keys for one hash function gets the others from a
+//! client that knows its password. The elements are here; the negotiation of a stream exchanges them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

@@ -1,7 +1,8 @@
 //! XEP-0348: Signing Forms, with HMAC-SHA1.
 //!
-//! The receiver puts a fresh token into each form and verifies with its own copy (§6.2), so a signed form is valid on one stream only. The timestamp
-//! is signed but not compared with a clock: a device may not know the time at its first start.
+//! The receiver puts a fresh token into each form and verifies with its own copy (§6.2), so a signed form is valid on
+//! one stream only. The timestamp is signed but not compared with a clock: a device may not know the time at its first
+//! start.
 
 use std::fmt::{self, Write as _};
 

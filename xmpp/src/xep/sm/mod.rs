@@ -1,4 +1,5 @@
-//! XEP-0198: Stream Management. Its elements; whoever holds a stream counts and acknowledges, and keeps a session for resumption.
+//! XEP-0198: Stream Management. Its elements; whoever holds a stream counts and acknowledges, and keeps a session for
+//! resumption.
 
 mod payload;
 

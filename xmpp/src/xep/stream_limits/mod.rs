@@ -17,7 +17,8 @@ pub static SPEC: Spec = Spec {
     account_features: &[],
 };
 
-/// The stream feature (§3.1): the size of the largest top-level element, and the silence after which the peer is checked, if it ever is.
+/// The stream feature (§3.1): the size of the largest top-level element, and the silence after which the peer is
+/// checked, if it ever is.
 pub fn feature(bytes_max: usize, idle: Option<Duration>) -> Element {
     let idle = idle.map(|idle| Element::new("idle-seconds", NS).with_text(idle.as_secs().max(1).to_string()));
     Element::new("limits", NS)

@@ -268,7 +268,8 @@ impl Scan {
             Some(b'-') => Err(XmlError::RestrictedXml("comment")),
             Some(byte) if byte.is_ascii_alphabetic() => Err(XmlError::RestrictedXml("document type declaration")),
             Some(byte) if *byte != OPENING[0] => Err(XmlError::NotWellFormed("'<!' that begins nothing")),
-            // Character data where only elements may be: as bad as text without the brackets. One byte says so, whatever comes after it.
+            // Character data where only elements may be: as bad as text without the brackets. One byte says so,
+            // whatever comes after it.
             Some(_) if self.open.is_empty() && self.header => {
                 Err(XmlError::NotWellFormed("text before the stream header"))
             }

@@ -155,7 +155,8 @@ fn attempts_are_limited_however_they_fail() {
     assert_eq!(talk.say(&auth("SCRAM-SHA-1", "n,,n=juliet,r=abc")), closed);
 }
 
-/// Some clients know no channel binding but `tls-unique`, which TLS 1.3 does not have, and try every mechanism they know before `PLAIN`.
+/// Some clients know no channel binding but `tls-unique`, which TLS 1.3 does not have, and try every mechanism they
+/// know before `PLAIN`.
 #[test]
 fn who_cannot_bind_the_channel_may_try_every_mechanism() {
     let bindings = ChannelBindings::none().with_exporter([7; 32]);

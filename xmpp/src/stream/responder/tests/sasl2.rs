@@ -342,7 +342,8 @@ fn a_token_is_given_and_taken() {
 }
 
 impl Talk {
-    /// As [`Self::extensible`], with two hash functions enabled; the client has said that it is juliet, who has keys for one.
+    /// As [`Self::extensible`], with two hash functions enabled; the client has said that it is juliet, who has keys
+    /// for one.
     fn imported() -> (Self, String) {
         let mut talk = Self::new(Some(ChannelBindings::none()), |config| {
             config.feature_level = Arc::new(3.into());
