@@ -1,6 +1,6 @@
-//! Whether pubsub stays as cheap as it is when there is much of it: publishes with 10, 10 000 and 1 000 000 nodes, subscribing to a node with
-//! 100 000 subscribers, and what a subscription leaves:
-//! `cargo bench -p heronry-xmpp --features testkit --bench topics`. It takes some minutes and 6 GiB: rows are in memory here. With `-- 100` it is a
+//! Whether pubsub stays as cheap as it is when there is much of it: publishes with 10, 10 000 and 1 000 000 nodes,
+//! subscribing to a node with 100 000 subscribers, and what a subscription leaves: `cargo bench -p heronry-xmpp
+//! --features testkit --bench topics`. It takes some minutes and 6 GiB: rows are in memory here. With `-- 100` it is a
 //! hundredth of everything, to see that it runs.
 //!
 //! Figures are processor time for everything but sockets and disks, from the request's bytes to the answer's.
@@ -64,7 +64,8 @@ fn publishing(keys: &ScramKeys, steps: [usize; 3], measured: usize) {
                 broker.pass(Duration::from_millis(500));
             }
         }
-        // The rows of busy nodes are remembered; those of others are looked for in the store, here a map that grows with them.
+        // The rows of busy nodes are remembered; those of others are looked for in the store, here a map that grows
+        // with them.
         for (which, among) in [("ten", 10), ("all", nodes)] {
             let before = processor_time();
             // A step that has no divisor in common with their number visits all of them.

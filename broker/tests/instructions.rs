@@ -1,6 +1,8 @@
-//! Instructions per operation, from the sender's bytes to the recipient's, counted by callgrind: no clock, no sockets, no disk.
+//! Instructions per operation, from the sender's bytes to the recipient's, counted by callgrind: no clock, no sockets,
+//! no disk.
 //!
-//! The counts depend on compiler, processor and profile. `instructions.txt` has those of `make test`; `make instructions` records them.
+//! The counts depend on compiler, processor and profile. `instructions.txt` has those of `make test`;
+//! `make instructions` records them.
 
 #![expect(
     clippy::disallowed_macros,

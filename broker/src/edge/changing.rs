@@ -1,4 +1,5 @@
-//! A password that is set in a session (XEP-0077 §3.3, XEP-0133 §4.1 and §4.7): the edge makes keys of it, and gives the shard those.
+//! A password that is set in a session (XEP-0077 §3.3, XEP-0133 §4.1 and §4.7): the edge makes keys of it, and gives
+//! the shard those.
 
 use std::collections::BTreeSet;
 

@@ -22,7 +22,8 @@ pub struct Config {
     pub responder: Arc<ResponderConfig>,
     /// Bounds.
     pub limits: EdgeLimits,
-    /// Where devices are asked to come back to when their connection breaks: `host:port` (XEP-0198 §5). `None`: anywhere.
+    /// Where devices are asked to come back to when their connection breaks: `host:port` (XEP-0198 §5). `None`:
+    /// anywhere.
     pub location: Option<Box<str>>,
 }
 
@@ -138,8 +139,8 @@ impl Default for EdgeLimits {
     }
 }
 
-/// How long a device may take for each part of a negotiation, however many bytes it sends meanwhile. Then, or a little later
-/// ([`Patience::staggered`]), it gets `connection-timeout` (RFC 6120 §4.9.3.4).
+/// How long a device may take for each part of a negotiation, however many bytes it sends meanwhile. Then, or a little
+/// later ([`Patience::staggered`]), it gets `connection-timeout` (RFC 6120 §4.9.3.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
     /// For a stream header.
@@ -168,8 +169,8 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// How long this connection may take: up to an eighth longer than `time`. Those that came together are not all ended together then, for
-    /// that would take long enough to be noticed by others.
+    /// How long this connection may take: up to an eighth longer than `time`. Those that came together are not all
+    /// ended together then, for that would take long enough to be noticed by others.
     pub fn staggered(time: Duration, conn: Conn) -> Duration {
         const STEPS: u64 = 64;
         time + time * (conn.0 % STEPS) as u32 / (STEPS as u32 * 8)

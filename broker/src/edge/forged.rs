@@ -18,7 +18,8 @@ pub(super) fn without_forged(stanza: Stanza, domains: &[BareJid]) -> Stanza {
     stanza.without(|child| is_forged(child, domains))
 }
 
-/// As [`without_forged`], for a component or another server, which may speak for its own domain: it has archives and assigns stanza ids.
+/// As [`without_forged`], for a component or another server, which may speak for its own domain: it has archives and
+/// assigns stanza ids.
 pub(crate) fn without_forged_by(sender: &str, stanza: Stanza, domains: &[BareJid]) -> Stanza {
     if matches!(stanza.kind, Kind::Iq(_)) || !may_claim(&stanza) {
         return stanza;

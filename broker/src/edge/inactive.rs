@@ -1,9 +1,10 @@
 //! Client state indication. What an inactive device is spared (XEP-0352): presence, of which only the newest of each
 //! sender is kept, and messages that say no more than that somebody types.
 //!
-//! They wait here and are written, in the order they came, before anything else is, or when the device is active again. To
-//! the shard they are on their way: it keeps them like everything that is not released, and its credit counts them. So what
-//! waits is bounded well below the credit, counting what was dropped for something newer: that is released only in its turn.
+//! They wait here and are written, in the order they came, before anything else is, or when the device is active again.
+//! To the shard they are on their way: it keeps them like everything that is not released, and its credit counts them.
+//! So what waits is bounded well below the credit, counting what was dropped for something newer: that is released only
+//! in its turn.
 
 use crate::engine::account::chat_state;
 use crate::link::Delivery;

@@ -1,12 +1,12 @@
 //! Client connection. One connection of a device at its edge: from the first byte to the last.
 //!
-//! Sans-io. The caller frames the bytes of a socket ([`heronry_xmpp::xml::Framer`]), feeds frames ([`Connection::frame`]) and
-//! what shards say ([`Connection::from_shard`]), and performs the [`Output`]s. While [`Connection::wants_frames`] is false it does
-//! not read: that is the device's back-pressure.
+//! Sans-io. The caller frames the bytes of a socket ([`heronry_xmpp::xml::Framer`]), feeds frames
+//! ([`Connection::frame`]) and what shards say ([`Connection::from_shard`]), and performs the [`Output`]s. While
+//! [`Connection::wants_frames`] is false it does not read: that is the device's back-pressure.
 //!
-//! An edge owns nothing durable, but it keeps what no shard replicates: the frames that are not accepted yet, the deliveries
-//! that are not released yet, the device's presence. When a shard gets a new leader the edge attaches with them
-//! ([`Connection::attach`]) and, once told [`ToEdge::Leading`], sends again what is unanswered.
+//! An edge owns nothing durable, but it keeps what no shard replicates: the frames that are not accepted yet, the
+//! deliveries that are not released yet, the device's presence. When a shard gets a new leader the edge attaches with
+//! them ([`Connection::attach`]) and, once told [`ToEdge::Leading`], sends again what is unanswered.
 
 pub mod bosh;
 mod bound;
@@ -45,8 +45,8 @@ pub trait Shards {
     /// The term of a shard that has said it leads; `None` while it has not.
     fn leading(&self, shard: ShardId) -> Option<Term>;
 
-    /// Whether that shard is evaluated on another node: then a delivery is confirmed as soon as it is here, for its sender waits
-    /// until two nodes have it (docs/design.md §4.2). A shard on this node commits it before it sends it.
+    /// Whether that shard is evaluated on another node: then a delivery is confirmed as soon as it is here, for its
+    /// sender waits until two nodes have it (docs/design.md §4.2). A shard on this node commits it before it sends it.
     fn is_elsewhere(&self, shard: ShardId) -> bool;
 }
 
@@ -92,15 +92,17 @@ pub enum Output {
         /// What.
         message: ToShard,
     },
-    /// When all bytes before are written: forget what was read and not framed, restart the framer, do the TLS handshake, and
-    /// call [`Connection::tls_established`]. When the handshake fails, call [`Connection::closed`] and close the socket.
+    /// When all bytes before are written: forget what was read and not framed, restart the framer, do the TLS
+    /// handshake, and call [`Connection::tls_established`]. When the handshake fails, call [`Connection::closed`] and
+    /// close the socket.
     StartTls,
     /// Restart the framer: a stream header comes next.
     Restart,
     /// Run it on the pool for passwords, and call [`Connection::password_done`]; when there is no room,
     /// [`Connection::password_refused`].
     Password(Box<PasswordJob>),
-    /// As [`Self::Password`], for somebody who wants an account, if it may have one: otherwise call [`Connection::password_refused`].
+    /// As [`Self::Password`], for somebody who wants an account, if it may have one: otherwise call
+    /// [`Connection::password_refused`].
     Register(Box<PasswordJob>),
     /// As [`Self::Password`], but nobody waits for it: when there is no room it is not done.
     Complete(Box<PasswordJob>),
@@ -115,7 +117,8 @@ pub enum Output {
     Authenticated {
         /// How.
         mechanism: Mechanism,
-        /// Attempts of this connection that failed for the very same account: with another mechanism, or a slip of the finger.
+        /// Attempts of this connection that failed for the very same account: with another mechanism, or a slip of the
+        /// finger.
         failed_before: u8,
     },
     /// Somebody has not. To be counted.
@@ -355,9 +358,9 @@ impl Connection {
         }
     }
 
-    /// The edge goes away: the stream ends with `error`, and the session may be resumed elsewhere, or here later. The device may have said
-    /// something that is on its way, and is heard until it ends the stream, too (RFC 6120 §4.4), or the caller has waited long enough
-    /// and says [`Self::closed`].
+    /// The edge goes away: the stream ends with `error`, and the session may be resumed elsewhere, or here later. The
+    /// device may have said something that is on its way, and is heard until it ends the stream, too (RFC 6120 §4.4),
+    /// or the caller has waited long enough and says [`Self::closed`].
     pub fn shut_down(&mut self, error: StreamError, io: &mut Io<'_>) {
         match &mut self.state {
             State::Bound(bound) if bound.is_mute() => {}
@@ -397,7 +400,8 @@ impl Connection {
         }
     }
 
-    /// The stream of a session ends, so that its device may try another edge. The session is kept here: whoever leads its shard next asks for it.
+    /// The stream of a session ends, so that its device may try another edge. The session is kept here: whoever leads
+    /// its shard next asks for it.
     fn send_away(&mut self, io: &mut Io<'_>) {
         if let State::Bound(bound) = &mut self.state {
             bound.waits_from(io.elapsed);
@@ -416,8 +420,8 @@ impl Connection {
         }
     }
 
-    /// Whether [`Self::accepted`] matters at once: the window is full, or the device asked. Otherwise it may come with whatever
-    /// comes next.
+    /// Whether [`Self::accepted`] matters at once: the window is full, or the device asked. Otherwise it may come with
+    /// whatever comes next.
     pub fn awaits_acceptance(&self) -> bool {
         match &self.state {
             State::Bound(bound) => bound.awaits_acceptance(&self.config.limits),
@@ -522,8 +526,8 @@ impl Connection {
         }
     }
 
-    /// When [`Self::tick`] has something to do next, by the clock of [`Io::elapsed`], unless something happens before. A time that has passed
-    /// means soon: half a second later, together with others, is early enough.
+    /// When [`Self::tick`] has something to do next, by the clock of [`Io::elapsed`], unless something happens before.
+    /// A time that has passed means soon: half a second later, together with others, is early enough.
     pub fn deadline(&self) -> Option<Duration> {
         let limits = &self.config.limits;
         match &self.state {

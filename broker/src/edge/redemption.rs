@@ -1,6 +1,7 @@
 //! Redemption of a registration key, as the edge drives it: look at the key, hash the password, redeem, confirm.
 //!
-//! The edge verifies signatures, because they cover the password. The key's quota takes the place of the rate limits of open registration.
+//! The edge verifies signatures, because they cover the password. The key's quota takes the place of the rate limits of
+//! open registration.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,9 @@
 //! Silence of a stream: whether there is still somebody at the other end when nothing comes.
 //!
-//! That a machine is gone shows when it does not acknowledge what it is sent, so now and then a stream on which nothing is said carries a space
-//! (RFC 6120 §4.6.1). The operating system repeats it as often as there is time: a packet may be lost. That a program hangs, or that a proxy keeps a
-//! connection whose device has left, is seen only from what the device itself says: so it is asked.
+//! That a machine is gone shows when it does not acknowledge what it is sent, so now and then a stream on which nothing
+//! is said carries a space (RFC 6120 §4.6.1). The operating system repeats it as often as there is time: a packet may
+//! be lost. That a program hangs, or that a proxy keeps a connection whose device has left, is seen only from what the
+//! device itself says: so it is asked.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Crowds: one shard with more sessions and rows than a [step](super::step) may touch. Edges are left out, and devices confirm nothing.
+//! Crowds: one shard with more sessions and rows than a [step](super::step) may touch. Edges are left out, and devices
+//! confirm nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

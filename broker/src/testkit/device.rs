@@ -176,7 +176,8 @@ impl Device {
         }
     }
 
-    /// A device that logs in by XEP-0388, with everything in one request. The server makes its resource, of the one in `jid`.
+    /// A device that logs in by XEP-0388, with everything in one request. The server makes its resource, of the one in
+    /// `jid`.
     pub(super) fn at_once(jid: &str, script: Vec<Act>) -> Self {
         let mut device = Self::new(jid, true, script);
         let agent = device.full().as_str().to_owned();

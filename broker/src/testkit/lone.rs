@@ -19,7 +19,8 @@ use heronry_xmpp::xml::Framer;
 /// The wall clock when everything begins, in microseconds.
 const BEGINNING: u64 = 1_700_000_000_000_000;
 
-/// A lone broker for `example.org`. Everything happens at once, but for commits while they are [held](Self::hold_commits).
+/// A lone broker for `example.org`. Everything happens at once, but for commits while they are
+/// [held](Self::hold_commits).
 pub struct Lone {
     disk: Disk,
     shard: Shard,
@@ -269,7 +270,8 @@ impl Lone {
         self.held = true;
     }
 
-    /// So many of the batches that are held are committed, with one entry of the log: they are heard of at once. Says how many are left.
+    /// So many of the batches that are held are committed, with one entry of the log: they are heard of at once. Says
+    /// how many are left.
     pub fn commit(&mut self, batches: usize) -> usize {
         let mut last = None;
         let batches = batches.min(self.proposed.len());
@@ -319,7 +321,8 @@ impl Lone {
         self.lead();
     }
 
-    /// The process is killed and started again. What had been proposed is committed, or is not; sockets are gone, and nobody has heard why.
+    /// The process is killed and started again. What had been proposed is committed, or is not; sockets are gone, and
+    /// nobody has heard why.
     pub fn kill(&mut self, committed: bool) {
         self.starts += 1;
         self.to_shard.clear();

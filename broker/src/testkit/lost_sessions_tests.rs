@@ -142,8 +142,8 @@ fn all_die(world: &mut World) {
     world.quiet();
 }
 
-/// XEP-0198 §5 cannot be kept when everybody is gone who knew how many stanzas had been handled. What comes for the device until it is back is
-/// not lost for that, and those who see it hear nothing.
+/// XEP-0198 §5 cannot be kept when everybody is gone who knew how many stanzas had been handled. What comes for the
+/// device until it is back is not lost for that, and those who see it hear nothing.
 #[test]
 fn who_could_not_resume_gets_the_messages_that_came_meanwhile() {
     let text = "romeo and juliet see each other\n\

@@ -1,10 +1,10 @@
-//! A whole cluster in one thread under virtual time: devices, edges, shards, the messages between them, the disk under them,
-//! and what may go wrong with each.
+//! A whole cluster in one thread under virtual time: devices, edges, shards, the messages between them, the disk under
+//! them, and what may go wrong with each.
 //!
-//! [`World`] takes one step at a time: a message arrives, a batch is committed, a page is read, a device does the next thing
-//! of its script. Which step comes next is drawn from a seed, so a run can be repeated, and stopped anywhere for a
-//! [`Fault`]. [`World::verdict`] reads what the devices saw and says which promise was broken. [`conversation`]s are played
-//! in it, and on other stages, word by word. Each `step` of a shard is checked for the amount of its work.
+//! [`World`] takes one step at a time: a message arrives, a batch is committed, a page is read, a device does the next
+//! thing of its script. Which step comes next is drawn from a seed, so a run can be repeated, and stopped anywhere for
+//! a [`Fault`]. [`World::verdict`] reads what the devices saw and says which promise was broken. [`conversation`]s are
+//! played in it, and on other stages, word by word. Each `step` of a shard is checked for the amount of its work.
 
 #![cfg_attr(
     not(test),

@@ -147,7 +147,8 @@ fn a_new_session_is_not_given_an_old_notification_without_those_after_it() {
     assert_eq!(heard(&mut world), [[3]; DEVICES - 2]);
 }
 
-/// Two leaders fail. Between the publishes come other effects of the same shards, late edges, and a device that loses its socket.
+/// Two leaders fail. Between the publishes come other effects of the same shards, late edges, and a device that loses
+/// its socket.
 fn publish_through_faults(seed: u64, bytes: usize) {
     let mut draw = Seed::new(seed);
     let mut world = subscribed([Topology::Apart, Topology::Together][draw.below(2)], seed);

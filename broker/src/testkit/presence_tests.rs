@@ -44,7 +44,8 @@ fn shard_of(world: &World, jid: &str) -> usize {
     world.shard_of(&full(jid).bare())
 }
 
-/// Does something, lets something go wrong after each number of steps, and asks what the nurse has seen of Romeo in the end.
+/// Does something, lets something go wrong after each number of steps, and asks what the nurse has seen of Romeo in the
+/// end.
 fn at_every_step(act: impl Fn(&mut World), is_right: impl Fn(&[Element]) -> bool) {
     let mut wrong = Vec::new();
     for topology in [Topology::Apart, Topology::Together] {

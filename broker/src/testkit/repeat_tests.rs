@@ -1,4 +1,5 @@
-//! Requests that visit several shards, repeated while they run: every device hears what it would have heard without the repeat.
+//! Requests that visit several shards, repeated while they run: every device hears what it would have heard without the
+//! repeat.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +72,8 @@ fn heard(world: &mut World) -> Vec<String> {
     heard
 }
 
-/// What is heard when `admin` makes a request after the `setup` of each other device, with a repeat after so many steps.
+/// What is heard when `admin` makes a request after the `setup` of each other device, with a repeat after so many
+/// steps.
 fn run(setup: fn(&mut World, &str), request: &str, repeat: Option<(Repeat, usize)>) -> Vec<String> {
     let connect = OTHERS.map(|name| format!("{name}/a connects")).join("\n");
     let conversation = Conversation::read(&format!("admin/a connects managed\n{connect}")).unwrap();

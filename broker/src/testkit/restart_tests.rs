@@ -1,4 +1,5 @@
-//! Devices that lose their power and come back with a new session: each login works, and what was sent to them comes once and in order.
+//! Devices that lose their power and come back with a new session: each login works, and what was sent to them comes
+//! once and in order.
 
 use std::time::Duration;
 

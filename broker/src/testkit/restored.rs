@@ -1,4 +1,5 @@
-//! Worlds that are backed up and restored into new ones: conversations leave rows of every table, and what users had is there afterwards.
+//! Worlds that are backed up and restored into new ones: conversations leave rows of every table, and what users had is
+//! there afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +32,8 @@ pub(super) fn rows(world: &World) -> Rows {
     tables
 }
 
-/// A world in which a conversation is played, and backups of moments at which there are rows of tables that no earlier one had.
+/// A world in which a conversation is played, and backups of moments at which there are rows of tables that no earlier
+/// one had.
 struct Watched<'s> {
     world: World,
     seed: Seed,

@@ -1,5 +1,5 @@
-//! Rights that are taken away: nothing that is published after somebody was told so reaches who has lost them, however many publish at the same time, on
-//! whatever shards, and whoever leads them.
+//! Rights that are taken away: nothing that is published after somebody was told so reaches who has lost them, however
+//! many publish at the same time, on whatever shards, and whoever leads them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Rooms under faults: all occupants hear every message once and in one order, which is the archive's, and nobody leaves.
+//! Rooms under faults: all occupants hear every message once and in one order, which is the archive's, and nobody
+//! leaves.
 
 use std::collections::BTreeMap;
 

@@ -38,7 +38,8 @@ impl World {
         self.grant(device, vec![Wish::Send(b"</stream:stream>".to_vec())]);
     }
 
-    /// A device's power fails, and it will be back as another resource. Says as which. Where its edge does not notice, the socket stays.
+    /// A device's power fails, and it will be back as another resource. Says as which. Where its edge does not notice,
+    /// the socket stays.
     pub(super) fn restart(&mut self, who: &FullJid, resource: &str, noticed: bool) -> FullJid {
         let device = self.told(who);
         self.devices[device].restarts_as(resource);

@@ -1,4 +1,5 @@
-//! Steps of shards, and the rules that each must keep whatever test takes it: its work is bounded, and its errors say whom they are from.
+//! Steps of shards, and the rules that each must keep whatever test takes it: its work is bounded, and its errors say
+//! whom they are from.
 
 use crate::link::ToEdge;
 use crate::rows::Counted;
@@ -7,7 +8,8 @@ use crate::shard::{Io, Output, Shard};
 /// Rows written, sessions touched and messages sent in one step, each.
 pub(super) const WORK_MAX: usize = 4096;
 
-/// Rows read in one step. The largest request that cannot be sliced, 500 changes of a room's lists (XEP-0045 §9.2), reads a dozen for each.
+/// Rows read in one step. The largest request that cannot be sliced, 500 changes of a room's lists (XEP-0045 §9.2),
+/// reads a dozen for each.
 const READ_MAX: usize = 8192;
 
 /// What a step has done.
@@ -24,7 +26,8 @@ pub(super) struct Work {
 /// Lets a shard take a step and flush. `io` has no outputs yet.
 ///
 /// # Panics
-/// In the tests of this crate, when the step breaks a rule. Elsewhere the kit is part of what is measured, and only rows read are counted.
+/// In the tests of this crate, when the step breaks a rule. Elsewhere the kit is part of what is measured, and only
+/// rows read are counted.
 pub(super) fn take(shard: &mut Shard, io: &mut Io<'_>, step: impl FnOnce(&mut Shard, &mut Io<'_>)) -> Work {
     let rows = Counted::new(io.rows);
     let mut counted = Io {
@@ -69,7 +72,8 @@ impl Work {
         }
     }
 
-    /// A shard that begins a term serves nobody yet, and reads each of its sessions. What it writes and sends is bounded even then.
+    /// A shard that begins a term serves nobody yet, and reads each of its sessions. What it writes and sends is
+    /// bounded even then.
     fn check(self, is_serving: bool) {
         let reads_little = self.rows_read <= READ_MAX && self.sessions <= WORK_MAX;
         let causes_little = self.rows_written.max(self.messages) <= WORK_MAX;

@@ -203,7 +203,8 @@ fn an_edge_ends_its_streams_at_every_step() {
     }
 }
 
-/// docs/design.md §4.2: what is accepted is in a shard and at an edge. The shard starts over, and the edge dies before it has attached.
+/// docs/design.md §4.2: what is accepted is in a shard and at an edge. The shard starts over, and the edge dies before
+/// it has attached.
 #[test]
 fn a_shard_starts_over_and_an_edge_dies_at_every_step() {
     let leniency = Leniency {
@@ -227,7 +228,8 @@ fn a_shard_starts_over_and_an_edge_dies_at_every_step() {
     }
 }
 
-/// The same when the shard gets another leader by plan: the former one says what was under way, or it would be gone with the edge.
+/// The same when the shard gets another leader by plan: the former one says what was under way, or it would be gone
+/// with the edge.
 #[test]
 fn a_leader_is_deposed_and_an_edge_dies_at_every_step() {
     let leniency = Leniency {
@@ -255,7 +257,8 @@ fn a_leader_is_deposed_and_an_edge_dies_at_every_step() {
     }
 }
 
-/// What comes to an edge when the socket is gone is as safe there as before, also when the shard starts over and forgets it.
+/// What comes to an edge when the socket is gone is as safe there as before, also when the shard starts over and
+/// forgets it.
 #[test]
 fn a_socket_is_lost_and_a_shard_starts_over_at_every_step() {
     for (device, shard) in [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)] {
@@ -463,8 +466,8 @@ impl conversation::Stage for Shaken {
     }
 }
 
-/// Of the death of a core node devices notice nothing. When a device says that it is available soon after that, the new leader
-/// cannot know whether it is the first time, and tells it again who else is: so it is said before.
+/// Of the death of a core node devices notice nothing. When a device says that it is available soon after that, the new
+/// leader cannot know whether it is the first time, and tells it again who else is: so it is said before.
 #[test]
 fn conversations_come_true_whatever_leader_changes() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conversations");

@@ -11,8 +11,8 @@ use heronry_xmpp::jid::Jid;
 /// How strict the reading is.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Leniency {
-    /// A device's session and its edge may die together, so what was accepted for it may die with them, and a message may
-    /// come a second time after the device had to bind anew (docs/design.md §4).
+    /// A device's session and its edge may die together, so what was accepted for it may die with them, and a message
+    /// may come a second time after the device had to bind anew (docs/design.md §4).
     pub(super) sessions_die: bool,
     /// Two nodes may die at once, so what was accepted may die with them.
     pub(super) two_may_die: bool,
@@ -55,8 +55,8 @@ impl World {
                 let (Some(position), Some(received)) = (position, received().next()) else {
                     continue;
                 };
-                // Order holds per sending stream and recipient. What was stored waits for presence, which what is for the full
-                // JID does not: those two are read apart.
+                // Order holds per sending stream and recipient. What was stored waits for presence, which what is for
+                // the full JID does not: those two are read apart.
                 let key = (device.account.clone(), sent.session, place, received.delayed);
                 if let Some((before, earlier)) = last_seen.insert(key, (position, &sent.id))
                     && before > position
@@ -92,10 +92,10 @@ impl World {
             if request && *accepted && answers == 0 && *session == device.last_session() && !leniency.sessions_die {
                 broken.push(format!("{id} was accepted and never answered"));
             }
-            // A request between devices is ephemeral: when its recipient changes sockets in the middle of a failover, neither
-            // socket's edge knows what the other was given, and it is asked twice. Any other is answered again when the device
-            // has the answer, and whoever knew that its request was accepted is dead: it sends the request again, which is not
-            // carried out again.
+            // A request between devices is ephemeral: when its recipient changes sockets in the middle of a failover,
+            // neither socket's edge knows what the other was given, and it is asked twice. Any other is answered again
+            // when the device has the answer, and whoever knew that its request was accepted is dead: it sends the
+            // request again, which is not carried out again.
             if answers > usize::from(!request || leniency.sessions_die) + 1 {
                 broken.push(format!("{id} was answered {answers} times"));
             }

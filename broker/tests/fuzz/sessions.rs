@@ -3,7 +3,8 @@
 use crate::broker::{are_frames, broker, is_served, session};
 use crate::changes::Changed;
 
-/// Whatever one device says, others are served, what is said to anybody is a stream, and whoever leads next can read what was written.
+/// Whatever one device says, others are served, what is said to anybody is a stream, and whoever leads next can read
+/// what was written.
 fn says(name: &str, said: &str) {
     let mut broker = broker();
     let romeo = session(&mut broker, "romeo", "orchard");

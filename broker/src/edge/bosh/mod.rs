@@ -1,7 +1,7 @@
 //! BOSH session (XEP-0124, XEP-0206): HTTP requests on one side, the bytes of an RFC 6120 stream on the other.
 //!
-//! Sans-io. To a [`Connection`](super::Connection) it is a socket: [`Session::read`] has the payloads of requests in the order of their IDs, and
-//! [`Session::write`] takes bytes only while a request is held that can carry them.
+//! Sans-io. To a [`Connection`](super::Connection) it is a socket: [`Session::read`] has the payloads of requests in
+//! the order of their IDs, and [`Session::write`] takes bytes only while a request is held that can carry them.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +14,8 @@ use heronry_xmpp::stream::framed::Piece;
 use heronry_xmpp::xep::bosh::{self, Condition, Request, Response, Terms};
 use heronry_xmpp::xml::XmlError;
 
-/// The greatest `hold` that is granted. Some clients ask for 2 and never open a third request: they could not send while two are held.
+/// The greatest `hold` that is granted. Some clients ask for 2 and never open a third request: they could not send
+/// while two are held.
 const HOLD_MAX: usize = 1;
 
 /// The shortest time between two empty requests of a polling session (§12).
@@ -128,7 +129,8 @@ impl<R: Reply> Session<R> {
         self.phase == Phase::Over
     }
 
-    /// Takes a request. One outside of the window (§14.2) is dropped and changes nothing: it may be a proxy's late copy.
+    /// Takes a request. One outside of the window (§14.2) is dropped and changes nothing: it may be a proxy's late
+    /// copy.
     pub fn request(&mut self, request: Request, reply: R, now: Duration) {
         let rid = request.rid;
         if let Some((_, body)) = self.sent.iter().find(|(sent, _)| *sent == rid) {
@@ -159,7 +161,8 @@ impl<R: Reply> Session<R> {
         length
     }
 
-    /// Sends the beginning of the server's `stream` in one response, and returns how many bytes that took: 0 while no request can carry them.
+    /// Sends the beginning of the server's `stream` in one response, and returns how many bytes that took: 0 while no
+    /// request can carry them.
     ///
     /// # Errors
     /// `stream` does not consist of complete pieces.
@@ -179,8 +182,8 @@ impl<R: Reply> Session<R> {
         Ok(taken)
     }
 
-    /// Responds to requests that may be held no longer, and ends an inactive session. To be called after [`Self::write`] has had its chance,
-    /// and at [`Self::deadline`].
+    /// Responds to requests that may be held no longer, and ends an inactive session. To be called after
+    /// [`Self::write`] has had its chance, and at [`Self::deadline`].
     pub fn expire(&mut self, now: Duration) {
         if self.phase == Phase::Open {
             let expired = self.held.iter().take_while(|held| held.until <= now).count();

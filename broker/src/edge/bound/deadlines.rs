@@ -70,8 +70,9 @@ impl Bound {
         self.orphaned_at(&config.limits).is_some_and(|at| io.elapsed >= at)
     }
 
-    /// Whether a device that waits for nothing is better off at another edge when nobody is known to have led its shard for `time`. Perhaps
-    /// that is so for this edge only. Then its session can be resumed elsewhere, and half of the time for that is left.
+    /// Whether a device that waits for nothing is better off at another edge when nobody is known to have led its shard
+    /// for `time`. Perhaps that is so for this edge only. Then its session can be resumed elsewhere, and half of the
+    /// time for that is left.
     pub(in crate::edge) fn waits_in_vain(&self, time: Duration) -> bool {
         time >= Duration::from_secs(self.resumable_for.into()) / 2
     }
@@ -88,7 +89,8 @@ impl Bound {
         self.pending.waits_since.map(|since| since + limits.orphan_timeout)
     }
 
-    /// When time matters next. What the shard has accepted, and what it has not been told, is seen to soon: buffers are given back then.
+    /// When time matters next. What the shard has accepted, and what it has not been told, is seen to soon: buffers are
+    /// given back then.
     pub(in crate::edge) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
         let can_shrink = self.pending.can_shrink() || self.outgoing.can_shrink();
         if !self.pending.frames.is_empty() || self.outgoing.has_news() || can_shrink {

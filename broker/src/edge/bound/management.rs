@@ -11,7 +11,8 @@ impl Bound {
     pub(super) fn nonza(&mut self, conn: Conn, nonza: Nonza, io: &mut Io<'_>) -> Result<(), End> {
         match nonza {
             Nonza::Enable(_) if self.managed.is_some() => {
-                // XEP-0198 §3 would also have the stream end, which helps nobody: its session is managed, as the client wants it.
+                // XEP-0198 §3 would also have the stream end, which helps nobody: its session is managed, as the client
+                // wants it.
                 self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io);
             }
             // It could not be told.
@@ -60,7 +61,8 @@ impl Bound {
         self.answer_request(false, io);
     }
 
-    /// An answer that cannot wait (`now`) is followed by an unrequested one (XEP-0198 §4): a quiet device may not ask again for hours.
+    /// An answer that cannot wait (`now`) is followed by an unrequested one (XEP-0198 §4): a quiet device may not ask
+    /// again for hours.
     pub(super) fn answer_request(&mut self, now: bool, io: &mut Io<'_>) {
         let Some(pending) = self.pending.get_mut() else { return };
         let owed = pending.owes_ack.take_if(|frame| *frame <= self.accepted);

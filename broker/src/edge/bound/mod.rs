@@ -49,8 +49,8 @@ pub(super) struct Bound {
     silence: Silence,
     /// How long the session may be resumed when its socket is gone, in seconds; 0: not at all.
     resumable_for: u32,
-    /// Nothing is written any more: the stream's end has been (RFC 6120 §4.4), or the socket is gone. What the device has said before it could
-    /// know is taken as ever.
+    /// Nothing is written any more: the stream's end has been (RFC 6120 §4.4), or the socket is gone. What the device
+    /// has said before it could know is taken as ever.
     mute: bool,
 }
 
@@ -312,8 +312,8 @@ impl Bound {
         self.write_delivery(delivery, io);
     }
 
-    /// What comes too late is kept. The shard may forget that it gave it, and must not hear then that the frame it answers was accepted and
-    /// the answer is nowhere.
+    /// What comes too late is kept. The shard may forget that it gave it, and must not hear then that the frame it
+    /// answers was accepted and the answer is nowhere.
     fn write_delivery(&mut self, delivery: Delivery, io: &mut Io<'_>) {
         if self.mute {
             return self.outgoing.keep(delivery);
@@ -434,7 +434,8 @@ impl Bound {
         }
     }
 
-    /// What is not released, oldest first, each with its address: whoever hears of it does not know with whom it was shared.
+    /// What is not released, oldest first, each with its address: whoever hears of it does not know with whom it was
+    /// shared.
     fn unreleased(&self) -> Vec<Delivery> {
         let mut unreleased = self.outgoing.unreleased();
         for delivery in &mut unreleased {

@@ -1,6 +1,7 @@
 //! Deliveries with QoS 1 and 2 that the client has not completed (§4.3). The shard bounds their number.
 //!
-//! A new leader delivers again what it has not heard to be complete. That is answered from here, so the client sees no packet twice.
+//! A new leader delivers again what it has not heard to be complete. That is answered from here, so the client sees no
+//! packet twice.
 
 use std::collections::VecDeque;
 
@@ -68,8 +69,8 @@ impl Deliveries {
 
     /// PUBREC has come. Returns the sequence number of its delivery.
     ///
-    /// One for an unknown identifier is ignored: it may be of the former connection, and a PUBREL ahead of the repeated PUBLISH would
-    /// make the client take the message twice.
+    /// One for an unknown identifier is ignored: it may be of the former connection, and a PUBREL ahead of the repeated
+    /// PUBLISH would make the client take the message twice.
     pub(super) fn received(&mut self, id: u16) -> Option<u64> {
         let mut in_flight = self.open.as_mut()?.in_flight.iter_mut();
         let known = in_flight.find(|known| (known.id, known.awaits) == (id, Awaits::PubRec))?;

@@ -1,4 +1,5 @@
-//! Login: CONNECT is checked, and its password or the client certificate is verified as SASL PLAIN or EXTERNAL would be.
+//! Login: CONNECT is checked, and its password or the client certificate is verified as SASL PLAIN or EXTERNAL would
+//! be.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

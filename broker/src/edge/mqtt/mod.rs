@@ -1,7 +1,8 @@
-//! MQTT connection at its edge, without I/O: login, keep-alive, aliases and flow control. Sessions and topics are the shards'
-//! ([`crate::mqtt::link`]).
+//! MQTT connection at its edge, without I/O: login, keep-alive, aliases and flow control. Sessions and topics are the
+//! shards' ([`crate::mqtt::link`]).
 //!
-//! It is a state of [`Connection`], so sockets, admission, bans and leader changes are handled as for XMPP. Section numbers refer to MQTT 5.
+//! It is a state of [`Connection`], so sockets, admission, bans and leader changes are handled as for XMPP. Section
+//! numbers refer to MQTT 5.
 
 mod aliases;
 mod deliveries;
@@ -55,7 +56,8 @@ pub struct Limits {
     pub topic_aliases_max: u16,
     /// Seconds of keep-alive that an MQTT 5 client gets when it asks for more or for none; 0: what it asks for.
     pub keep_alive_max: u16,
-    /// How long a client that waits for nothing keeps its socket while its shard has no leader. Then it is to try another edge.
+    /// How long a client that waits for nothing keeps its socket while its shard has no leader. Then it is to try
+    /// another edge.
     pub idle_orphan_timeout: Duration,
 }
 
@@ -132,7 +134,8 @@ impl Context<'_, '_> {
 }
 
 impl Connection {
-    /// An MQTT connection that was accepted at `now`, by the clock of [`Io::elapsed`]. `tls` names the accounts of its client certificate.
+    /// An MQTT connection that was accepted at `now`, by the clock of [`Io::elapsed`]. `tls` names the accounts of its
+    /// client certificate.
     pub fn mqtt(conn: Conn, config: Arc<Config>, tls: Option<ChannelBindings>, now: Duration) -> Self {
         Self {
             conn,
@@ -160,13 +163,15 @@ impl Connection {
         }
     }
 
-    /// Whether an MQTT client waits for CONNACK. The caller then looks out for the end of its input, and calls [`Self::mqtt_hung_up`].
+    /// Whether an MQTT client waits for CONNACK. The caller then looks out for the end of its input, and calls
+    /// [`Self::mqtt_hung_up`].
     pub fn awaits_connack(&self) -> bool {
         matches!(&self.state, State::Mqtt(client) if client.writer.is_connecting())
     }
 
-    /// The client has closed its side of the socket before CONNACK. What it has sent after CONNECT is still carried out, unless that would
-    /// replace another connection or session. Says whether the client is authenticated; until then the call is to be repeated.
+    /// The client has closed its side of the socket before CONNACK. What it has sent after CONNECT is still carried
+    /// out, unless that would replace another connection or session. Says whether the client is authenticated; until
+    /// then the call is to be repeated.
     pub fn mqtt_hung_up(&mut self) -> bool {
         if let State::Mqtt(client) = &mut self.state
             && let Phase::Session(session) = &mut client.phase

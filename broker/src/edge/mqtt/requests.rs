@@ -1,6 +1,7 @@
 //! Requests that the shard has not answered: numbered, bounded, and kept for the next leader.
 //!
-//! Publishes with QoS 0 are not kept. One in every so many gets a number and stands for those before it, so they are under backpressure, too.
+//! Publishes with QoS 0 are not kept. One in every so many gets a number and stands for those before it, so they are
+//! under backpressure, too.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -105,7 +105,8 @@ impl Terms {
     }
 }
 
-/// The JID of a client. An identifier that is no valid resource, such as one that ends in a line feed, is percent-encoded.
+/// The JID of a client. An identifier that is no valid resource, such as one that ends in a line feed, is
+/// percent-encoded.
 pub(super) fn client(account: &BareJid, id: &str) -> Result<FullJid, Error> {
     let encoded = || account.with_resource(&utf8_percent_encode(id, CONTROLS).to_string());
     // A resource may lose invisible characters; identifiers that differ in them are those of two clients.
@@ -203,7 +204,8 @@ pub(super) fn outgoing(delivery: Delivery, version: Version) -> Option<Publish> 
     })
 }
 
-/// A bridge is not sent its own messages, which it would forward again, and keeps RETAIN, so that its broker retains the same values.
+/// A bridge is not sent its own messages, which it would forward again, and keeps RETAIN, so that its broker retains
+/// the same values.
 pub(super) fn subscribe(packet: &Subscribe, dialect: Dialect) -> Filters {
     let identifier = packet.properties.iter().find_map(|property| match property {
         Property::SubscriptionId(identifier) => Some(identifier),

@@ -1,6 +1,7 @@
 //! Closing of a stream (RFC 6120 §4.4), and the deadlines that lead to it.
 //!
-//! Both sides acknowledge what they have before the closing tag, so a managed stream that ends in order neither loses nor repeats a stanza.
+//! Both sides acknowledge what they have before the closing tag, so a managed stream that ends in order neither loses
+//! nor repeats a stanza.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Dialback requests of the peer (XEP-0220 §2.2): claims to a domain, and questions about our keys.
 //!
-//! A claim makes this side connect to the claimed domain. Claims are checked one at a time, and the first that fails ends an unauthenticated stream, so one
-//! connection of a stranger causes one attempt.
+//! A claim makes this side connect to the claimed domain. Claims are checked one at a time, and the first that fails
+//! ends an unauthenticated stream, so one connection of a stranger causes one attempt.
 
 use super::{Identity, Io, Output, Phase, ServerStream};
 use crate::federation::{Failure, Pair, Proof, Step};
@@ -55,7 +55,8 @@ impl ServerStream {
         }
     }
 
-    /// The certificate has been checked for the first claim. If it proves the domain, the key does not matter (XEP-0344 §2.4).
+    /// The certificate has been checked for the first claim. If it proves the domain, the key does not matter (XEP-0344
+    /// §2.4).
     pub(super) fn claim_checked(&mut self, result: Result<Identity, Failure>, io: &mut Io<'_>) {
         let Some(claim) = self.claims.front() else { return };
         match result {

@@ -1,4 +1,5 @@
-//! Exchange of stanzas on an authenticated stream: address checks, acknowledgements (XEP-0198), and the shard's messages.
+//! Exchange of stanzas on an authenticated stream: address checks, acknowledgements (XEP-0198), and the shard's
+//! messages.
 
 use super::{Io, Output, Phase, ServerStream};
 use crate::edge::{Attach, forged::without_forged_by};
@@ -85,7 +86,8 @@ impl ServerStream {
         refusal: Option<StanzaError>,
         io: &mut Io<'_>,
     ) -> Result<(), StreamError> {
-        // RFC 6120 §4.4 wants late stanzas processed. On a managed stream they cannot be acknowledged, and would come twice.
+        // RFC 6120 §4.4 wants late stanzas processed. On a managed stream they cannot be acknowledged, and would come
+        // twice.
         if self.is_ending() && (self.failure.is_some() || self.inbound.is_managed()) {
             return Ok(());
         }
@@ -151,7 +153,8 @@ impl ServerStream {
         self.outbound.start_counting();
     }
 
-    /// A responder sends on a bidirectional stream once it knows whether the peer acknowledges: at `<enable/>` or the first stanza.
+    /// A responder sends on a bidirectional stream once it knows whether the peer acknowledges: at `<enable/>` or the
+    /// first stanza.
     fn offer_to_carry(&mut self, io: &mut Io<'_>) {
         self.outbound.carries.get_or_insert(self.bidirectional);
         self.report_open(io);

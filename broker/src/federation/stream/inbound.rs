@@ -1,4 +1,5 @@
-//! Inbound half of a stream: its stanzas are frames of a session of the remote domain, kept until the shard accepts them.
+//! Inbound half of a stream: its stanzas are frames of a session of the remote domain, kept until the shard accepts
+//! them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Negotiation as the initiating server: STARTTLS, the peer's certificate, SASL EXTERNAL or dialback, stream management.
+//! Negotiation as the initiating server: STARTTLS, the peer's certificate, SASL EXTERNAL or dialback, stream
+//! management.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

@@ -1,9 +1,10 @@
 //! Server-to-server stream at an edge (RFC 6120), from its first byte to its last.
 //!
-//! Sans-io. The caller feeds frames, the messages of the remote domain's shard and the results of checks, and performs the [`Output`]s.
+//! Sans-io. The caller feeds frames, the messages of the remote domain's shard and the results of checks, and performs
+//! the [`Output`]s.
 //!
-//! `initiating` and `responding` negotiate the two roles, and `dialback` serves requests in both. Then `exchange` moves stanzas: `outbound` from the
-//! pair's queue, `inbound` into a session of the remote domain. `closing` ends the stream.
+//! `initiating` and `responding` negotiate the two roles, and `dialback` serves requests in both. Then `exchange` moves
+//! stanzas: `outbound` from the pair's queue, `inbound` into a session of the remote domain. `closing` ends the stream.
 
 mod closing;
 mod dialback;
@@ -85,7 +86,8 @@ pub struct Io<'a> {
 pub enum Output {
     /// Send this to the shard of the remote domain, if that has a leader.
     Shard(ToShard),
-    /// Write all bytes, discard unread input, do the handshake for this local domain, and call [`ServerStream::tls_established`].
+    /// Write all bytes, discard unread input, do the handshake for this local domain, and call
+    /// [`ServerStream::tls_established`].
     StartTls(BareJid),
     /// Restart the framer: a stream header comes next.
     Restart,

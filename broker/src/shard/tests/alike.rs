@@ -1,9 +1,11 @@
-//! Lesson 28: an account that is not there, one that blocks who asks, and one that he has no subscription to answer alike, byte for byte.
+//! Lesson 28: an account that is not there, one that blocks who asks, and one that he has no subscription to answer
+//! alike, byte for byte.
 
 use super::strangers::broker_of;
 use super::*;
 
-/// The account that is not there, the one that blocks Romeo, and the one that does not know him. Their names are as long.
+/// The account that is not there, the one that blocks Romeo, and the one that does not know him. Their names are as
+/// long.
 const ACCOUNTS: [&str; 3] = ["nobody", "tybalt", "juliet"];
 
 const UNAVAILABLE: &str = "<service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>";
@@ -44,7 +46,8 @@ impl Stranger {
     }
 }
 
-/// What a stranger says to an account that is there reaches it, also when nobody is: that cannot be hidden. What does not reach it can.
+/// What a stranger says to an account that is there reaches it, also when nobody is: that cannot be hidden. What does
+/// not reach it can.
 #[test]
 fn messages_that_reach_nobody_are_answered_alike() {
     let mut romeo = Stranger::new();

@@ -84,7 +84,8 @@ impl News {
         items_in(&self.broker.heard(self.devices[device]))
     }
 
-    /// A device acknowledges (XEP-0198) what it has been sent, until there is nothing more; returns what it heard of meanwhile.
+    /// A device acknowledges (XEP-0198) what it has been sent, until there is nothing more; returns what it heard of
+    /// meanwhile.
     fn acknowledges(&mut self, device: usize, mut handled: usize) -> Vec<usize> {
         let mut all = Vec::new();
         loop {

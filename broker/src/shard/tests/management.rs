@@ -293,7 +293,8 @@ fn who_has_no_room_for_a_message_has_it_refused() {
     assert_eq!(broker.say(romeo, &chat(&long)), "");
 }
 
-/// XEP-0079 §3.3.2, §7: a rule that is met while its message waits. The clock stands at 2023-11-14T22:13:20Z in the beginning.
+/// XEP-0079 §3.3.2, §7: a rule that is met while its message waits. The clock stands at 2023-11-14T22:13:20Z in the
+/// beginning.
 #[test]
 fn what_has_expired_in_the_store_is_not_delivered() {
     let mut broker = broker_of(&["juliet", "romeo"]);
@@ -311,8 +312,8 @@ fn what_has_expired_in_the_store_is_not_delivered() {
     assert_eq!(broker.rows_of("juliet@example.org").iter().filter(stored).count(), 0);
 }
 
-/// A row that is being committed when the socket is lost is counted until it is: a session that comes back does not end its queue before it
-/// has read the last one.
+/// A row that is being committed when the socket is lost is counted until it is: a session that comes back does not end
+/// its queue before it has read the last one.
 #[test]
 fn what_is_committed_while_a_device_is_cut_off_is_not_left_behind() {
     let mut broker = broker(|shard| shard.limits.session_credit_bytes = 300);

@@ -117,8 +117,8 @@ fn authentications_are_counted_by_what_came_of_them() {
     );
 }
 
-/// An account with keys for one hash function only fails with the others first: that is no guessing. What fails for somebody
-/// else is.
+/// An account with keys for one hash function only fails with the others first: that is no guessing. What fails for
+/// somebody else is.
 #[test]
 fn failures_on_the_way_to_the_same_account_are_told_from_others() {
     let mut broker = broker();

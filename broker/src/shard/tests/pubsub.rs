@@ -452,8 +452,9 @@ fn an_archive_answers_with_each_item() {
     );
 }
 
-/// Who publishes to its own node hears of the item, too. The notification of an earlier one is committed with the next item, and must
-/// not leave before that one's answer, whose number is lower: its edge would take the answer for a repeat.
+/// Who publishes to its own node hears of the item, too. The notification of an earlier one is committed with the next
+/// item, and must not leave before that one's answer, whose number is lower: its edge would take the answer for a
+/// repeat.
 #[test]
 fn a_notification_does_not_overtake_an_answer_that_is_committed_with_it() {
     let (mut broker, juliet, _) = broker();

@@ -75,8 +75,8 @@ fn matches(expected: &Element, heard: &Element, names: &mut Names) -> bool {
         && content_matches(expected, heard, names)
 }
 
-/// How many attributes `heard` has; the language of the stream, which every stanza on it has (RFC 6120 §8.1.5), is one only when it
-/// is expected.
+/// How many attributes `heard` has; the language of the stream, which every stanza on it has (RFC 6120 §8.1.5), is one
+/// only when it is expected.
 fn said_attributes(expected: &Element, heard: &Element) -> usize {
     let streams = |attribute: &&Attribute| {
         (attribute.name(), attribute.ns(), attribute.value()) == ("lang", XML, "en")

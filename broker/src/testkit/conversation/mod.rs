@@ -9,9 +9,9 @@
 //! all is quiet
 //! ```
 //!
-//! A step is a line and the indented lines after it. A device is `localpart/resource` of the domain `example.org`; every account
-//! that is named as a device exists from the beginning, others are made with `account`. `admin` administers the broker.
-//! A name with a dot, such as `gateway.example.org/1`, is a connection of a component.
+//! A step is a line and the indented lines after it. A device is `localpart/resource` of the domain `example.org`;
+//! every account that is named as a device exists from the beginning, others are made with `account`. `admin`
+//! administers the broker. A name with a dot, such as `gateway.example.org/1`, is a connection of a component.
 //!
 //! | step | meaning |
 //! |---|---|
@@ -31,11 +31,11 @@
 //!
 //! Steps wait for each other only where somebody hears something. A conversation ends with `all is quiet`, said or not.
 //!
-//! What is heard must be what is written: the same elements, attributes and text, in the same order; the order of attributes and
-//! white space between elements do not matter, the stream's own `xml:lang='en'` need not be written, and an error may have a
-//! `<text/>`. In what is to be heard, `*` as an attribute's
-//! value or as text stands for anything, `{name}` as an attribute's value for anything that is the same wherever the name
-//! occurs, also in what is said later and as text, and `...` among children for any others.
+//! What is heard must be what is written: the same elements, attributes and text, in the same order; the order of
+//! attributes and white space between elements do not matter, the stream's own `xml:lang='en'` need not be written, and
+//! an error may have a `<text/>`. In what is to be heard, `*` as an attribute's value or as text stands for anything,
+//! `{name}` as an attribute's value for anything that is the same wherever the name occurs, also in what is said later
+//! and as text, and `...` among children for any others.
 
 mod element;
 mod play;
@@ -122,8 +122,8 @@ impl Conversation {
         })
     }
 
-    /// Of the things that are said in it, by their number: those that come when everybody has said for the last time that they are
-    /// available.
+    /// Of the things that are said in it, by their number: those that come when everybody has said for the last time
+    /// that they are available.
     pub fn said_when_available(&self) -> Range<usize> {
         let available =
             |said: &&Element| said.name() == "presence" && said.attr("to").is_none() && said.attr("type").is_none();

@@ -1,4 +1,5 @@
-//! MQTT in the world: `topics` and `sessions` by the standard, `xmpp` across protocols, `faults` while leaders, edges and sockets die.
+//! MQTT in the world: `topics` and `sessions` by the standard, `xmpp` across protocols, `faults` while leaders, edges
+//! and sockets die.
 
 mod exactly_once;
 mod faults;

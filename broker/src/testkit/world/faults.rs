@@ -50,7 +50,8 @@ pub enum Fault {
         /// Which device.
         device: usize,
     },
-    /// Most core nodes are gone for so long: nobody leads any shard, and edges know. What was proposed is committed when they are back.
+    /// Most core nodes are gone for so long: nobody leads any shard, and edges know. What was proposed is committed
+    /// when they are back.
     Quorum {
         /// How long.
         time: Duration,

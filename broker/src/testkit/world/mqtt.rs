@@ -1,4 +1,5 @@
-//! MQTT clients in the world. They speak MQTT 5 to real connections, acknowledge what they get, and repeat what is unacknowledged when they reconnect.
+//! MQTT clients in the world. They speak MQTT 5 to real connections, acknowledge what they get, and repeat what is
+//! unacknowledged when they reconnect.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
