@@ -15,14 +15,12 @@ use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionInd
 use crate::engine::account::presence;
 use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
 use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
+use crate::rows::{damaged_row, for_each_row};
 use crate::tables::Table;
-use heronry_rows::{Key, Rows, RowsError, Value};
+use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 use heronry_xmpp::stream::StreamError;
-
-/// How many rows are read at a time when a term begins.
-const PAGE: usize = 1024;
 
 /// The state of a shard while its edges attach.
 #[derive(Debug)]
@@ -124,15 +122,15 @@ impl<H: Hooks> Router<'_, H> {
         let mut unavailables = Vec::new();
         for slot in slots {
             for_each_row(io.rows, &table_prefix(slot, Table::Session), |key, value| {
-                let (session, found) = read_session(key, value).ok_or_else(|| broken(key))?;
+                let (session, found) = read_session(key, value)?;
                 rows.insert(session, found);
-                Ok(())
+                Some(())
             })?;
             find_queues(io.rows, slot, &mut queued)?;
             for_each_row(io.rows, &table_prefix(slot, Table::Unavailable), |key, _| {
-                let (account, session) = split_session_key(key).ok_or_else(|| broken(key))?;
-                unavailables.push((BareJid::parse(account).map_err(|_| broken(key))?, session));
-                Ok(())
+                let (account, session) = split_session_key(key)?;
+                unavailables.push((BareJid::parse(account).ok()?, session));
+                Some(())
             })?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
@@ -401,23 +399,6 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
     }
 }
 
-/// Visits all rows under a prefix, a page at a time.
-pub(super) fn for_each_row(
-    rows: &dyn Rows,
-    prefix: &[u8],
-    mut visit: impl FnMut(&Key, &Value) -> Result<(), RowsError>,
-) -> Result<(), RowsError> {
-    let mut from = prefix.to_vec();
-    loop {
-        let page = rows.scan(prefix, &from, PAGE)?;
-        page.iter().try_for_each(|(key, value)| visit(key, value))?;
-        match page.last() {
-            Some((key, _)) if page.len() == PAGE => from = [key, &[0][..]].concat(),
-            _ => return Ok(()),
-        }
-    }
-}
-
 /// The session in a row; `None` if the row is damaged.
 fn read_session(key: &[u8], value: &[u8]) -> Option<(SessionId, Found)> {
     let (account, id) = split_session_key(key)?;
@@ -431,8 +412,8 @@ fn find_queues(rows: &dyn Rows, slot: u16, queued: &mut BTreeSet<SessionId>) -> 
     let prefix = table_prefix(slot, Table::Queue);
     let mut from = prefix.to_vec();
     while let Some((key, _)) = rows.scan(&prefix, &from, 1)?.pop() {
-        let (queue, _order) = key.split_last_chunk::<8>().ok_or_else(|| broken(&key))?;
-        let (_, id) = split_session_key(queue).ok_or_else(|| broken(&key))?;
+        let (queue, _order) = key.split_last_chunk::<8>().ok_or_else(|| damaged_row(&key))?;
+        let (_, id) = split_session_key(queue).ok_or_else(|| damaged_row(&key))?;
         queued.insert(id);
         // This key is beyond every order, so the scan continues with the next session's queue.
         from = [queue, &[0xff; 9]].concat();
@@ -451,8 +432,4 @@ fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
     let end = rest.iter().position(|byte| *byte == 0)?;
     let account = std::str::from_utf8(rest.get(..end)?).ok()?;
     Some((account, SessionId::from_bytes(rest.get(end + 1..)?)?))
-}
-
-fn broken(key: &[u8]) -> RowsError {
-    RowsError(format!("a row cannot be read, its key is {}", key.escape_ascii()))
 }

@@ -13,12 +13,12 @@ use std::time::Duration;
 use prost::Message as _;
 
 use super::Engine;
-use super::attach::for_each_row;
 use crate::engine::foreign::Outgoing;
 use crate::engine::session::{Item, QueueRow};
 use crate::engine::{Effect, Event, Io, Output, Transaction};
 use crate::federation::{Failure, Pair, StreamInfo};
 use crate::link::{Conn, EdgeId, NodeId, Origin, ToEdge};
+use crate::rows::for_each_row;
 use crate::sizes::Bound;
 use crate::tables::{Table, shard_key};
 use entries::{Entries, Entry, weight};
@@ -346,8 +346,9 @@ impl Engine {
             } else {
                 tracing::error!(key = %key.escape_ascii(), "a stanza for another server cannot be read");
             }
-            Ok(())
+            Some(())
         })
+        .map(drop)
     }
 
     /// The state of each domain pair's queue.

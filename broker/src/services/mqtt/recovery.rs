@@ -5,7 +5,7 @@ use prost::Message;
 use super::MqttService;
 use super::rows::{Position, SessionRow, SubscriptionRow, client_key, end_of, split_key};
 use crate::engine::{Io, Transaction};
-use crate::pubsub::topic::rows::{damaged, for_each};
+use crate::rows::{damaged_row, for_each_row};
 use crate::tables::Table;
 use heronry_rows::{Key, Rows, RowsError, Value};
 
@@ -26,8 +26,8 @@ impl MqttService<'_> {
 
     fn load_sessions(&mut self, slot: u16, rows: &dyn Rows) -> Result<(), RowsError> {
         let prefix = |table: Table| Key::from([&slot.to_be_bytes()[..], &[table as u8]].concat());
-        let sessions = for_each(rows, &prefix(Table::MqttSession), |key, value| {
-            let (name, row) = (split_key(key)?.0, SessionRow::decode(value).ok()?);
+        let sessions = for_each_row(rows, &prefix(Table::MqttSession), |key, value| {
+            let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
             self.mqtt.sessions.load(name, &row);
             self.note_arrival(name, &row);
             Some(())
@@ -35,20 +35,20 @@ impl MqttService<'_> {
         if sessions == 0 {
             return Ok(());
         }
-        for_each(rows, &prefix(Table::MqttSubscription), |key, value| {
+        for_each_row(rows, &prefix(Table::MqttSubscription), |key, value| {
             let (name, filter) = split_key(key)?;
             let filter = std::str::from_utf8(filter).ok()?;
-            self.load_subscription(name, filter, SubscriptionRow::decode(value).ok()?);
+            self.load_subscription(name, filter, SubscriptionRow::decode(&value[..]).ok()?);
             Some(())
         })?;
         let queues = prefix(Table::MqttQueue);
         let mut from = queues.clone();
         while let Some((first, _)) = rows.scan(&queues, &from, 1)?.pop() {
-            let (name, _) = split_key(&first).ok_or_else(|| damaged(&first))?;
+            let (name, _) = split_key(&first).ok_or_else(|| damaged_row(&first))?;
             from = end_of(&client_key(Table::MqttQueue, name, &[]));
             let last = rows.scan_back(&queues, &from, 1)?;
             for key in last.iter().map(|(key, _)| key).chain([&first]) {
-                self.load_queue_row(name, key).ok_or_else(|| damaged(key))?;
+                self.load_queue_row(name, key).ok_or_else(|| damaged_row(key))?;
             }
         }
         Ok(())

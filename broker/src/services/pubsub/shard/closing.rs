@@ -14,8 +14,8 @@ use super::relations::Known;
 use crate::engine::session::Receipt;
 use crate::engine::{Io, RefusalReason, Transaction};
 use crate::link::Forward;
-use crate::pubsub::topic::rows::for_each;
 use crate::pubsub::{LeftoverRow, NodeAddress, PubsubService, leftovers_prefix};
+use crate::rows::for_each_row;
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -115,8 +115,8 @@ impl PubsubService<'_> {
     /// Resumes the closing of nodes at the start of a term.
     pub(super) fn load_closing(&mut self, io: &mut Io<'_>) {
         let prefix = leftovers_prefix(self.engine.id());
-        let read = for_each(io.rows, &prefix, |key, row| {
-            let leftover = LeftoverRow::decode(row).ok();
+        let read = for_each_row(io.rows, &prefix, |key, row| {
+            let leftover = LeftoverRow::decode(&row[..]).ok();
             let closes = leftover.filter(|leftover| leftover.recheck.is_some());
             if let Some(address) = closes.and_then(|leftover| NodeAddress::of_entity(&leftover.entity)) {
                 let mut transaction = Transaction::of_node(&address);

@@ -12,8 +12,8 @@ use super::turns::{Slice, Turns};
 use crate::engine::{Event, Io, Output, Read, Reader, Transaction};
 use crate::link::Serial;
 use crate::pubsub::effect::{Notify, PubsubEffect};
-use crate::pubsub::topic::rows::for_each;
 use crate::pubsub::{NodeAddress, Pubsub, PubsubService, notifying_key, notifyings_prefix, subscribers_prefix};
+use crate::rows::for_each_row;
 use heronry_rows::{Key, Rows as _, Value};
 
 /// How long a notification is kept after its last page. A link that loses a delivery is known to have done so by then,
@@ -151,10 +151,10 @@ impl PubsubService<'_> {
         self.load_directed_presence(io);
         let prefix = notifyings_prefix(self.engine.id());
         let Notifying { turns, inherited, .. } = &mut self.pubsub.notifying;
-        let read = for_each(io.rows, &prefix, |key, row| {
+        let read = for_each_row(io.rows, &prefix, |key, row| {
             let stamp = key.last_chunk::<8>().map_or(0, |stamp| u64::from_be_bytes(*stamp));
             *inherited = stamp;
-            match PubsubEffect::decode(Value::copy_from_slice(row)) {
+            match PubsubEffect::decode(row.clone()) {
                 Some(effect) => turns.add(effect.address().clone(), stamp, effect.terms().deadline(), io.now.0),
                 None => tracing::error!(stamp, "a notification cannot be read"),
             }

@@ -7,7 +7,6 @@ use std::cell::Cell;
 use prost::Message;
 
 use super::access::Access;
-use super::rows::for_each;
 use crate::engine::{Io, Loss, RefusalReason, Transaction};
 use crate::link::{Durable, ShardId};
 use crate::pubsub::topic::credit::DELIVERY_BYTES;
@@ -15,6 +14,7 @@ use crate::pubsub::topic::index::Index;
 use crate::pubsub::topic::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route, account_of};
 use crate::pubsub::topic::rows::RouteRow;
 use crate::pubsub::{PubsubService, event_key};
+use crate::rows::for_each_row;
 use crate::tables::{Table, shard_key};
 use heronry_rows::RowsError;
 
@@ -84,9 +84,12 @@ impl PubsubService<'_> {
     /// When a row cannot be read.
     pub(crate) fn load_routes(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         let routes = shard_key(Table::MqttRoute, self.engine.id().0, &[]);
-        for_each(io.rows, &routes, |key, value| {
+        for_each_row(io.rows, &routes, |key, value| {
             let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
-            self.pubsub.topics.routes.set(name, Some(RouteRow::decode(value).ok()?));
+            self.pubsub
+                .topics
+                .routes
+                .set(name, Some(RouteRow::decode(&value[..]).ok()?));
             Some(())
         })?;
         Ok(())

@@ -4,7 +4,7 @@ use crate::link::ShardId;
 use crate::link::mqtt::{Message, Options};
 use crate::pubsub::ItemRow;
 use crate::tables::{Table, shard_key};
-use heronry_rows::{Key, Rows, RowsError};
+use heronry_rows::Key;
 
 /// A shard has subscribers to a filter, or a client is in a shared subscription.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -39,34 +39,4 @@ pub(crate) fn retained_key(shard: ShardId, topic: &str) -> Key {
 /// The qualified topic in the key of a retained value.
 pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(3..)?).ok()
-}
-
-/// Rows that are read at once.
-const PAGE: usize = 256;
-
-/// Visits and counts the rows under a prefix; `visit` returns `None` for a damaged one.
-pub(crate) fn for_each(
-    rows: &dyn Rows,
-    prefix: &Key,
-    mut visit: impl FnMut(&Key, &[u8]) -> Option<()>,
-) -> Result<usize, RowsError> {
-    let (mut from, mut count) = (prefix.to_vec(), 0);
-    loop {
-        let page = rows.scan(prefix, &from, PAGE)?;
-        for (key, value) in &page {
-            visit(key, value).ok_or_else(|| damaged(key))?;
-        }
-        count += page.len();
-        let Some((last, _)) = page.get(PAGE - 1) else {
-            return Ok(count);
-        };
-        from = [last, &[0][..]].concat();
-    }
-}
-
-pub(crate) fn damaged(key: &[u8]) -> RowsError {
-    RowsError(format!(
-        "a row of MQTT cannot be read, its key is {}",
-        key.escape_ascii()
-    ))
 }
