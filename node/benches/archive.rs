@@ -1,6 +1,7 @@
 //! What a page of 50 messages costs in one large archive on RocksDB, from the request to the result stanzas.
 //!
-//! `cargo bench -p heronry-node --bench archive [-- MESSAGES]`: ten million unless a number is given, with some 3 GiB in `TMPDIR`.
+//! `cargo bench -p heronry-node --bench archive [-- MESSAGES]`: ten million unless a number is given, with some 3 GiB
+//! in `TMPDIR`.
 
 #![allow(
     clippy::disallowed_macros,

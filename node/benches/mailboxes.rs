@@ -1,5 +1,6 @@
-//! What a message to an actor costs, in processor time: as a typed message in ractor's mailbox with a permit that bounds it, or in a queue of the receiver's, whose actor
-//! is woken once for all that is there (`node/src/shard/inbox.rs`). `docs/decisions/0018-mailboxes.md` has the figures.
+//! What a message to an actor costs, in processor time: as a typed message in ractor's mailbox with a permit that
+//! bounds it, or in a queue of the receiver's, whose actor is woken once for all that is there
+//! (`node/src/shard/inbox.rs`). `docs/decisions/0018-mailboxes.md` has the figures.
 //!
 //! `cargo bench -p heronry-node --bench mailboxes`
 

@@ -1,5 +1,5 @@
-//! The process around the broker: configuration, command line, admin port, telemetry, certificates, and the broker's own
-//! wiring. Nothing here decides a question of the protocol.
+//! The process around the broker: configuration, command line, admin port, telemetry, certificates, and the broker's
+//! own wiring. Nothing here decides a question of the protocol.
 //!
 //! - [`config`]: every key with its default, from flags, environment and file;
 //! - [`links`]: what goes between this node's edge and shards and those of others;

@@ -139,8 +139,8 @@ impl std::fmt::Debug for DataDirectory {
 }
 
 impl Node {
-    /// Starts a node from its data directory, which is made when it is absent, and opens its listeners once every shard is led:
-    /// when this returns, clients can log in.
+    /// Starts a node from its data directory, which is made when it is absent, and opens its listeners once every shard
+    /// is led: when this returns, clients can log in.
     ///
     /// # Errors
     /// When something that is needed cannot be had; everything that was started has been stopped.
@@ -202,12 +202,14 @@ impl Node {
         self.listening.get().map_or(&[], |listening| &listening.mqtt_tls)
     }
 
-    /// The HTTP listeners, each named `http`, `https`, `mqtt_ws`, `mqtt_wss` or `upload`; none before the node is [open](Self::open).
+    /// The HTTP listeners, each named `http`, `https`, `mqtt_ws`, `mqtt_wss` or `upload`; none before the node is
+    /// [open](Self::open).
     pub fn http(&self) -> &[(&'static str, SocketAddr)] {
         self.listening.get().map_or(&[], |listening| &listening.http)
     }
 
-    /// Has the files of certificates looked at now, devices' and links', as is done at every `tls.check_interval`. To be called on a runtime.
+    /// Has the files of certificates looked at now, devices' and links', as is done at every `tls.check_interval`. To
+    /// be called on a runtime.
     pub fn look_at_certificate(&self) {
         self.tls.hurry();
         if let Some(member) = self.member() {
@@ -261,8 +263,8 @@ impl Node {
         Some(StartError::Failed(format!("shard {} has stopped", stopped.shard())))
     }
 
-    /// Ends the node: no more connections, every stream ends with `system-shutdown`, sessions are committed, groups stop, the
-    /// store is closed. A second call does nothing.
+    /// Ends the node: no more connections, every stream ends with `system-shutdown`, sessions are committed, groups
+    /// stop, the store is closed. A second call does nothing.
     pub async fn shutdown(&self) {
         let running = self.running().take();
         if let Some(running) = running {

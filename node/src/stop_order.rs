@@ -1,4 +1,5 @@
-//! Stop order: an administrator's restart or shutdown (XEP-0133 §4.30, §4.31). Like a signal, it is for the whole process.
+//! Stop order: an administrator's restart or shutdown (XEP-0133 §4.30, §4.31). Like a signal, it is for the whole
+//! process.
 
 use std::{sync::LazyLock, time::Duration};
 

@@ -36,8 +36,8 @@ pub(crate) fn decode(reader: impl Read, bytes_max: u64) -> io::Result<String> {
     })
 }
 
-/// The text of a reader as UTF-8, without a byte order mark. A mark tells the encoding; without one it is `encoding`, UTF-16 when it looks
-/// like that, and else what is there is passed on as it is.
+/// The text of a reader as UTF-8, without a byte order mark. A mark tells the encoding; without one it is `encoding`,
+/// UTF-16 when it looks like that, and else what is there is passed on as it is.
 ///
 /// # Errors
 /// What the reader says, or [`io::ErrorKind::InvalidData`] for what is no text file at all.

@@ -1,4 +1,5 @@
-//! TLS: which versions and how (RFC 9325); certificates and keys: read from files, or signed by ourselves and kept in the data directory.
+//! TLS: which versions and how (RFC 9325); certificates and keys: read from files, or signed by ourselves and kept in
+//! the data directory.
 
 use std::{
     path::{Path, PathBuf},
@@ -55,7 +56,8 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
     })
 }
 
-/// Reads the files that [`TlsMaterial::load`] would read, and makes none. Says what an operator should know, a sentence each.
+/// Reads the files that [`TlsMaterial::load`] would read, and makes none. Says what an operator should know, a sentence
+/// each.
 ///
 /// # Errors
 /// As [`TlsMaterial::load`].
@@ -103,8 +105,8 @@ fn seconds_until(unix_seconds: i64) -> f64 {
 /// What the listeners need to speak TLS.
 #[derive(Clone, Debug)]
 pub struct TlsMaterial {
-    /// For connections with TLS from the first byte: the client says the domain as the server's name, and `xmpp-client` is expected when it
-    /// names protocols (XEP-0368 §2).
+    /// For connections with TLS from the first byte: the client says the domain as the server's name, and `xmpp-client`
+    /// is expected when it names protocols (XEP-0368 §2).
     pub direct: Arc<ServerConfig>,
     /// As `direct`, with `mqtt` as the protocol.
     pub(crate) mqtt: Arc<ServerConfig>,
@@ -114,7 +116,8 @@ pub struct TlsMaterial {
     shown: Vec<Arc<Shown>>,
     /// Verifies what clients show.
     clients: Arc<dyn ClientCertVerifier>,
-    /// Until when the lists of revoked certificates are good, in seconds since the Unix epoch; `None` when there is none that says so.
+    /// Until when the lists of revoked certificates are good, in seconds since the Unix epoch; `None` when there is
+    /// none that says so.
     pub revocation_lists_good_until: Option<i64>,
     /// Until when all certificates are valid, in seconds since the Unix epoch.
     pub not_after: i64,
@@ -177,11 +180,12 @@ impl TlsMaterial {
             let mut starttls = builder(config)?
                 .with_client_cert_verifier(Arc::clone(&clients))
                 .with_cert_resolver(Arc::new(key));
-            // Of TLS 1.2 only with extended master secret (RFC 9325 §3.5): without it a channel has no exporter to bind to
-            // (RFC 9266 §4.2). There is no renegotiation, no compression and no early data.
+            // Of TLS 1.2 only with extended master secret (RFC 9325 §3.5): without it a channel has no exporter to bind
+            // to (RFC 9266 §4.2). There is no renegotiation, no compression and no early data.
             starttls.require_ems = true;
             starttls.max_fragment_size = max_fragment_size;
-            // A session is remembered here and its ticket good for once (RFC 8446 §C.4). The memory goes with the certificate.
+            // A session is remembered here and its ticket good for once (RFC 8446 §C.4). The memory goes with the
+            // certificate.
             starttls.session_storage = sessions::Sessions::new(sessions);
             starttls.send_tls13_tickets = 1;
             shown.push(Arc::new(Shown {

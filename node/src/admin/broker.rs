@@ -46,8 +46,8 @@ pub trait Broker: Send + Sync + 'static {
     /// Creates an account that logs in with these keys, at most one for each hash.
     fn user_add(&self, account: BareJid, keys: Vec<ScramKeys>) -> impl Future<Output = Result<(), BrokerError>> + Send;
 
-    /// Up to `count` accounts that the filter admits; `after` is the cursor of the page before. A page may be empty and have a
-    /// next one: none takes long. Not a snapshot: accounts made or deleted meanwhile may be missed or listed.
+    /// Up to `count` accounts that the filter admits; `after` is the cursor of the page before. A page may be empty and
+    /// have a next one: none takes long. Not a snapshot: accounts made or deleted meanwhile may be missed or listed.
     fn user_list(
         &self,
         filter: UserFilter,
@@ -55,12 +55,12 @@ pub trait Broker: Send + Sync + 'static {
         count: usize,
     ) -> impl Future<Output = Result<UserPage, BrokerError>> + Send;
 
-    /// In which of several lanes an import of this account goes: accounts of one lane are committed together. Lanes are numbered
-    /// from 0, and there are not many.
+    /// In which of several lanes an import of this account goes: accounts of one lane are committed together. Lanes are
+    /// numbered from 0, and there are not many.
     fn import_lane(&self, account: &BareJid) -> usize;
 
-    /// Creates accounts of one lane, all or none of those that are to be written; says of each what became of it. May be repeated
-    /// when it was [`BrokerError::Unavailable`].
+    /// Creates accounts of one lane, all or none of those that are to be written; says of each what became of it. May
+    /// be repeated when it was [`BrokerError::Unavailable`].
     fn user_import(
         &self,
         lane: usize,
@@ -91,7 +91,8 @@ pub trait Broker: Send + Sync + 'static {
         client: Option<UserAgent>,
     ) -> impl Future<Output = Result<Vec<HeldToken>, BrokerError>> + Send;
 
-    /// How many messages are stored for an account, and their bytes; with `drop` some thousand of them are dropped, and those are told.
+    /// How many messages are stored for an account, and their bytes; with `drop` some thousand of them are dropped, and
+    /// those are told.
     fn user_messages(
         &self,
         _account: BareJid,

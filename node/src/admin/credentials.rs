@@ -1,5 +1,5 @@
-//! Validation of addresses and credentials of accounts: the same for one account, for many from a file, and for a file that is only looked at.
-//! Errors are sentences for whoever typed it.
+//! Validation of addresses and credentials of accounts: the same for one account, for many from a file, and for a file
+//! that is only looked at. Errors are sentences for whoever typed it.
 
 use heronry_proto::admin::{ScramHash as WireHash, ScramKeySet};
 use heronry_xmpp::{

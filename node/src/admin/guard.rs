@@ -1,9 +1,9 @@
 //! Host and origin checks: who may speak to the admin port at all.
 //!
-//! A web page that an operator visits can make its browser send requests to this machine. It cannot choose the `Host` header
-//! freely: it has to be a name that the page's owner controls (DNS rebinding), so names other than ours are refused. And its
-//! requests carry an `Origin`, which has to be this port. A request of HTTP/1.0 need not say a host (RFC 9112 §3.2), as probes of
-//! load balancers do not; no browser makes one.
+//! A web page that an operator visits can make its browser send requests to this machine. It cannot choose the `Host`
+//! header freely: it has to be a name that the page's owner controls (DNS rebinding), so names other than ours are
+//! refused. And its requests carry an `Origin`, which has to be this port. A request of HTTP/1.0 need not say a host
+//! (RFC 9112 §3.2), as probes of load balancers do not; no browser makes one.
 
 use axum::http::{HeaderMap, Uri, Version, header, uri::Authority};
 
@@ -29,7 +29,8 @@ impl Refusal {
     }
 }
 
-/// Checks `Host` (or HTTP/2's `:authority`) and `Origin`. `hosts` are names allowed besides `localhost` and IP addresses.
+/// Checks `Host` (or HTTP/2's `:authority`) and `Origin`. `hosts` are names allowed besides `localhost` and IP
+/// addresses.
 pub(super) fn check(version: Version, uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> Result<(), Refusal> {
     let says_nothing = uri.authority().is_none() && !headers.contains_key(header::HOST);
     if version <= Version::HTTP_10 && says_nothing && !headers.contains_key(header::ORIGIN) {

@@ -1,6 +1,6 @@
-//! Routes of the admin port, in the order a request meets them: guard, then health and metrics for everybody, then the token,
-//! then the Admin service. Whatever is added behind the token is refused without it, and a path that is not here is 404: a probe
-//! with a typing mistake must never succeed.
+//! Routes of the admin port, in the order a request meets them: guard, then health and metrics for everybody, then the
+//! token, then the Admin service. Whatever is added behind the token is refused without it, and a path that is not here
+//! is 404: a probe with a typing mistake must never succeed.
 
 use std::sync::Arc;
 

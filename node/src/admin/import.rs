@@ -1,5 +1,6 @@
-//! A million accounts: what a stream of requests names is checked, sorted by lane, and committed a batch at a time, many lanes at
-//! once. At no time is more in memory than `[limits]` says: the stream is not read while enough is under way.
+//! A million accounts: what a stream of requests names is checked, sorted by lane, and committed a batch at a time,
+//! many lanes at once. At no time is more in memory than `[limits]` says: the stream is not read while enough is under
+//! way.
 
 use std::{mem, sync::Arc, time::Duration};
 

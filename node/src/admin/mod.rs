@@ -1,7 +1,8 @@
-//! The port for operators: `/healthz`, `/readyz`, `/metrics` and the Admin service, over HTTP/1.1 and HTTP/2 without TLS.
+//! The port for operators: `/healthz`, `/readyz`, `/metrics` and the Admin service, over HTTP/1.1 and HTTP/2 without
+//! TLS.
 //!
-//! It listens on loopback unless told otherwise. Health and metrics are for everybody who reaches it; the Admin service wants
-//! the token.
+//! It listens on loopback unless told otherwise. Health and metrics are for everybody who reaches it; the Admin service
+//! wants the token.
 
 mod broker;
 pub(crate) mod credentials;

@@ -99,7 +99,8 @@ impl<B: Broker> AdminService<B> {
         Ok(pages.boxed())
     }
 
-    /// The steps of stanzas from and to an address, until the stream is dropped. With the first reply the trace has begun.
+    /// The steps of stanzas from and to an address, until the stream is dropped. With the first reply the trace has
+    /// begun.
     pub(super) fn trace_steps(&self, jid: Jid) -> Result<Replies<TraceReply>, Status> {
         audit(OPERATOR, "trace", jid.as_str());
         let (admin, request) = (self.clone(), Administer::Trace { id: random()?, jid });

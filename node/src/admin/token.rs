@@ -70,7 +70,8 @@ impl Token {
         format!("Bearer {}", self.0)
     }
 
-    /// Whether the value of the header `authorization` shows this token. Takes as long for a wrong token as for a right one.
+    /// Whether the value of the header `authorization` shows this token. Takes as long for a wrong token as for a right
+    /// one.
     pub fn is_shown_by(&self, authorization: &[u8]) -> bool {
         self.authorization().as_bytes().ct_eq(authorization).into()
     }

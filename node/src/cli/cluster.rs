@@ -249,7 +249,8 @@ async fn until_left(admin: &mut Client, id: u64) -> Result<(), Status> {
         }
         let (replicas, streams) = node.map_or((0, 0), |node| (node.replicas, node.streams));
         let left = u64::from(replicas) + streams;
-        // A node that has left is told nothing any more: that itself it cannot know, but that it has nothing, and nobody to talk to.
+        // A node that has left is told nothing any more: that itself it cannot know, but that it has nothing, and
+        // nobody to talk to.
         let alone = !status.nodes.iter().any(|node| node.node_id != id && node.alive);
         if status.node_id == id && left == 0 && alone {
             bar.finish_and_clear();

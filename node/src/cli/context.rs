@@ -1,6 +1,7 @@
 //! `heronry context`: names for brokers, in place of the same flags in every command.
 //!
-//! A context is a directory below `~/.config/heronry/contexts` with a configuration file, which has the broker's address and where its token is.
+//! A context is a directory below `~/.config/heronry/contexts` with a configuration file, which has the broker's
+//! address and where its token is.
 
 use std::{
     fs, io,

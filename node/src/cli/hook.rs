@@ -1,4 +1,5 @@
-//! `heronry hook`: what an orchestrator runs before it stops a node or upgrades a cluster. The image has no shell for scripts.
+//! `heronry hook`: what an orchestrator runs before it stops a node or upgrades a cluster. The image has no shell for
+//! scripts.
 
 use std::{
     thread::sleep,

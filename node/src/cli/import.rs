@@ -1,7 +1,7 @@
 //! `heronry user import FILE`: accounts from CSV ([`super::accounts`]) to the broker, some hundred at a time.
 //!
-//! The file is read once, while it is sent; what waits between the two is bounded. Whatever is not imported is named: a line that
-//! cannot be used by its number, an account that the broker refuses by the number of its first line.
+//! The file is read once, while it is sent; what waits between the two is bounded. Whatever is not imported is named: a
+//! line that cannot be used by its number, an account that the broker refuses by the number of its first line.
 
 use std::{
     fs::File,
@@ -255,7 +255,8 @@ enum Domains<'c> {
 }
 
 impl Domains<'_> {
-    /// Whether an account can be made. The broker is asked when our configuration does not have its domain: it may have been started with another.
+    /// Whether an account can be made. The broker is asked when our configuration does not have its domain: it may have
+    /// been started with another.
     fn serve(&mut self, account: &ImportedUser, config: &Config) -> Result<(), String> {
         let jid = credentials::address(&account.jid)?;
         if let Self::Configured(domains) = self {

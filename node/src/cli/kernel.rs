@@ -7,15 +7,17 @@ use thread_priority::{
     ThreadSchedulePolicy::Normal,
 };
 
-/// Memory is taken from the kernel in pages of 4 KiB. The allocator asks for large ones, and so for all of what the groups reserve for the worst case
-/// (some 2 MB each, of which an idle one uses a tenth). Where the kernel refuses, the process needs more memory.
+/// Memory is taken from the kernel in pages of 4 KiB. The allocator asks for large ones, and so for all of what the
+/// groups reserve for the worst case (some 2 MB each, of which an idle one uses a tenth). Where the kernel refuses, the
+/// process needs more memory.
 pub(super) fn small_pages() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "large pages of memory cannot be switched off");
     }
 }
 
-/// Switches to `SCHED_BATCH` (sched(7)) as the key `batch_scheduling` says. A policy or a nice value that the operator chose is kept.
+/// Switches to `SCHED_BATCH` (sched(7)) as the key `batch_scheduling` says. A policy or a nice value that the operator
+/// chose is kept.
 pub(super) fn batch_scheduling(configured: Option<bool>) {
     // A filter may answer the call with SIGSYS, as systemd's `SystemCallFilter=~@resources` does.
     let is_unfiltered = || secure_computing_mode() == Ok(SecureComputingMode::Disabled);

@@ -1,4 +1,5 @@
-//! Lists of networks, as people and blocklists write them: one or more a line, `#` or `;` before a comment, with any line ends.
+//! Lists of networks, as people and blocklists write them: one or more a line, `#` or `;` before a comment, with any
+//! line ends.
 
 use std::{
     fs::File,

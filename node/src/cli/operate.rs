@@ -1,4 +1,5 @@
-//! `heronry session list|show|end`, `heronry send`, `heronry messages`, `heronry log`, `heronry stop`: what operators do with a running broker besides its accounts.
+//! `heronry session list|show|end`, `heronry send`, `heronry messages`, `heronry log`, `heronry stop`: what operators
+//! do with a running broker besides its accounts.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,5 @@
-//! Progress bars, on standard error so that standard output stays what was asked for. Absent when that is not a terminal.
+//! Progress bars, on standard error so that standard output stays what was asked for. Absent when that is not a
+//! terminal.
 
 use indicatif::{ProgressBar, ProgressStyle};
 

@@ -1,5 +1,5 @@
-//! `heronry restore DIR`: a backup comes into a new cluster, of any size. Everything is checked before anything is written; said
-//! again after it broke off, it goes on.
+//! `heronry restore DIR`: a backup comes into a new cluster, of any size. Everything is checked before anything is
+//! written; said again after it broke off, it goes on.
 
 use std::{
     path::{Path, PathBuf},
@@ -38,8 +38,8 @@ const WAITING_MAX: usize = 4;
 /// Requests under way. Effects keep their order: one at a time.
 const UNDER_WAY_MAX: usize = 8;
 
-/// The order in which rows come back: the phase, and whether it is those that come before others of it. All of a pass are there before the
-/// next one begins.
+/// The order in which rows come back: the phase, and whether it is those that come before others of it. All of a pass
+/// are there before the next one begins.
 const PASSES: [(Phase, bool); 4] = [
     (Phase::Belongings, true),
     (Phase::Belongings, false),

@@ -91,8 +91,8 @@ fn start_again() -> Failure {
     Failure::new(1, format!("the program cannot be started again: {error}"))
 }
 
-/// How many threads serve links to other nodes and the admin port: half as many as the process may use processors, for edges and shards
-/// have as much to do with each message, and a thread too many is woken for nothing.
+/// How many threads serve links to other nodes and the admin port: half as many as the process may use processors, for
+/// edges and shards have as much to do with each message, and a thread too many is woken for nothing.
 fn link_threads() -> usize {
     thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).max(1))
 }
@@ -164,7 +164,8 @@ async fn serve(loaded: &Loaded, metrics: Recorded, flags: &str) -> Result<Stop, 
     ended
 }
 
-/// Every address is taken before the node founds a cluster or joins one: what cannot be is known while it costs nothing.
+/// Every address is taken before the node founds a cluster or joins one: what cannot be is known while it costs
+/// nothing.
 async fn start(config: &Config, metrics: Recorded) -> Result<(Node, Admin), StartError> {
     let directory = DataDirectory::open(config).await?;
     let address = AdminAddress::take(config).await?;

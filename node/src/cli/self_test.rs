@@ -50,7 +50,8 @@ pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
 }
 
 async fn talk(jid: &str, password: &str, server: SocketAddr) -> Result<(), Box<dyn Error>> {
-    // The password is of use once, and SCRAM shows that the server knows it: the certificate may be one that only the fleet trusts.
+    // The password is of use once, and SCRAM shows that the server knows it: the certificate may be one that only the
+    // fleet trusts.
     let options = Options::new(BareJid::parse(jid)?, Password::new(password)?)
         .server(Server::Address(server))
         .tls(Tls::StartTls(Trust::dangerous_accept_any()));

@@ -88,7 +88,8 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
-    /// The hash whose keys the mechanism needs; `None` for PLAIN, which is checked against any of them, and for ANONYMOUS.
+    /// The hash whose keys the mechanism needs; `None` for PLAIN, which is checked against any of them, and for
+    /// ANONYMOUS.
     pub const fn scram_hash(self) -> Option<ScramHash> {
         match self {
             Self::ScramSha512 => Some(ScramHash::Sha512),

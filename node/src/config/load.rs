@@ -334,7 +334,8 @@ impl Given {
         Ok(())
     }
 
-    /// Has paths that begin with `~` begin in the home directory, as a shell does: it does not in files, nor behind an equals sign.
+    /// Has paths that begin with `~` begin in the home directory, as a shell does: it does not in files, nor behind an
+    /// equals sign.
     fn expand_paths(&mut self, environment: &[(String, String)]) -> Result<(), ConfigError> {
         for (name, (value, origin)) in &mut self.values {
             if !keys::all().key(name).is_some_and(Key::is_path) {
@@ -388,7 +389,8 @@ impl Given {
     }
 }
 
-/// Names a character of a line that looks like a blank or a quote and is none: word processors and web pages put them in their place.
+/// Names a character of a line that looks like a blank or a quote and is none: word processors and web pages put them
+/// in their place.
 fn lookalike(line: &str) -> Option<String> {
     let is_one = |c: &char| (c.is_whitespace() && !c.is_ascii()) || ('\u{2018}'..='\u{201f}').contains(c);
     let found = line.chars().find(is_one)?;

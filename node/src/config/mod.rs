@@ -206,7 +206,8 @@ impl Config {
         address
     }
 
-    /// How streams are negotiated; `unknown_users` answers for accounts that do not exist, `feature_level` is the cluster's.
+    /// How streams are negotiated; `unknown_users` answers for accounts that do not exist, `feature_level` is the
+    /// cluster's.
     pub fn responder(&self, unknown_users: UnknownUsers, feature_level: Arc<AtomicU32>) -> ResponderConfig {
         // They have been prepared when the configuration was read.
         let domains = self

@@ -38,7 +38,8 @@ pub fn toml(loaded: &Loaded) -> String {
     out
 }
 
-/// The keys that differ from their defaults, for a report to others. Texts that may hold a secret, an account, or a URL's credentials are hidden.
+/// The keys that differ from their defaults, for a report to others. Texts that may hold a secret, an account, or a
+/// URL's credentials are hidden.
 pub(crate) fn without_secrets(config: &Config) -> BTreeMap<String, String> {
     const SECRET_WORDS: [&str; 6] = ["secret", "password", "token", "key", "credential", "options"];
     let values = toml::Value::try_from(config).expect("a configuration is TOML");

@@ -31,7 +31,8 @@ pub(crate) struct AdmissionLimits {
     pub(crate) registrations_per_block: Option<Rate>,
     /// Accounts made by all. Beyond: `resource-constraint`.
     pub(crate) registrations: Option<Rate>,
-    /// How long connections may have to wait for their turn. Beyond: the next is told to come again later. Zero: for ever.
+    /// How long connections may have to wait for their turn. Beyond: the next is told to come again later. Zero: for
+    /// ever.
     pub(crate) behind_max: Duration,
 }
 
@@ -158,7 +159,8 @@ impl Admission {
         self.count(address, now)
     }
 
-    /// Takes an HTTP connection. It may be one of an established BOSH session, which neither load nor the failed logins of others must end.
+    /// Takes an HTTP connection. It may be one of an established BOSH session, which neither load nor the failed logins
+    /// of others must end.
     pub(super) fn admit_http(
         self: &Arc<Self>,
         address: IpAddr,
@@ -200,8 +202,8 @@ impl Admission {
         Ok((place, stranger))
     }
 
-    /// Counts a socket, unless there are as many as the process may have. One that is told to come again later counts like any other: a file too many,
-    /// and the store could not open its own.
+    /// Counts a socket, unless there are as many as the process may have. One that is told to come again later counts
+    /// like any other: a file too many, and the store could not open its own.
     pub(super) fn place(self: &Arc<Self>) -> Option<ConnectionPermit> {
         let place = ConnectionPermit(Arc::clone(self));
         let before = self.connections.fetch_add(1, Ordering::AcqRel);

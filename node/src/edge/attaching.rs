@@ -13,7 +13,8 @@ use super::registry::ConnectionRegistry;
 /// Sessions in one part.
 const PART_SESSIONS: usize = 256;
 
-/// Bytes of one part, roughly; a session that is larger is a part of its own, and with its credit and one stanza more still a frame.
+/// Bytes of one part, roughly; a session that is larger is a part of its own, and with its credit and one stanza more
+/// still a frame.
 const PART_BYTES: usize = 128 << 10;
 
 /// Bytes of an origin that has been seen, about.
@@ -22,8 +23,8 @@ const SEEN_BYTES: usize = 32;
 /// Origins that are told of one session. Of more than that its device may see a repeat.
 const SEEN_MAX: usize = 4096;
 
-/// The answer to one `Lead`. Each connection concerned holds a reference until it has said what it has; when all have, the last
-/// part leaves.
+/// The answer to one `Lead`. Each connection concerned holds a reference until it has said what it has; when all have,
+/// the last part leaves.
 #[derive(Debug)]
 pub(crate) struct Attaching {
     shard: ShardId,

@@ -24,7 +24,8 @@ impl Beginning {
     }
 }
 
-/// Networks, by their prefixes: an address is looked for once for each length of prefix that there is, however many networks there are.
+/// Networks, by their prefixes: an address is looked for once for each length of prefix that there is, however many
+/// networks there are.
 ///
 /// It takes 11 to 18 bytes for a network of IPv4, and 32 to 52 for one of IPv6.
 #[derive(Clone, Debug, Default)]

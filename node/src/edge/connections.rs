@@ -21,8 +21,8 @@ pub(super) struct Connections {
     emptied: Notify,
 }
 
-/// A part of the table of connections: a slab, so that an entry costs two words. Deadlines stand in it, too, where they take no room of their own;
-/// anything that keeps them in order would need memory for each.
+/// A part of the table of connections: a slab, so that an entry costs two words. Deadlines stand in it, too, where they
+/// take no room of their own; anything that keeps them in order would need memory for each.
 #[derive(Debug, Default)]
 struct Table {
     slots: Vec<Slot>,

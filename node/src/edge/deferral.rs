@@ -1,5 +1,5 @@
-//! Devices for which there is no room now hear when to come again: a whole stream with nothing else in it, inside TLS where a connection
-//! begins with that.
+//! Devices for which there is no room now hear when to come again: a whole stream with nothing else in it, inside TLS
+//! where a connection begins with that.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::{clock::SystemRandom, tls::Accept};
 /// Connections that are told at a time. Full: the next is closed without a word.
 const PLACES: usize = 2048;
 
-/// TLS handshakes for that: they cost what is lacking. Beyond: the next connection that begins with one is closed without a word.
+/// TLS handshakes for that: they cost what is lacking. Beyond: the next connection that begins with one is closed
+/// without a word.
 const HANDSHAKES: Rate = Rate {
     permits: 100,
     period: Duration::from_secs(1),
@@ -57,8 +58,8 @@ impl Deferrals {
         self.handshakes.take(Block::ALL, now)
     }
 
-    /// Tells a connection, which begins with `tls` or in the clear, that there is no room for it before `after`, if that can be done now. Until it has
-    /// heard it, it keeps its `socket`'s place.
+    /// Tells a connection, which begins with `tls` or in the clear, that there is no room for it before `after`, if
+    /// that can be done now. Until it has heard it, it keeps its `socket`'s place.
     pub(super) fn tell(
         &self,
         stream: TcpStream,
@@ -98,7 +99,8 @@ async fn defer(stream: TcpStream, tls: Option<Arc<ServerConfig>>, after: Duratio
 async fn say(mut stream: impl AsyncRead + AsyncWrite + Unpin, said: &[u8]) -> io::Result<()> {
     stream.write_all(said).await?;
     stream.shutdown().await?;
-    // What it says meanwhile must be read, or it may never hear this. Whoever says much more is not one who waits for an answer.
+    // What it says meanwhile must be read, or it may never hear this. Whoever says much more is not one who waits for
+    // an answer.
     let mut heard = [0; 512];
     for _ in 0..READS {
         if stream.read(&mut heard).await? == 0 {

@@ -1,5 +1,5 @@
-//! Connections of gateways. Each begins with a signed preamble that names the gateway's client, so bans and limits apply to that address and not
-//! to the gateway's. Then it is an ordinary connection with direct TLS.
+//! Connections of gateways. Each begins with a signed preamble that names the gateway's client, so bans and limits
+//! apply to that address and not to the gateway's. Then it is an ordinary connection with direct TLS.
 
 use std::{net::SocketAddr, pin::Pin, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! An edge that is to hold no sockets any more: it accepts none, and ends streams little by little, saying where to go on.
+//! An edge that is to hold no sockets any more: it accepts none, and ends streams little by little, saying where to go
+//! on.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,9 +40,10 @@ pub(crate) struct Directions {
 }
 
 impl Directions {
-    /// What a device is told whose connection began like this: RFC 6120 §4.9.3.19 where there is an edge that has said how it is
-    /// reached, else §4.9.3.20, after which it goes wherever it would go by itself. Where TLS is not required a device may hear it in the
-    /// clear, which the RFC advises against: whoever could forge it there could forge anything.
+    /// What a device is told whose connection began like this: RFC 6120 §4.9.3.19 where there is an edge that has said
+    /// how it is reached, else §4.9.3.20, after which it goes wherever it would go by itself. Where TLS is not required
+    /// a device may hear it in the clear, which the RFC advises against: whoever could forge it there could forge
+    /// anything.
     pub(super) fn error(&self, begins: Begins) -> StreamError {
         let places: Vec<_> = self.edges.iter().filter_map(|endpoints| endpoints.of(begins)).collect();
         let place = places.get(self.turn.checked_rem(places.len()).unwrap_or_default());
@@ -53,8 +55,8 @@ impl Directions {
 }
 
 impl Edge {
-    /// The edge is to hold no sockets any more, and others are at these doors; `None`: it stays. As long as there is no other edge,
-    /// whoever is connected stays.
+    /// The edge is to hold no sockets any more, and others are at these doors; `None`: it stays. As long as there is no
+    /// other edge, whoever is connected stays.
     pub(crate) fn leave(&self, others: Option<Vec<Endpoints>>) {
         self.others.send_if_modified(|known| {
             let changed = known.as_deref() != others.as_deref();
@@ -70,7 +72,8 @@ impl Edge {
         self.others.borrow().is_some()
     }
 
-    /// Ends streams while the edge is to hold none, at most so many a second as [`EdgeLimits`](super::EdgeLimits) says; for ever.
+    /// Ends streams while the edge is to hold none, at most so many a second as [`EdgeLimits`](super::EdgeLimits) says;
+    /// for ever.
     pub(crate) async fn hand_over(self: Arc<Self>) {
         let mut others = self.others.subscribe();
         let rate = self.limits.handovers_per_second_max.max(1);

@@ -74,7 +74,8 @@ impl Begins {
     }
 }
 
-/// An address that is taken for a listener: no other process gets it, and whoever connects is refused until it is opened.
+/// An address that is taken for a listener: no other process gets it, and whoever connects is refused until it is
+/// opened.
 #[derive(Debug)]
 pub(crate) struct Reserved(TcpSocket);
 
@@ -84,8 +85,8 @@ impl Reserved {
     /// # Errors
     /// What the operating system says.
     pub(crate) fn take(address: SocketAddr) -> io::Result<Self> {
-        // With SO_REUSEADDR two processes can have an address as long as neither listens. Without it, connections of a process before this
-        // one may be in the way.
+        // With SO_REUSEADDR two processes can have an address as long as neither listens. Without it, connections of a
+        // process before this one may be in the way.
         match bound(address, false) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => bound(address, true),
             taken => taken,
@@ -137,7 +138,8 @@ fn bound(address: SocketAddr, reuse: bool) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Accepts connections until the task is aborted. While the edge is to hold none there is no listener: whoever connects hears so at once.
+/// Accepts connections until the task is aborted. While the edge is to hold none there is no listener: whoever connects
+/// hears so at once.
 pub(super) async fn accept(edge: Arc<Edge>, listener: Listener, address: SocketAddr, begins: Begins) {
     let mut listener = Some(listener);
     let mut leaving = edge.others.subscribe();
@@ -261,8 +263,9 @@ pub(super) fn prepare(stream: &impl AsFd, limits: &EdgeLimits) -> io::Result<()>
         let bytes = u32::try_from(limits.unsent_bytes_max).unwrap_or(u32::MAX);
         SockRef::from(stream).set_tcp_notsent_lowat(bytes)?;
     }
-    // RFC 9293 §3.8.3, R2. There is no keep-alive beside it: Linux would give up at the first probe that is lost, for it counts this time from what
-    // was received last. The stream carries something now and then instead (`EdgeLimits::probe_after` of `heronry_broker::edge`).
+    // RFC 9293 §3.8.3, R2. There is no keep-alive beside it: Linux would give up at the first probe that is lost, for
+    // it counts this time from what was received last. The stream carries something now and then instead
+    // (`EdgeLimits::probe_after` of `heronry_broker::edge`).
     let lost_after = u32::try_from(limits.lost_after.as_millis()).unwrap_or(u32::MAX);
     Ok(sockopt::set_tcp_user_timeout(stream, lost_after)?)
 }
@@ -352,7 +355,8 @@ mod tests {
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         let listener = first.open().unwrap();
         let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
-        // The side that ends first keeps the address for a while, and a process that is started again gets it all the same.
+        // The side that ends first keeps the address for a while, and a process that is started again gets it all the
+        // same.
         drop(accepted.unwrap());
         drop((client.unwrap(), listener));
         Reserved::take(address).unwrap().open().unwrap();

@@ -164,7 +164,8 @@ impl ConnectionMailbox {
         mail.accepted > 0
     }
 
-    /// From now on the connection has to do with `shard`. `read` sees that shard's standing, and no change of it is missed.
+    /// From now on the connection has to do with `shard`. `read` sees that shard's standing, and no change of it is
+    /// missed.
     pub(super) fn has_to_do_with<R>(&self, shard: ShardId, read: impl FnOnce() -> R) -> R {
         let mut mail = self.mail();
         mail.shard = Some(shard);

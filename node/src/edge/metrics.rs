@@ -232,8 +232,8 @@ pub(super) enum Phase {
     Closing,
 }
 
-/// How many connections are in each phase. They are counted here, and told when somebody wants to know: a login moves through
-/// several phases.
+/// How many connections are in each phase. They are counted here, and told when somebody wants to know: a login moves
+/// through several phases.
 #[derive(Debug, Default)]
 pub(super) struct Phases([AtomicI64; 4]);
 

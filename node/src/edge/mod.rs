@@ -1,4 +1,5 @@
-//! The edge of this node: listeners, sockets, TLS, one task for each connection, and the hub between them and the shards.
+//! The edge of this node: listeners, sockets, TLS, one task for each connection, and the hub between them and the
+//! shards.
 //!
 //! What a connection says is decided in [`heronry_broker::edge`]. Here bytes are moved.
 
@@ -63,7 +64,8 @@ use self::{
 };
 use crate::{clock::Clock, tls::Tls};
 
-/// Connections are not all told at once: others that have something to do would wait for them. In so many parts, if they are many.
+/// Connections are not all told at once: others that have something to do would wait for them. In so many parts, if
+/// they are many.
 const TICK_PARTS: u32 = 64;
 
 /// Connections of a part, at least.
@@ -203,7 +205,8 @@ impl Edge {
         self.proxies.get().map_or(&[], |proxies| proxies)
     }
 
-    /// These networks are proxies, whose connections begin with the PROXY protocol. To be called before listeners are opened.
+    /// These networks are proxies, whose connections begin with the PROXY protocol. To be called before listeners are
+    /// opened.
     pub(crate) fn trust_proxies(&self, networks: Vec<Network>) {
         let _ = self.proxies.set(networks.into());
     }

@@ -1,4 +1,5 @@
-//! The pool that works on passwords, verifies them and makes keys of them: milliseconds each, so on threads of its own and not many at a time.
+//! The pool that works on passwords, verifies them and makes keys of them: milliseconds each, so on threads of its own
+//! and not many at a time.
 
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

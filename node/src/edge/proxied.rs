@@ -1,7 +1,8 @@
-//! Proxied connections: a load balancer that speaks the PROXY protocol (versions 1 and 2) says first whose connection it passes on. Bans, limits for each address
-//! and the log are about that address.
+//! Proxied connections: a load balancer that speaks the PROXY protocol (versions 1 and 2) says first whose connection
+//! it passes on. Bans, limits for each address and the log are about that address.
 //!
-//! Only the networks in `edge.proxies` are believed, and they have to say it: otherwise everybody behind them would be one.
+//! Only the networks in `edge.proxies` are believed, and they have to say it: otherwise everybody behind them would be
+//! one.
 
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -23,7 +24,8 @@ pub(super) fn is_proxy(proxies: &[Network], address: std::net::IpAddr) -> bool {
     proxies.iter().any(within)
 }
 
-/// Reads the header, and nothing of what follows. `None`: the proxy has opened the connection for itself, to see whether somebody is there.
+/// Reads the header, and nothing of what follows. `None`: the proxy has opened the connection for itself, to see
+/// whether somebody is there.
 ///
 /// # Errors
 /// What the operating system says, and `InvalidData` for anything that is no header.

@@ -9,8 +9,8 @@ use std::time::Duration;
 /// How often a table that is full is looked through for entries that say nothing any more.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// Addresses that are counted as one: an IPv4 address, or a /56 of IPv6, which is what one customer of a network has at least to choose
-/// from (RFC 6177 §2). `::ffff:a.b.c.d` is `a.b.c.d`.
+/// Addresses that are counted as one: an IPv4 address, or a /56 of IPv6, which is what one customer of a network has at
+/// least to choose from (RFC 6177 §2). `::ffff:a.b.c.d` is `a.b.c.d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Block(IpAddr);
 

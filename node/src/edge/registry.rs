@@ -46,8 +46,8 @@ pub(crate) struct ConnectionRegistry {
     wake: Notify,
 }
 
-/// What is known of a shard: the highest term heard of, whether that term has said that it leads, and whether it does so on another
-/// node.
+/// What is known of a shard: the highest term heard of, whether that term has said that it leads, and whether it does
+/// so on another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ShardLeadership {
     pub(super) term: Term,
@@ -151,8 +151,8 @@ impl ConnectionRegistry {
         self.shards.get(usize::from(shard.0))
     }
 
-    /// Takes what a connection has for a shard, and empties `messages`. Says whether there is room for more; if not, the connection
-    /// reads no further until it is told that there is.
+    /// Takes what a connection has for a shard, and empties `messages`. Says whether there is room for more; if not,
+    /// the connection reads no further until it is told that there is.
     pub(crate) fn submit(&self, shard: ShardId, conn: Conn, messages: &mut Vec<(Term, ToShard)>) -> bool {
         let room = match self.known(shard) {
             Some(known) if known.elsewhere.load(Ordering::Acquire) => self.submit_far(known, shard, conn, messages),
@@ -165,7 +165,8 @@ impl ConnectionRegistry {
         room
     }
 
-    /// As [`Self::submit`], to a shard on another node: what that has not taken is bounded like what waits in an inbox here.
+    /// As [`Self::submit`], to a shard on another node: what that has not taken is bounded like what waits in an inbox
+    /// here.
     fn submit_far(&self, known: &Known, shard: ShardId, conn: Conn, messages: &mut Vec<(Term, ToShard)>) -> bool {
         let (messages_max, bytes_max) = self.inboxes.bounds();
         // Held meanwhile: once the link is said to have broken, nothing more of this term is sent.
@@ -246,8 +247,8 @@ impl ConnectionRegistry {
         self.read.load(Ordering::Relaxed)
     }
 
-    /// A shard says something to a connection. What is not of its highest term is refused (docs/design.md §4.6). Connections that are to
-    /// wake for it are added to `woken`, for [`Self::wake`].
+    /// A shard says something to a connection. What is not of its highest term is refused (docs/design.md §4.6).
+    /// Connections that are to wake for it are added to `woken`, for [`Self::wake`].
     pub(crate) fn take_from(
         &self,
         shard: ShardId,
@@ -308,7 +309,8 @@ impl ConnectionRegistry {
         }
     }
 
-    /// Wakes these connections, from one of the edge's own threads: other threads would have to rouse them for each of them.
+    /// Wakes these connections, from one of the edge's own threads: other threads would have to rouse them for each of
+    /// them.
     pub(crate) fn wake(&self, mailboxes: &mut Vec<Arc<ConnectionMailbox>>) {
         if mailboxes.is_empty() {
             return;
@@ -326,7 +328,8 @@ impl ConnectionRegistry {
         }
     }
 
-    /// A shard begins a new term on that node, or has caught up in it. Connections that have to do with it hear of it in its turn.
+    /// A shard begins a new term on that node, or has caught up in it. Connections that have to do with it hear of it
+    /// in its turn.
     pub(crate) fn announce(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, leads: bool) {
         let Some(known) = self.known(shard) else { return };
         let mut held = {
@@ -361,8 +364,8 @@ impl ConnectionRegistry {
             .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Lead(Arc::clone(&attaching))));
     }
 
-    /// Who led a shard in this term does so no more, and nobody is known who does. Nothing is sent to it until somebody says so in
-    /// a higher term.
+    /// Who led a shard in this term does so no more, and nobody is known who does. Nothing is sent to it until somebody
+    /// says so in a higher term.
     pub(crate) fn resigned(&self, shard: ShardId, term: Term) {
         let known = self.known(shard);
         let Some(known) = known.filter(|known| lock(&known.state).leadership.term == term) else {
@@ -390,8 +393,8 @@ impl ConnectionRegistry {
         self.has_room(&mut held);
     }
 
-    /// Tells connections of shards that have had no leader for `timeout`, and again whenever that has passed: their devices may be better off at
-    /// another edge.
+    /// Tells connections of shards that have had no leader for `timeout`, and again whenever that has passed: their
+    /// devices may be better off at another edge.
     pub(super) fn tell_orphans(&self, elapsed: Duration, timeout: Duration) {
         for (known, shard) in self.shards.iter().zip(0..) {
             let time = {

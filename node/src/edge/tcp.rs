@@ -1,4 +1,5 @@
-//! The TCP socket of a connection: watched by tokio if a preamble or a handshake comes first, and by a [worker](super::workers) from when it carries a stream.
+//! The TCP socket of a connection: watched by tokio if a preamble or a handshake comes first, and by a
+//! [worker](super::workers) from when it carries a stream.
 
 use std::io::{self, Read as _};
 use std::net::{Shutdown, SocketAddr};
@@ -15,7 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) enum Tcp {
     /// Registered with the runtime.
     Tokio(Box<tokio::net::TcpStream>),
-    /// In the epoll set of a worker, or on its way there. It keeps no waker: the worker polls the socket's owner at every event.
+    /// In the epoll set of a worker, or on its way there. It keeps no waker: the worker polls the socket's owner at
+    /// every event.
     Worker(std::net::TcpStream, Input, Output),
     /// It could not be moved from the one to the other.
     Closed,
@@ -90,8 +92,8 @@ impl Tcp {
         }
     }
 
-    /// Has the operating system probe a silent peer, by its own settings (RFC 9293 §3.8.4). The user timeout goes, for with it Linux gives up at
-    /// the first probe that is lost.
+    /// Has the operating system probe a silent peer, by its own settings (RFC 9293 §3.8.4). The user timeout goes, for
+    /// with it Linux gives up at the first probe that is lost.
     pub(super) fn keep_alive(&self) {
         let socket = match self {
             Self::Tokio(stream) => SockRef::from(&**stream),

@@ -1,10 +1,11 @@
 //! Traffic limits. How much those may say who have a session: of a connection, an account, a block of addresses, and
 //! all of them.
 //!
-//! Each has a bucket that fills within a minute. A stanza takes what is more, its part of the stanzas or its part of the bytes, so that one
-//! number keeps both rates. Whoever finds a bucket empty is read later; nobody is refused anything. Accounts and blocks are not in a
-//! table: each has a place in two rows of buckets, by its hash, and the fuller one counts. So a million of them cost what a few do, and
-//! one that is empty stands in the way of somebody else's only when both places are the same.
+//! Each has a bucket that fills within a minute. A stanza takes what is more, its part of the stanzas or its part of
+//! the bytes, so that one number keeps both rates. Whoever finds a bucket empty is read later; nobody is refused
+//! anything. Accounts and blocks are not in a table: each has a place in two rows of buckets, by its hash, and the
+//! fuller one counts. So a million of them cost what a few do, and one that is empty stands in the way of somebody
+//! else's only when both places are the same.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,7 +42,8 @@ pub(crate) struct TrafficLimits {
     pub(crate) account: Option<Flow>,
     pub(crate) block: Option<Flow>,
     pub(crate) all: Option<Flow>,
-    /// Streams of an account that may end in a minute because of what its devices do; the next ones are not read at once.
+    /// Streams of an account that may end in a minute because of what its devices do; the next ones are not read at
+    /// once.
     pub(crate) faults: Option<Flow>,
     /// How long a connection may go on finding its bucket empty. Then: `policy-violation`. Zero: for ever.
     pub(crate) patience: Duration,
@@ -120,8 +122,8 @@ impl Traffic {
         }
     }
 
-    /// Whether streams of this account have ended so often through its own fault that a new one has to wait: who is thrown out and is back at
-    /// once would otherwise cost as much as it likes.
+    /// Whether streams of this account have ended so often through its own fault that a new one has to wait: who is
+    /// thrown out and is back at once would otherwise cost as much as it likes.
     pub(super) fn comes_back_too_soon(&self, allowance: &Allowance, now: Duration) -> bool {
         self.limits.faults.is_some_and(|flow| {
             let empty = self.faults.emptiness(allowance.account, now.as_nanos() as u64);
@@ -207,7 +209,8 @@ impl Shared {
     }
 }
 
-/// Takes from a bucket; gives how empty it is then. What two threads take at once may count once: nobody is harmed by that.
+/// Takes from a bucket; gives how empty it is then. What two threads take at once may count once: nobody is harmed by
+/// that.
 fn take(bucket: &AtomicU64, cost: u64, at: u64) -> u64 {
     // One that is empty gets no emptier: what it has to wait for is a stanza, not all that was said before.
     let most = at + PERIOD.as_nanos() as u64 + cost;

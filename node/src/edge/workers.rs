@@ -1,7 +1,8 @@
-//! Workers run the connections that have a TCP socket. There is one for each thread of the edge: a tokio task with an epoll set and a run
-//! queue.
+//! Workers run the connections that have a TCP socket. There is one for each thread of the edge: a tokio task with an
+//! epoll set and a run queue.
 //!
-//! A tokio task and a tokio socket are each padded to cache lines, and together add over 500 bytes to a connection. A worker adds 48.
+//! A tokio task and a tokio socket are each padded to cache lines, and together add over 500 bytes to a connection. A
+//! worker adds 48.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -38,7 +39,8 @@ pub(super) trait Job: Future<Output = ()> + Unpin + Send + 'static {
     /// The socket; `None` once it is closed.
     fn tcp(&mut self) -> Option<&mut Tcp>;
 
-    /// Reads the memory that its next turn will need. It must not lock or write: the reads of several jobs are to overlap.
+    /// Reads the memory that its next turn will need. It must not lock or write: the reads of several jobs are to
+    /// overlap.
     fn prefetch(&self) {}
 }
 
@@ -236,8 +238,8 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// A quiet connection is in no cache of the processor. Its turn would wait for a dozen misses, one after the other; here those of many
-    /// jobs overlap.
+    /// A quiet connection is in no cache of the processor. Its turn would wait for a dozen misses, one after the other;
+    /// here those of many jobs overlap.
     fn prefetch(&self, position: usize) {
         let Some(tokens) = self.round[position..].first_chunk::<PREFETCHED>() else {
             return;

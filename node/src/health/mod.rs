@@ -1,8 +1,9 @@
-//! Health of a node and its cluster: one judgement, a plain function from facts, for `heronry status`, `heronry cluster status`, probes,
-//! metrics and the log.
+//! Health of a node and its cluster: one judgement, a plain function from facts, for `heronry status`,
+//! `heronry cluster status`, probes, metrics and the log.
 //!
-//! A node is *degraded* while something does not work or is not as safe as it should be. It is *ready* while its clients can log in, at least
-//! those of some shards: one shard without a leader must not take every node out of a load balancer.
+//! A node is *degraded* while something does not work or is not as safe as it should be. It is *ready* while its
+//! clients can log in, at least those of some shards: one shard without a leader must not take every node out of a load
+//! balancer.
 
 mod facts;
 mod metrics;
@@ -221,7 +222,8 @@ fn store(facts: &Facts, verdict: &mut Verdict) {
         size_bytes,
     } = &facts.store;
     let data = data.display();
-    // Clients of an edge are served by the cores that there are; those of a mere core are edges, and it can do nothing for them.
+    // Clients of an edge are served by the cores that there are; those of a mere core are edges, and it can do nothing
+    // for them.
     let out = facts.edge.is_none();
     if let Some(damage) = damage {
         let sentence = format!(

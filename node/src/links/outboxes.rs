@@ -1,7 +1,7 @@
 //! Outboxes. What waits to go over links: one outbox for each node there is a link to.
 //!
-//! Whoever adds to an outbox sends it before its thread rests ([`flush_now`]), so a frame holds what many had to say. The order of
-//! what is added is that of what is sent.
+//! Whoever adds to an outbox sends it before its thread rests ([`flush_now`]), so a frame holds what many had to say.
+//! The order of what is added is that of what is sent.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -56,7 +56,8 @@ struct Pending {
     frame: Writer,
     /// A thread is going to send it.
     told: bool,
-    /// Shards led here when the link came back, and the terms they were in: those were interrupted, and say nothing more.
+    /// Shards led here when the link came back, and the terms they were in: those were interrupted, and say nothing
+    /// more.
     muted: BTreeMap<ShardId, Term>,
 }
 

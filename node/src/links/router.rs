@@ -23,8 +23,8 @@ pub(crate) struct Router {
     registry: Arc<ConnectionRegistry>,
     inboxes: Arc<Inboxes>,
     outboxes: Arc<Outboxes>,
-    /// The shards this node leads. Locked while something is said to all nodes, and while a link comes up, so that no node hears of
-    /// a term too late or never.
+    /// The shards this node leads. Locked while something is said to all nodes, and while a link comes up, so that no
+    /// node hears of a term too late or never.
     led: Mutex<BTreeMap<ShardId, Led>>,
     leaders: Box<[Leader]>,
     /// Of each node the process heard of last.
@@ -207,7 +207,8 @@ impl Router {
         }
     }
 
-    /// A shard of this node needs a stream to another server: from this node's edge, which saves a hop, or else from any.
+    /// A shard of this node needs a stream to another server: from this node's edge, which saves a hop, or else from
+    /// any.
     pub(crate) fn dial(&self, from: ShardId, term: Term, pair: Box<Pair>) {
         let edge = match self.registry.federation() {
             Some(federation) if !federation.is_leaving() => self.own(),
@@ -294,7 +295,8 @@ impl Router {
         self.outboxes.send_to(edge, &item);
     }
 
-    /// Whether that edge will never attach again: its process is known to have ended, or its node belongs to the cluster no more.
+    /// Whether that edge will never attach again: its process is known to have ended, or its node belongs to the
+    /// cluster no more.
     pub(crate) fn is_dead(&self, edge: EdgeId) -> bool {
         let own = self.own();
         if edge.node == own.node {

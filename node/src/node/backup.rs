@@ -1,4 +1,5 @@
-//! The rows of shards for a backup: of those led here from the store, of others by a transfer from the node that leads them.
+//! The rows of shards for a backup: of those led here from the store, of others by a transfer from the node that leads
+//! them.
 
 use std::{
     collections::HashMap,

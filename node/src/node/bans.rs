@@ -1,4 +1,5 @@
-//! Bans at this node's edge: those of the configuration, and the cluster's, of which the map says when they have changed.
+//! Bans at this node's edge: those of the configuration, and the cluster's, of which the map says when they have
+//! changed.
 
 use std::{sync::Arc, time::Duration};
 

@@ -20,7 +20,8 @@ use crate::{admin::BrokerError, config::Role, edge::Network};
 /// How long a cluster that is founded may take to be on the disk.
 const FOUND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long an upgrade waits for nodes that have just started: they serve clients before the map has their new feature level.
+/// How long an upgrade waits for nodes that have just started: they serve clients before the map has their new feature
+/// level.
 const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Nodes that a refusal lists.
@@ -157,7 +158,8 @@ pub(super) async fn ban(member: &Member, changes: &[Change]) -> Result<(), Broke
     changed.map_err(|error| refused(error.into()))
 }
 
-/// Bans behind a network, in their order, and whether there are more. Those that are settings come first, and are not in order.
+/// Bans behind a network, in their order, and whether there are more. Those that are settings come first, and are not
+/// in order.
 pub(super) async fn banned(member: &Member, after: Option<Network>) -> Result<(Vec<Change>, bool), BrokerError> {
     let part = member
         .bans(Wanted::List(after))
@@ -223,8 +225,8 @@ fn named(member: &Member, text: &str) -> Result<NodeId, BrokerError> {
     }
 }
 
-/// The one node with this id, beginning of an id, or address. Of an address, that of a node which is gone counts only when no member
-/// has it.
+/// The one node with this id, beginning of an id, or address. Of an address, that of a node which is gone counts only
+/// when no member has it.
 fn find(map: &ClusterMap, text: &str) -> Result<NodeId, BrokerError> {
     let at = |present: bool| {
         let at = map.nodes.iter().filter(|(_, member)| member.address == text);

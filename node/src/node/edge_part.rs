@@ -17,7 +17,8 @@ use crate::{
 /// The file with the secret from which accounts that do not exist get their salts.
 const SECRET: &str = "unknown-users.secret";
 
-/// Files that are no sockets of devices: the store's own are configured, these are the others (admin port, logs, runtimes).
+/// Files that are no sockets of devices: the store's own are configured, these are the others (admin port, logs,
+/// runtimes).
 const OTHER_FILES: usize = 256;
 
 /// What an edge consists of, until it is dropped.
@@ -115,8 +116,8 @@ impl EdgePart {
     }
 }
 
-/// The addresses of the configured listeners, taken and not open yet: that another process has one should be known before this node founds
-/// a cluster or joins one.
+/// The addresses of the configured listeners, taken and not open yet: that another process has one should be known
+/// before this node founds a cluster or joins one.
 #[derive(Debug, Default)]
 pub(super) struct Addresses(Vec<Taken>);
 

@@ -16,7 +16,8 @@ use crate::config::{Config, Loaded, Sources};
 use crate::edge::federation::Federation;
 use crate::wire::federation::{failure_of, status_of};
 
-/// How often the configuration file is read. A change counts when it was seen twice, so that a file is not taken while it is written.
+/// How often the configuration file is read. A change counts when it was seen twice, so that a file is not taken while
+/// it is written.
 const READ_EVERY: Duration = Duration::from_millis(200);
 
 /// Lets an edge open streams for these domains as soon as the cluster has its secret.
@@ -43,7 +44,8 @@ pub(super) fn open(federation: &Arc<Federation>, member: &Member, domains: Vec<B
 }
 
 impl Node {
-    /// Applies changes of the federation policy in the configuration file until the node ends. To be called on a runtime.
+    /// Applies changes of the federation policy in the configuration file until the node ends. To be called on a
+    /// runtime.
     pub fn follow_federation_policy(&self, sources: Sources) {
         let Some((federation, file)) = self.broker.registry.federation().zip(sources.path()) else {
             return;

@@ -1,4 +1,5 @@
-//! Facts about this node and its cluster, for the judgement in [`crate::health`]; and what becomes of problems in the log.
+//! Facts about this node and its cluster, for the judgement in [`crate::health`]; and what becomes of problems in the
+//! log.
 //!
 //! Everything is known here already: nobody is asked, so a probe is answered at once whatever the others do.
 

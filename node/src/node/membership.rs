@@ -1,4 +1,5 @@
-//! The node as a member of its cluster: what the cluster says reaches edge and shards, what they say reaches other nodes.
+//! The node as a member of its cluster: what the cluster says reaches edge and shards, what they say reaches other
+//! nodes.
 
 use std::{
     collections::BTreeSet,
@@ -35,8 +36,8 @@ use crate::{
 /// How often the cluster is told of connections.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
-/// In builds with debug assertions, this variable of the environment names another level: a test can have the program that comes after this one
-/// in its cluster.
+/// In builds with debug assertions, this variable of the environment names another level: a test can have the program
+/// that comes after this one in its cluster.
 const NEXT_FEATURE_LEVEL: &str = "NEXT_HERONRY_FEATURE_LEVEL";
 
 /// A process whose link is broken for so long, and which no other core hears, counts as dead: its sockets are gone.
@@ -67,7 +68,8 @@ pub(super) async fn start<N: Net>(
         accounts: Arc::clone(accounts),
         member: OnceLock::new(),
     });
-    // What a node without shards does for devices and what it says to other nodes are done by the same threads: it has no Raft to be kept apart.
+    // What a node without shards does for devices and what it says to other nodes are done by the same threads: it has
+    // no Raft to be kept apart.
     let links = match config.roles.contains(&Role::Core) {
         true => Handle::current(),
         false => edge_part.threads.handle()?,
@@ -271,7 +273,8 @@ impl Links for MemberLinks {
     }
 
     fn has_edge(&self, node: NodeId) -> bool {
-        // Asked once for each link, which may be there before the map is: an edge that is told of no leader waits for ever.
+        // Asked once for each link, which may be there before the map is: an edge that is told of no leader waits for
+        // ever.
         !self.member_is(node, |member| !member.roles.edge)
     }
 

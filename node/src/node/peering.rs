@@ -35,13 +35,15 @@ impl Peering {
         self.router.own()
     }
 
-    /// From now on there may be links to other nodes. The first call counts, and has to come before the first link, which would stay
-    /// unused, and before the first shard: one that begins a term on a node without links takes every other node's edge for dead.
+    /// From now on there may be links to other nodes. The first call counts, and has to come before the first link,
+    /// which would stay unused, and before the first shard: one that begins a term on a node without links takes every
+    /// other node's edge for dead.
     pub fn go_over(&self, links: Arc<dyn Links>) {
         self.router.go_over(links);
     }
 
-    /// There are other nodes in the cluster, or there are none: what devices are told is safe has to be on two of them, if there are.
+    /// There are other nodes in the cluster, or there are none: what devices are told is safe has to be on two of them,
+    /// if there are.
     pub fn set_alone(&self, alone: bool) {
         self.router.set_alone(alone);
     }

@@ -1,5 +1,5 @@
-//! The secret from which accounts that do not exist get their salts is the cluster's: edges that said different things of the same address
-//! would tell that there is no such account. The key for upload tickets is derived from it, too.
+//! The secret from which accounts that do not exist get their salts is the cluster's: edges that said different things
+//! of the same address would tell that there is no such account. The key for upload tickets is derived from it, too.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,8 @@ use tokio::sync::watch;
 /// How long it waits before it proposes a secret again.
 const TRY_AGAIN: Duration = Duration::from_secs(2);
 
-/// Has the edge take the cluster's secret, or the cluster this node's, if it has none. Says when that is done; until then the edge has its own.
+/// Has the edge take the cluster's secret, or the cluster this node's, if it has none. Says when that is done; until
+/// then the edge has its own.
 pub(super) fn agree(
     member: WeakMember,
     config: Arc<ResponderConfig>,

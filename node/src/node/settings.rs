@@ -1,4 +1,5 @@
-//! Cluster settings from the configuration (`peer.settings`), for installations where nobody types `heronry cluster set`.
+//! Cluster settings from the configuration (`peer.settings`), for installations where nobody types
+//! `heronry cluster set`.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use heronry_cluster::{map::Command, member::WeakMember};
 /// How long it waits when the node is no member yet, or the metadata group has no leader.
 const TRY_AGAIN: Duration = Duration::from_secs(2);
 
-/// Proposes each `NAME=VALUE` until it is set, once in the life of the process. They were checked with the configuration.
+/// Proposes each `NAME=VALUE` until it is set, once in the life of the process. They were checked with the
+/// configuration.
 pub(super) fn apply(member: &WeakMember, assignments: &[String]) {
     for command in assignments
         .iter()

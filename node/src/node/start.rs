@@ -122,7 +122,8 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     })
 }
 
-/// A number that names this process, greater than that of any before it on this store: the time of day, unless the clock has gone back since.
+/// A number that names this process, greater than that of any before it on this store: the time of day, unless the
+/// clock has gone back since.
 fn name_process(store: &dyn Store, wall: u64) -> Result<u64, StoreError> {
     let last = store
         .note(PROCESS)?
@@ -133,11 +134,12 @@ fn name_process(store: &dyn Store, wall: u64) -> Result<u64, StoreError> {
 }
 
 impl Node {
-    /// Waits until devices can log in, then opens the listeners for them. In a cluster it is enough that some can, when others cannot for a while.
+    /// Waits until devices can log in, then opens the listeners for them. In a cluster it is enough that some can, when
+    /// others cannot for a while.
     ///
     /// # Errors
-    /// When an address cannot be listened at; when the seeds belong to another cluster than the data directory; or, of a node that is a cluster
-    /// by itself, when a shard gets no leader. Nothing has been stopped.
+    /// When an address cannot be listened at; when the seeds belong to another cluster than the data directory; or, of
+    /// a node that is a cluster by itself, when a shard gets no leader. Nothing has been stopped.
     pub async fn open(&self) -> Result<(), StartError> {
         let member = self.member().ok_or_else(stopped)?;
         let mut map = member.map();
@@ -176,7 +178,8 @@ impl Node {
             self.broker.opens();
             return Ok(());
         }
-        // Without it an edge would say something else of those who do not exist than others; but nobody waits for it for long.
+        // Without it an edge would say something else of those who do not exist than others; but nobody waits for it
+        // for long.
         let _ = tokio::time::timeout(AGREE_TIMEOUT, self.agreed.clone().wait_for(|agreed| *agreed)).await;
         let opening = {
             let mut running = self.running();

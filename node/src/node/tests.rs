@@ -647,7 +647,8 @@ async fn an_edge_closes_the_sockets_of_shards_that_nobody_leads() {
     let pair = Pair::start_with(impatient).await;
     let (juliet, mut romeo) = pair.devices().await;
     pair.network.cut(1, 2);
-    // It waits for nothing, and cannot know that it is not reached. Half of the time is left in which it could resume elsewhere.
+    // It waits for nothing, and cannot know that it is not reached. Half of the time is left in which it could resume
+    // elsewhere.
     let Disconnect::Refused(error) = romeo.lost().await else {
         panic!("it is not told why");
     };
@@ -680,7 +681,8 @@ async fn an_edge_that_comes_too_late_closes_the_sockets_of_sessions_that_were_gi
     juliet.is_served().await;
 }
 
-/// A connection reads only so much in one turn. What is left is read in the next, not when something else wakes the connection.
+/// A connection reads only so much in one turn. What is left is read in the next, not when something else wakes the
+/// connection.
 #[tokio::test(start_paused = true)]
 async fn what_is_too_long_for_one_turn_is_read_at_once() {
     let data = tempfile::tempdir().unwrap();

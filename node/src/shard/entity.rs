@@ -1,5 +1,5 @@
-//! Entities with an actor of their own. A session is a record in its shard; while rows are to be read for it, which may take
-//! a while, it has an actor that does so, and for a moment after (docs/design.md §2).
+//! Entities with an actor of their own. A session is a record in its shard; while rows are to be read for it, which may
+//! take a while, it has an actor that does so, and for a moment after (docs/design.md §2).
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

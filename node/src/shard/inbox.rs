@@ -89,8 +89,8 @@ thread_local! {
     static TO_TELL: RefCell<Vec<ActorRef<Wake>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Tells the actors whose telling was put off: by [`Inbox::take_from`], or while a frame of another node was read. A thread that puts it off calls this
-/// before it rests: so a shard is told once of what many had to say.
+/// Tells the actors whose telling was put off: by [`Inbox::take_from`], or while a frame of another node was read. A
+/// thread that puts it off calls this before it rests: so a shard is told once of what many had to say.
 pub(crate) fn tell_now() {
     // Telling may run code of the runtime, which may rest: nothing is borrowed then.
     let actors = TO_TELL.take();
@@ -263,8 +263,8 @@ impl Inbox {
         self.queue().here = true;
     }
 
-    /// The shard leaves this node: nothing is taken any more, and what is there is dropped. Returns the connections that
-    /// were held.
+    /// The shard leaves this node: nothing is taken any more, and what is there is dropped. Returns the connections
+    /// that were held.
     pub(crate) fn close(&self) -> Vec<Conn> {
         std::mem::take(&mut *self.queue()).held
     }
@@ -288,9 +288,9 @@ impl Inbox {
         self.queue().evaluator.upgrade()
     }
 
-    /// Takes what a connection sends, and empties `messages`. Says whether there is room for more; if not, the connection reads
-    /// no further until its edge is told that there is. Routine messages are offered for inline evaluation; of others the shard is told
-    /// when this thread calls [`tell_now`].
+    /// Takes what a connection sends, and empties `messages`. Says whether there is room for more; if not, the
+    /// connection reads no further until its edge is told that there is. Routine messages are offered for inline
+    /// evaluation; of others the shard is told when this thread calls [`tell_now`].
     pub(crate) fn take_from(&self, edge: EdgeId, conn: Conn, messages: &mut Vec<(Term, ToShard)>) -> bool {
         let mut queue = self.queue();
         if !queue.here {
@@ -324,7 +324,8 @@ impl Inbox {
         queue.offer()
     }
 
-    /// Moves the traffic into `traffic`, which is empty, unless the actor has other work or there is too much. Says whether it did.
+    /// Moves the traffic into `traffic`, which is empty, unless the actor has other work or there is too much. Says
+    /// whether it did.
     pub(super) fn take_inline(&self, traffic: &mut Vec<Traffic>) -> bool {
         let mut queue = self.queue();
         let is_idle =
@@ -356,8 +357,8 @@ impl Inbox {
         defer(&mut queue);
     }
 
-    /// Takes one message that belongs to no connection, or to several. What may come this way is bounded by who sends it. Says
-    /// whether the shard is here.
+    /// Takes one message that belongs to no connection, or to several. What may come this way is bounded by who sends
+    /// it. Says whether the shard is here.
     pub(crate) fn traffic(&self, message: Traffic) -> bool {
         let mut queue = self.queue();
         if !queue.here {
@@ -379,8 +380,8 @@ impl Inbox {
         true
     }
 
-    /// Takes a message of another node's edge, which does not send more than it has been told was taken, but for one turn of
-    /// each connection. Says whether the shard is here, which is told when this thread calls [`tell_now`].
+    /// Takes a message of another node's edge, which does not send more than it has been told was taken, but for one
+    /// turn of each connection. Says whether the shard is here, which is told when this thread calls [`tell_now`].
     pub(crate) fn take_far(&self, edge: EdgeId, term: Term, message: ToShard) -> bool {
         let mut queue = self.queue();
         if !queue.here {
@@ -430,8 +431,8 @@ impl Inbox {
         }
     }
 
-    /// Moves what is there, and wanted, into `run`, whose vectors are empty. What is left is looked at again when something comes,
-    /// at the next tick at the latest.
+    /// Moves what is there, and wanted, into `run`, whose vectors are empty. What is left is looked at again when
+    /// something comes, at the next tick at the latest.
     pub(crate) fn take(&self, what: Take, run: &mut Run) {
         let mut queue = self.queue();
         queue.told = false;

@@ -1,5 +1,6 @@
-//! Inline evaluation: routine messages for an idle shard are evaluated on the edge's threads, which saves two changes of threads for each
-//! (docs/decisions/0030-stanza-path.md). Everything else is left to the shard's actor, in the same order.
+//! Inline evaluation: routine messages for an idle shard are evaluated on the edge's threads, which saves two changes
+//! of threads for each (docs/decisions/0030-stanza-path.md). Everything else is left to the shard's actor, in the same
+//! order.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

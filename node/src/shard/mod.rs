@@ -1,7 +1,7 @@
 //! The shards of this node, each driven by an actor: node supervisor, shard actors, entity actors.
 //!
-//! What a shard does is decided in [`heronry_broker::shard`]. Here its messages are collected ([`inbox`]), fed to it in runs
-//! and its outputs performed ([`evaluator`]), its batches proposed ([`proposer`]) and its rows read ([`entity`]).
+//! What a shard does is decided in [`heronry_broker::shard`]. Here its messages are collected ([`inbox`]), fed to it in
+//! runs and its outputs performed ([`evaluator`]), its batches proposed ([`proposer`]) and its rows read ([`entity`]).
 //! Routine messages for an idle shard skip its actor ([`inline`]).
 
 mod entity;

@@ -137,7 +137,8 @@ impl Proposer {
         }
     }
 
-    /// Group commit: a few batches wait for the entry in flight, and those that nobody waits for wait for one that is urgent.
+    /// Group commit: a few batches wait for the entry in flight, and those that nobody waits for wait for one that is
+    /// urgent.
     fn should_linger(&self, urgent: BatchNo) -> bool {
         let Some(&(first, _)) = self.waiting.front() else {
             return false;
@@ -238,8 +239,8 @@ impl Proposer {
     }
 }
 
-/// Leaves out writes of a row that the same entry writes again. An entry is applied as a whole, so nobody could read them. A publisher
-/// with many stanzas in flight rewrites its node's state and its note of executed frames with each.
+/// Leaves out writes of a row that the same entry writes again. An entry is applied as a whole, so nobody could read
+/// them. A publisher with many stanzas in flight rewrites its node's state and its note of executed frames with each.
 fn drop_overwritten(entry: &mut [Batch]) {
     if entry.len() < 2 {
         return;

@@ -66,7 +66,8 @@ impl Shards {
         Ok(Self { supervisor, ticker })
     }
 
-    /// A replica of the group's shard is on this node from now on. Must not be called twice without [`Self::remove`] in between.
+    /// A replica of the group's shard is on this node from now on. Must not be called twice without [`Self::remove`] in
+    /// between.
     ///
     /// # Errors
     /// When its actor cannot be started.
@@ -195,8 +196,8 @@ impl Actor for Supervisor {
         let former = *term.lock().unwrap_or_else(PoisonError::into_inner);
         let id = ShardId(group.shard().0);
         self.0.statuses.leads(id, None);
-        // What it had proposed is waited for: the new one must find it in the rows. Without a quorum that has no end, and other shards do not
-        // wait for it.
+        // What it had proposed is waited for: the new one must find it in the rows. Without a quorum that has no end,
+        // and other shards do not wait for it.
         let round = Round {
             term: heronry_cluster::Term(former.term),
             round: former.round,

@@ -1,5 +1,5 @@
-//! The audit log: who did what to whom. Its lines are log lines of the target `audit`, so a filter such as `warn,audit=info` keeps them,
-//! and whatever collects logs can tell them apart.
+//! The audit log: who did what to whom. Its lines are log lines of the target `audit`, so a filter such as
+//! `warn,audit=info` keeps them, and whatever collects logs can tell them apart.
 
 use heronry_storage::Metric;
 

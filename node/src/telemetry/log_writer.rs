@@ -1,5 +1,5 @@
-//! Log writer: a bounded queue of lines before standard error, and the thread that empties it. Whoever reads the log may stop to do so; no thread
-//! that logs waits for that.
+//! Log writer: a bounded queue of lines before standard error, and the thread that empties it. Whoever reads the log
+//! may stop to do so; no thread that logs waits for that.
 
 use std::{
     io::{self, Write},
@@ -20,7 +20,8 @@ pub(super) struct LogWriter(Arc<Queue>);
 
 #[derive(Debug)]
 struct Queue {
-    /// Bytes of lines that wait; as many may be under way. Full: lines are dropped and counted, until there is room again.
+    /// Bytes of lines that wait; as many may be under way. Full: lines are dropped and counted, until there is room
+    /// again.
     bytes_max: usize,
     lines: Mutex<Lines>,
     /// There is something to write.

@@ -37,8 +37,9 @@ pub enum LogFormat {
 /// Below this level these crates write what they read and send: headers with the token, frames with passwords.
 const MUTED: [&str; 5] = ["h2=info", "hyper=info", "hyper_util=info", "tonic=info", "rustls=info"];
 
-/// What a library says that tells of its own steps at every level: it is heard from this level on, unless the filter names it. What an
-/// operator needs to know of elections and replicas, this program says itself. rustls warns of what any stranger sends.
+/// What a library says that tells of its own steps at every level: it is heard from this level on, unless the filter
+/// names it. What an operator needs to know of elections and replicas, this program says itself. rustls warns of what
+/// any stranger sends.
 const QUIET: [(&str, &str); 2] = [("openraft", "error"), ("rustls", "error")];
 
 /// The filter with what holds whatever it says, and what holds unless it says otherwise.
@@ -88,8 +89,9 @@ pub(crate) fn log_filter() -> String {
     filter.unwrap_or_default()
 }
 
-/// Where log lines go from now on: to standard error, when `filter` lets them pass (`info`, or `warn,heronry_node=debug`). At most `bytes_max`
-/// bytes of them wait for whoever reads them; then they are dropped. Panics are log lines, too.
+/// Where log lines go from now on: to standard error, when `filter` lets them pass (`info`, or
+/// `warn,heronry_node=debug`). At most `bytes_max` bytes of them wait for whoever reads them; then they are dropped.
+/// Panics are log lines, too.
 ///
 /// # Errors
 /// When the filter cannot be read, or logs have been set up before.

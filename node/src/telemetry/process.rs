@@ -1,5 +1,5 @@
-//! The process as the operating system sees it, under the names that every Prometheus client library uses. Written by hand, because
-//! the recorder's counters are whole numbers, and seconds of processor time are not.
+//! The process as the operating system sees it, under the names that every Prometheus client library uses. Written by
+//! hand, because the recorder's counters are whole numbers, and seconds of processor time are not.
 
 use std::{fmt::Write as _, fs, time::SystemTime};
 

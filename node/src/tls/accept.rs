@@ -238,8 +238,8 @@ fn bindings(connection: &ServerConnection, unique: Option<Finished>, hello: Hell
     Some(bindings.with_unique(unique).with_exporter(exporter.ok()?))
 }
 
-/// The first application traffic secrets of one TLS 1.3 connection, from which key updates derive. rustls hands them out through
-/// its key log interface; nothing is logged.
+/// The first application traffic secrets of one TLS 1.3 connection, from which key updates derive. rustls hands them
+/// out through its key log interface; nothing is logged.
 #[derive(Default)]
 struct TrafficSecrets {
     client: OnceLock<OkmBlock>,

@@ -1,4 +1,5 @@
-//! Certificates that clients show: who vouches for them, which are revoked, and whom they name (RFC 6120 §13.7, XEP-0178).
+//! Certificates that clients show: who vouches for them, which are revoked, and whom they name (RFC 6120 §13.7,
+//! XEP-0178).
 
 use std::{path::Path, sync::Arc};
 

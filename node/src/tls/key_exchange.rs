@@ -1,8 +1,8 @@
 //! Key exchange groups: P-384 costs many times what X25519 or P-256 do, so only a client that supports neither gets it.
 //!
-//! rustls takes the first of the client's groups that is usable, and has no setting for a server's preference. So our P-384 says that it
-//! is not usable while rustls handles the hello of a client with a faster group. If that client has sent no key share for the faster
-//! group, rustls asks for one (RFC 8446 §4.1.4).
+//! rustls takes the first of the client's groups that is usable, and has no setting for a server's preference. So our
+//! P-384 says that it is not usable while rustls handles the hello of a client with a faster group. If that client has
+//! sent no key share for the faster group, rustls asks for one (RFC 8446 §4.1.4).
 
 use std::cell::Cell;
 

@@ -1,4 +1,5 @@
-//! TLS record protection with the AEAD suites: RFC 8446 §5 for TLS 1.3; RFC 5246 §6.2.3.3, RFC 5288 §3 and RFC 7905 §2 for TLS 1.2.
+//! TLS record protection with the AEAD suites: RFC 8446 §5 for TLS 1.3; RFC 5246 §6.2.3.3, RFC 5288 §3 and RFC 7905 §2
+//! for TLS 1.2.
 
 use ring::aead::{self, Aad, LessSafeKey, UnboundKey};
 use rustls::{
@@ -42,7 +43,8 @@ pub(super) fn header(kind: ContentType, payload: usize) -> [u8; HEADER_BYTES] {
     [kind.into(), 3, 3, high, low]
 }
 
-/// The keys of one direction. The key is expanded for each record: expanded, it would take over 500 bytes of an idle connection.
+/// The keys of one direction. The key is expanded for each record: expanded, it would take over 500 bytes of an idle
+/// connection.
 pub(super) struct Keys {
     algorithm: &'static aead::Algorithm,
     key: Zeroizing<[u8; 32]>,

@@ -1,4 +1,5 @@
-//! TLS sessions that clients may go on with, for a day. One that is good for ever gives up forward secrecy (RFC 9325 §3.4).
+//! TLS sessions that clients may go on with, for a day. One that is good for ever gives up forward secrecy (RFC 9325
+//! §3.4).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

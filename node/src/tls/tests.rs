@@ -372,7 +372,8 @@ async fn each_domain_has_its_certificate() {
         );
     }
 
-    // The stream header decides with STARTTLS, the server's name where TLS comes first; and so it is when a session is gone on with.
+    // The stream header decides with STARTTLS, the server's name where TLS comes first; and so it is when a session is
+    // gone on with.
     let first = CertificateDer::from_pem_file(files.config.tls.certificate.as_ref().unwrap()).unwrap();
     let mut trusted = rustls::RootCertStore::empty();
     for certificate in [&first, &ours[0]] {

@@ -1,9 +1,9 @@
-//! The channel binding `tls-unique` (RFC 5929 §3): the first `Finished` message of a TLS 1.2 handshake. RFC 5802 §6 has every server know it, and
-//! there are clients that know nothing else. It binds only where there is an extended master secret (RFC 7627 §1): a
-//! handshake without one gives no binding.
+//! The channel binding `tls-unique` (RFC 5929 §3): the first `Finished` message of a TLS 1.2 handshake. RFC 5802 §6 has
+//! every server know it, and there are clients that know nothing else. It binds only where there is an extended master
+//! secret (RFC 7627 §1): a handshake without one gives no binding.
 //!
-//! rustls does not show that message, but has it computed by the provider of its cryptography. Ours takes note of it for the thread, and
-//! [`noted_during`] returns what one step of a handshake has computed there.
+//! rustls does not show that message, but has it computed by the provider of its cryptography. Ours takes note of it
+//! for the thread, and [`noted_during`] returns what one step of a handshake has computed there.
 
 use std::cell::Cell;
 use std::sync::LazyLock;
@@ -21,7 +21,8 @@ thread_local! {
     static FINISHED: Cell<Option<Finished>> = const { Cell::new(None) };
 }
 
-/// The suites of the provider, with a note of what they compute. A process makes them once: rustls wants them to live for ever.
+/// The suites of the provider, with a note of what they compute. A process makes them once: rustls wants them to live
+/// for ever.
 static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     let suites = rustls::crypto::ring::default_provider().cipher_suites;
     suites.into_iter().map(noted).collect()

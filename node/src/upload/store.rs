@@ -7,8 +7,8 @@
 //! expires-HOUR/EXPIRES.HASH.meta      its ticket, and which attempt counts
 //! ```
 //!
-//! The second is written last and only if it is absent, so a file is complete or not there, and never changes. `HASH` is of the file's ID:
-//! object names appear in logs, and the ID permits the download.
+//! The second is written last and only if it is absent, so a file is complete or not there, and never changes. `HASH`
+//! is of the file's ID: object names appear in logs, and the ID permits the download.
 
 use std::{
     io,

@@ -1,8 +1,9 @@
 //! Wire format. What edges and shards say to each other, as bytes for the connection between two nodes:
 //! `proto/heronry/v1/link.proto`.
 //!
-//! Stanzas travel as [`heronry_xmpp::stanza::Stanza::encode`] puts them, so nobody parses XML again. Several messages make one
-//! frame. What cannot be read as a whole is refused as a whole: its sender and its receiver then do not agree on what was said.
+//! Stanzas travel as [`heronry_xmpp::stanza::Stanza::encode`] puts them, so nobody parses XML again. Several messages
+//! make one frame. What cannot be read as a whole is refused as a whole: its sender and its receiver then do not agree
+//! on what was said.
 
 pub(crate) mod administer;
 mod decode;
@@ -120,8 +121,9 @@ pub(crate) struct Writer(BytesMut);
 const ITEMS: u32 = 2;
 
 impl Writer {
-    /// Adds an item; the first begins a frame for the process of that start. When there is something and it would be longer than `max`
-    /// with the item, it is returned and the item begins another: so only an item that is longer by itself makes a longer frame.
+    /// Adds an item; the first begins a frame for the process of that start. When there is something and it would be
+    /// longer than `max` with the item, it is returned and the item begins another: so only an item that is longer by
+    /// itself makes a longer frame.
     pub(crate) fn add(&mut self, to: u64, item: &Item, max: usize) -> Option<Bytes> {
         let item = encode::item(item);
         let full = self.0.len() + item.encoded_len() > max;

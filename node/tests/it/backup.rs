@@ -1,4 +1,5 @@
-//! `heronry backup` and `heronry restore`, with real processes: what was acknowledged before a backup is there after its restore.
+//! `heronry backup` and `heronry restore`, with real processes: what was acknowledged before a backup is there after
+//! its restore.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,5 @@
-//! A test in namespaces of its own: network, mounts, processes. It may cut wires, fill disks and freeze them; all of that is gone with it.
+//! A test in namespaces of its own: network, mounts, processes. It may cut wires, fill disks and freeze them; all of
+//! that is gone with it.
 //!
 //! Root gets them as it is, others by a user namespace. Where neither is allowed, the test says that it was skipped.
 
@@ -13,8 +14,8 @@ use crate::process::Place;
 /// Set for the test that runs inside.
 const INSIDE: &str = "HERONRY_TEST_INSIDE";
 
-/// Whether this is the inside, where the test goes on. Outside, the test called `name` of `module` is run once more, inside, and must pass
-/// there; unless that is not possible on this machine, which is said.
+/// Whether this is the inside, where the test goes on. Outside, the test called `name` of `module` is run once more,
+/// inside, and must pass there; unless that is not possible on this machine, which is said.
 #[track_caller]
 pub(crate) fn is_inside(module: &str, name: &str) -> bool {
     if std::env::var_os(INSIDE).is_some() {

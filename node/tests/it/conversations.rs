@@ -16,7 +16,8 @@ use heronry_xmpp::{jid::FullJid, xml::Element};
 
 use crate::broker::{Broker, PATIENCE};
 
-/// How long it must be quiet after everybody's ping has been answered. Too short a time only overlooks what comes too late.
+/// How long it must be quiet after everybody's ping has been answered. Too short a time only overlooks what comes too
+/// late.
 const QUIET: Duration = Duration::from_millis(100);
 
 /// Conversations at a time. Each has a broker of its own, and mostly waits.
@@ -182,8 +183,8 @@ impl Stage for Sockets {
         device.puppet.heard().pop_front()
     }
 
-    /// Whoever is there pings the server, twice: what was said before is done then, as far as it stays in one account, and once
-    /// more for what it causes elsewhere.
+    /// Whoever is there pings the server, twice: what was said before is done then, as far as it stays in one account,
+    /// and once more for what it causes elsewhere.
     fn quiet(&mut self) -> Vec<(FullJid, Element)> {
         for _ in 0..2 {
             self.pings += 1;

@@ -1,5 +1,5 @@
-//! Two brokers with the same accounts that know nothing of each other, killed in turn: what the SDK says about a message is
-//! true, whatever happens to the brokers behind it.
+//! Two brokers with the same accounts that know nothing of each other, killed in turn: what the SDK says about a
+//! message is true, whatever happens to the brokers behind it.
 
 use std::{
     collections::HashMap,

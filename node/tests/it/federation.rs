@@ -1,4 +1,5 @@
-//! Federation with Prosody, ejabberd and other brokers, each test in a network of its own: `tests/interop/federation/checks.py`.
+//! Federation with Prosody, ejabberd and other brokers, each test in a network of its own:
+//! `tests/interop/federation/checks.py`.
 
 use std::process::Command;
 

@@ -1,7 +1,8 @@
 //! A cluster of real processes on this machine, and devices that talk over it.
 //!
-//! Cores hold the shards, edges hold the sockets; each node has a loopback address of its own. Tests do something to the nodes while
-//! devices talk ([`heronry_loadtest::steady`]), and have what those saw judged by [`heronry_loadtest::history::check`].
+//! Cores hold the shards, edges hold the sockets; each node has a loopback address of its own. Tests do something to
+//! the nodes while devices talk ([`heronry_loadtest::steady`]), and have what those saw judged by
+//! [`heronry_loadtest::history::check`].
 
 use std::{
     io::Write as _,
@@ -213,8 +214,8 @@ impl Fleet {
         self.spread_over(&[0, 1, 2]);
     }
 
-    /// Waits until each of these nodes says that this is wrong, the same everywhere it says something ([`said`]), and that its clients can
-    /// still log in.
+    /// Waits until each of these nodes says that this is wrong, the same everywhere it says something ([`said`]), and
+    /// that its clients can still log in.
     #[track_caller]
     pub(crate) fn say(&self, nodes: &[usize], words: &str) {
         self.judged(nodes, words, |said| said.ready && said.degraded && said.names(words));
@@ -252,7 +253,8 @@ impl Fleet {
         }
     }
 
-    /// Makes accounts and has their devices log in at the edges, which take turns, and talk. Who loses its edge goes to the other.
+    /// Makes accounts and has their devices log in at the edges, which take turns, and talk. Who loses its edge goes to
+    /// the other.
     pub(crate) async fn load(&self, devices: usize) -> Load {
         self.load_of(devices, Plan::default()).await
     }
@@ -333,8 +335,8 @@ impl Load {
         self.0.tally().longest()
     }
 
-    /// Lets the devices come to rest, and fails when a promise was not kept: an acknowledged message is missing, one is there that
-    /// nobody sent or twice, an order was not kept, or a row has another value than was written last.
+    /// Lets the devices come to rest, and fails when a promise was not kept: an acknowledged message is missing, one is
+    /// there that nobody sent or twice, an order was not kept, or a row has another value than was written last.
     pub(crate) async fn judge(mut self) -> (Seen, Summary) {
         let owed = self.0.rest(2 * PATIENCE).await;
         let (seen, longest) = (self.seen(), self.longest());

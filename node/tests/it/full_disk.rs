@@ -1,4 +1,5 @@
-//! A disk without space, at the start and while running: a small tmpfs in a mount namespace of its own, which needs no root.
+//! A disk without space, at the start and while running: a small tmpfs in a mount namespace of its own, which needs no
+//! root.
 
 use std::{
     path::Path,

@@ -1,4 +1,5 @@
-//! Messages between online devices are evaluated on the edge's threads, in one order with what the shards' actors evaluate.
+//! Messages between online devices are evaluated on the edge's threads, in one order with what the shards' actors
+//! evaluate.
 
 use heronry_client::{
     jid::Jid,

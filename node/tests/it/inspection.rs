@@ -1,4 +1,5 @@
-//! Commands that look into a running cluster: `send`, `publish`, `pubsub`, `trace`, `top`, `self-test`, `debug-bundle`, `context`.
+//! Commands that look into a running cluster: `send`, `publish`, `pubsub`, `trace`, `top`, `self-test`, `debug-bundle`,
+//! `context`.
 
 use std::{
     fs,

@@ -1,8 +1,9 @@
-//! SIGKILL at any moment, again and again: what was acknowledged is there afterwards, and nothing that nobody asked for.
+//! SIGKILL at any moment, again and again: what was acknowledged is there afterwards, and nothing that nobody asked
+//! for.
 //!
-//! While the broker runs, writers create and delete accounts (Admin service), replace a private element (XEP-0049) and send
-//! messages to somebody who is away, and write down what was acknowledged. Whatever was under way when the process died may have
-//! happened or not; everything else is known, and compared after each start.
+//! While the broker runs, writers create and delete accounts (Admin service), replace a private element (XEP-0049) and
+//! send messages to somebody who is away, and write down what was acknowledged. Whatever was under way when the process
+//! died may have happened or not; everything else is known, and compared after each start.
 //!
 //! `HERONRY_TEST_SECONDS` says how long (20).
 
@@ -232,8 +233,8 @@ fn message(body: &str) -> Stanza {
     message
 }
 
-/// Events that nobody looks at must be taken all the same. When the connection is gone, so is the session: whoever waits for the
-/// server is told.
+/// Events that nobody looks at must be taken all the same. When the connection is gone, so is the session: whoever
+/// waits for the server is told.
 async fn take(client: Client, mut events: Events) {
     while events
         .next()

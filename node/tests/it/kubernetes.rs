@@ -1,4 +1,5 @@
-//! The manifest for Kubernetes: three nodes with its variables, each on a host of its own, become a cluster although none is ready before.
+//! The manifest for Kubernetes: three nodes with its variables, each on a host of its own, become a cluster although
+//! none is ready before.
 
 use std::{
     fs,

@@ -7,7 +7,8 @@ use tokio::{
 
 use crate::{admission::OPEN, process::Place};
 
-/// What comes of a connection that begins with these bytes and a stream header: the broker's answer, empty when it hangs up.
+/// What comes of a connection that begins with these bytes and a stream header: the broker's answer, empty when it
+/// hangs up.
 async fn answered(place: &Place, before: &[u8]) -> String {
     let mut socket = TcpStream::connect((place.ip, 5222)).await.unwrap();
     let (first, rest) = before.split_at(before.len() / 2);

@@ -18,7 +18,8 @@ use crate::{
     process::{PATIENCE, Place},
 };
 
-/// How late a loss may be seen beyond the time that is promised: two ticks of the edge, and a machine that does other things.
+/// How late a loss may be seen beyond the time that is promised: two ticks of the edge, and a machine that does other
+/// things.
 const SLACK: Duration = Duration::from_secs(3);
 
 /// A place on a host of its own, with accounts `u0`, `u1` and so on, and nothing that bounds how fast they log in.
@@ -75,8 +76,8 @@ fn until_connected(place: &Place, devices: usize) -> Instant {
     Instant::now()
 }
 
-/// As many probes are lost as of a thousand devices in an hour on a network that loses one packet in a hundred each way: of these it loses two, and they
-/// are probed two hundred times as often.
+/// As many probes are lost as of a thousand devices in an hour on a network that loses one packet in a hundred each
+/// way: of these it loses two, and they are probed two hundred times as often.
 #[test]
 fn quiet_devices_stay_connected_though_packets_are_lost() {
     const DEVICES: usize = 300;

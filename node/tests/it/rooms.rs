@@ -1,4 +1,5 @@
-//! Rooms with real nodes: the SDK across sessions, a core that is killed under a thousand occupants, and the load scenario.
+//! Rooms with real nodes: the SDK across sessions, a core that is killed under a thousand occupants, and the load
+//! scenario.
 
 use std::time::Duration;
 

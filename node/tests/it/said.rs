@@ -1,4 +1,5 @@
-//! What a node says of its health: by `status`, `cluster status`, probes, metrics and exit codes. All of it must be the same.
+//! What a node says of its health: by `status`, `cluster status`, probes, metrics and exit codes. All of it must be the
+//! same.
 
 use std::{
     io::{Read as _, Write as _},
@@ -31,8 +32,8 @@ impl Said {
 /// What the node said that did not agree.
 type Differs = String;
 
-/// Asks a node everywhere until it says the same everywhere. While something changes it need not: a leadership that is handed over is gone before
-/// the next question.
+/// Asks a node everywhere until it says the same everywhere. While something changes it need not: a leadership that is
+/// handed over is gone before the next question.
 #[track_caller]
 pub(crate) fn said(place: &Place) -> Said {
     let until = Instant::now() + PATIENCE;

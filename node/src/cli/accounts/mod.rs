@@ -1,8 +1,8 @@
-//! Accounts as CSV with a header: `jid,password`, or `jid,mechanism,iterations,salt,stored_key,server_key` (the last three in
-//! base64). An account with keys for several mechanisms has several lines, one after the other.
+//! Accounts as CSV with a header: `jid,password`, or `jid,mechanism,iterations,salt,stored_key,server_key` (the last
+//! three in base64). An account with keys for several mechanisms has several lines, one after the other.
 //!
-//! What is read is what a person sees in the file, in whatever encoding, with whatever separator. Where one cannot see what is meant, the line is
-//! refused: a password that is nearly right locks its owner out.
+//! What is read is what a person sees in the file, in whatever encoding, with whatever separator. Where one cannot see
+//! what is meant, the line is refused: a password that is nearly right locks its owner out.
 
 mod header;
 pub(super) mod rows;
@@ -32,8 +32,8 @@ use crate::{admin::credentials, text_file};
 /// The columns of a file with keys.
 pub(super) const COLUMNS: [&str; 6] = ["jid", "mechanism", "iterations", "salt", "stored_key", "server_key"];
 
-/// Accounts that are remembered, so that one that comes again is noticed: as many hashes as a table of 2^24 places takes. Those after them are
-/// compared with them only.
+/// Accounts that are remembered, so that one that comes again is noticed: as many hashes as a table of 2^24 places
+/// takes. Those after them are compared with them only.
 const REMEMBERED_MAX: usize = 14 << 20;
 
 #[derive(Serialize)]
@@ -137,8 +137,8 @@ impl Accounts {
         self.guessed
     }
 
-    /// The next account, or a line that cannot be used; `None` at the end. Addresses are prepared (RFC 7622), and whatever a broker refuses because
-    /// of what stands there is such a line.
+    /// The next account, or a line that cannot be used; `None` at the end. Addresses are prepared (RFC 7622), and
+    /// whatever a broker refuses because of what stands there is such a line.
     ///
     /// # Errors
     /// When the file cannot be read any further.
@@ -281,8 +281,8 @@ fn is_invisible(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}')
 }
 
-/// Text in an old code page, if those of Windows for all Latin scripts agree on it: that is so for `é`, `ö` and `ß`, but what is `è` in one is `č` in
-/// another.
+/// Text in an old code page, if those of Windows for all Latin scripts agree on it: that is so for `é`, `ö` and `ß`,
+/// but what is `è` in one is `č` in another.
 fn in_any_latin_code_page(bytes: &[u8]) -> Option<String> {
     let others = bytes.iter().filter(|byte| !byte.is_ascii());
     // Code pages of DOS and of the Macintosh have letters where those of Windows have signs.

@@ -1,7 +1,7 @@
 //! Rows of a CSV file, as spreadsheets write them and people type them.
 //!
-//! The `csv` crate does not tell a cell in quotes from one without, and a password may depend on that: in `a@x, secret` nobody knows whose the
-//! blank is, in `a@x, "secret"` it is nobody's. Nor does it count lines as editors do.
+//! The `csv` crate does not tell a cell in quotes from one without, and a password may depend on that: in `a@x, secret`
+//! nobody knows whose the blank is, in `a@x, "secret"` it is nobody's. Nor does it count lines as editors do.
 
 use std::{
     collections::VecDeque,
@@ -13,7 +13,8 @@ use memchr::memchr2;
 /// The longest line.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// The most lines of one row, which has line breaks in its quotes. Beyond: the quote counts as one that somebody forgot to close.
+/// The most lines of one row, which has line breaks in its quotes. Beyond: the quote counts as one that somebody forgot
+/// to close.
 const ROW_LINES_MAX: usize = 100;
 
 /// A line without its end.
@@ -101,8 +102,9 @@ const TEXT_AFTER_QUOTE: Problem =
 /// A row as its cells, with the number of its first line.
 pub(super) type NumberedRow = (u64, Result<Vec<Cell>, Problem>);
 
-/// The next row with its first line's number; `None` at the end. Rows without any text are left out. A line break is allowed in quotes, but not
-/// in columns that `one_line` names: there a quote was forgotten, and the next line is another row.
+/// The next row with its first line's number; `None` at the end. Rows without any text are left out. A line break is
+/// allowed in quotes, but not in columns that `one_line` names: there a quote was forgotten, and the next line is
+/// another row.
 pub(crate) fn next_row<R: Read>(
     lines: &mut Lines<R>,
     separator: u8,

@@ -1,4 +1,5 @@
-//! Bans in a backup: a text with a network a line and, if its ban ends by itself, a blank and when that is, in seconds since the Unix epoch.
+//! Bans in a backup: a text with a network a line and, if its ban ends by itself, a blank and when that is, in seconds
+//! since the Unix epoch.
 
 use std::{fs, io, path::Path};
 

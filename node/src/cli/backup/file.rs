@@ -136,7 +136,8 @@ pub(in crate::cli) enum Unread {
     Unwanted(String),
 }
 
-/// Reads all rows of a file; each that is restored goes to `each` with its place. Of that only phase and order are asked for.
+/// Reads all rows of a file; each that is restored goes to `each` with its place. Of that only phase and order are
+/// asked for.
 ///
 /// # Errors
 /// See [`Unread`].

@@ -68,7 +68,8 @@ pub struct Link {
 }
 
 impl Limits {
-    /// How links between nodes behave. Certificates are looked at as often as `tls.check_interval` says, which is not known here.
+    /// How links between nodes behave. Certificates are looked at as often as `tls.check_interval` says, which is not
+    /// known here.
     pub fn transport_limits(&self) -> TransportLimits {
         TransportLimits {
             frame_bytes_max: self.frame_bytes_max,

@@ -136,7 +136,8 @@ impl Task {
         }
     }
 
-    /// At least twice in the time that a device may be silent; earlier where few are connected: one of them at each tick costs nothing.
+    /// At least twice in the time that a device may be silent; earlier where few are connected: one of them at each
+    /// tick costs nothing.
     fn next_look_at_certificate(&self, now: Duration) -> Tick {
         let ping_after = self.edge.config.limits.ping_after;
         if ping_after.is_zero() {

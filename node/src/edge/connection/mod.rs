@@ -1,6 +1,7 @@
 //! The task of one connection: its socket, its framer, and the [`Connection`] that decides.
 //!
-//! Everything that moves is on the thread's scratch pad; what a connection keeps while it is idle is what [`Task`] lists.
+//! Everything that moves is on the thread's scratch pad; what a connection keeps while it is idle is what [`Task`]
+//! lists.
 
 mod inputs;
 mod logins;
@@ -111,7 +112,8 @@ struct Established {
     comes_too_soon: bool,
     /// It is a stranger all the same (XEP-0175).
     _anonymous: Option<Box<UnauthenticatedPermit>>,
-    /// When is looked whether the certificate that has let the device in would do so still, for the session does not outlast it.
+    /// When is looked whether the certificate that has let the device in would do so still, for the session does not
+    /// outlast it.
     certificate_due: Tick,
     /// The client's address, at an edge whose sockets may come from a load balancer.
     proxied: Option<Box<IpAddr>>,

@@ -80,7 +80,8 @@ impl Task {
         }
     }
 
-    /// Looks whether an MQTT client that waits for CONNACK has given up. What it has sent meanwhile is kept, up to [`READ_BYTES`].
+    /// Looks whether an MQTT client that waits for CONNACK has given up. What it has sent meanwhile is kept, up to
+    /// [`READ_BYTES`].
     fn read_ahead(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) {
         for _ in 0..READS {
             let room = READ_BYTES.saturating_sub(self.unread.len());
@@ -171,7 +172,8 @@ impl Task {
         }
     }
 
-    /// Takes what a frame costs from the buckets of whoever says it; when one of them is empty, the next frame has to wait.
+    /// Takes what a frame costs from the buckets of whoever says it; when one of them is empty, the next frame has to
+    /// wait.
     fn takes_share(&mut self, bytes: usize, now: Duration) -> traffic::Taken {
         let Some(established) = &mut self.established else {
             return traffic::Taken::More;

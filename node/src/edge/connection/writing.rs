@@ -61,8 +61,8 @@ impl Task {
         self.listens_less(context, self.unflushed || !scratch.bytes.is_empty());
     }
 
-    /// Whoever does not read is read slowly: what it makes others say to it would only pile up. It is never ignored, because it may
-    /// be a program that says a lot before it reads, or a device that others flood.
+    /// Whoever does not read is read slowly: what it makes others say to it would only pile up. It is never ignored,
+    /// because it may be a program that says a lot before it reads, or a device that others flood.
     fn listens_less(&mut self, context: &Context<'_>, is_full: bool) {
         if is_full && self.connection.is_bound() {
             if self.choked == 0 {
@@ -105,8 +105,9 @@ impl Task {
         }
     }
 
-    /// Reads what the device still says when it is not wanted: it has broken a rule, or its session is not here any more. Says whether that was
-    /// its last. Whoever does not stop is heard again at the next tick, so that it takes no time from others.
+    /// Reads what the device still says when it is not wanted: it has broken a rule, or its session is not here any
+    /// more. Says whether that was its last. Whoever does not stop is heard again at the next tick, so that it takes no
+    /// time from others.
     fn is_silent(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) -> bool {
         for _ in 0..LAST_READS {
             match self.socket.poll_read(context, &mut scratch.read) {

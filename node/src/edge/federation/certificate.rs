@@ -88,9 +88,11 @@ impl<'a> Chain<'a> {
         Some(left.unsigned_abs() + Duration::from_secs(1))
     }
 
-    /// Verifies the path to one of the authorities, and that the certificate names the domain or the `host` of a signed service record.
+    /// Verifies the path to one of the authorities, and that the certificate names the domain or the `host` of a signed
+    /// service record.
     ///
-    /// Either side of a connection needs the key usage of a server: public authorities issue no other, and a device's certificate is not to pass.
+    /// Either side of a connection needs the key usage of a server: public authorities issue no other, and a device's
+    /// certificate is not to pass.
     pub(super) fn verify(&self, authorities: &[TrustAnchor<'_>], host: Option<&str>) -> Result<(), String> {
         let algorithms = crypto_provider().signature_verification_algorithms.all;
         let verified = EndEntityCert::try_from(self.der).and_then(|leaf| {

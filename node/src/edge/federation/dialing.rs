@@ -1,4 +1,5 @@
-//! Dialing: from a domain to a stream, over its servers in order and their addresses in parallel (RFC 6120 §3.2, XEP-0495).
+//! Dialing: from a domain to a stream, over its servers in order and their addresses in parallel (RFC 6120 §3.2,
+//! XEP-0495).
 
 use std::net::SocketAddr;
 use std::sync::Arc;

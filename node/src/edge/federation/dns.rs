@@ -1,6 +1,7 @@
 //! DNS for federation: service records (RFC 2782, XEP-0368), addresses and TLSA records (RFC 7673).
 //!
-//! The system's name servers are asked, and caching and DNSSEC validation are left to them. Their verdict is the AD bit of an answer (RFC 6840 §5.7).
+//! The system's name servers are asked, and caching and DNSSEC validation are left to them. Their verdict is the AD bit
+//! of an answer (RFC 6840 §5.7).
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -301,8 +302,8 @@ fn unanswered(name: &str, error: &NetError) -> Failure {
     Failure::temporary(Step::Dns, format_args!("{name} cannot be looked up: {error}"))
 }
 
-/// A random number that is the lowest of several in proportion to its weight: exponential, with the weight as its rate. Weight 0 has a very small
-/// chance (RFC 2782).
+/// A random number that is the lowest of several in proportion to its weight: exponential, with the weight as its rate.
+/// Weight 0 has a very small chance (RFC 2782).
 fn lot(weight: u16) -> f64 {
     let mut bytes = [0; 4];
     SystemRandom.fill(&mut bytes);

@@ -12,7 +12,8 @@ use super::dns::{Endpoint, Target};
 use crate::tls::ascii;
 
 impl Federation {
-    /// Checks whether the certificates give the trust that the domain needs. `dialed` is the endpoint of an outgoing connection.
+    /// Checks whether the certificates give the trust that the domain needs. `dialed` is the endpoint of an outgoing
+    /// connection.
     ///
     /// # Errors
     /// Why they do not; permanent when TLSA records of the endpoint forbid the connection.

@@ -1,7 +1,7 @@
 //! Federation at an edge: connections to and from other servers.
 //!
-//! [`heronry_broker::federation::stream`] decides what a stream says. Here `dns` finds servers, `dialing` connects, `task` moves bytes, and `identity`
-//! checks certificates.
+//! [`heronry_broker::federation::stream`] decides what a stream says. Here `dns` finds servers, `dialing` connects,
+//! `task` moves bytes, and `identity` checks certificates.
 
 mod certificate;
 mod dialing;

@@ -1,4 +1,5 @@
-//! Socket of a server-to-server stream, with its buffers. It reads while it writes: two servers that both send must not wait for each other.
+//! Socket of a server-to-server stream, with its buffers. It reads while it writes: two servers that both send must not
+//! wait for each other.
 
 use std::io;
 use std::ops::Range;

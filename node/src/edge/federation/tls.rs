@@ -1,4 +1,5 @@
-//! TLS handshakes between servers. Both sides show a certificate; a handshake proves only that the peer has its key, and `identity` judges it.
+//! TLS handshakes between servers. Both sides show a certificate; a handshake proves only that the peer has its key,
+//! and `identity` judges it.
 
 use std::io;
 use std::sync::Arc;

@@ -82,7 +82,8 @@ async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {
     Ok(())
 }
 
-/// Closes in stages (RFC 9112 §9.6): a client that is still sending a refused body would get a reset in place of the response.
+/// Closes in stages (RFC 9112 §9.6): a client that is still sending a refused body would get a reset in place of the
+/// response.
 async fn linger(mut transport: Transport) -> io::Result<u64> {
     transport.shutdown().await?;
     tokio::io::copy(&mut transport, &mut tokio::io::sink()).await

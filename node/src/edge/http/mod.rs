@@ -1,7 +1,7 @@
 //! HTTP at the edge: WebSocket, BOSH and host-meta on `edge.http` and `edge.https`, files on `upload.listen`.
 //!
-//! A WebSocket or a BOSH session becomes the [`Socket`](super::socket::Socket) of an ordinary connection task, so logins, limits, bans, drains and
-//! resumption are those of TCP (`docs/decisions/0021-web-bindings.md`).
+//! A WebSocket or a BOSH session becomes the [`Socket`](super::socket::Socket) of an ordinary connection task, so
+//! logins, limits, bans, drains and resumption are those of TCP (`docs/decisions/0021-web-bindings.md`).
 
 mod bosh;
 mod connection;

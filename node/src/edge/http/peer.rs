@@ -24,7 +24,8 @@ pub(super) struct Peer {
     address: IpAddr,
     /// The listener has TLS.
     tls: bool,
-    /// The socket comes from this machine or from a configured proxy: where the listener has no TLS, it has ended there.
+    /// The socket comes from this machine or from a configured proxy: where the listener has no TLS, it has ended
+    /// there.
     trusted: bool,
     permits: Mutex<Permits>,
 }
@@ -58,7 +59,8 @@ pub(super) struct Admitted {
 }
 
 impl Peer {
-    /// Admits a connection of `address` whose socket comes from `source`. Limits for each address do not apply to a reverse proxy.
+    /// Admits a connection of `address` whose socket comes from `source`. Limits for each address do not apply to a
+    /// reverse proxy.
     ///
     /// # Errors
     /// The ban or the limit that keeps it out.

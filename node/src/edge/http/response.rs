@@ -65,7 +65,8 @@ pub(crate) fn set(response: &mut Response, name: HeaderName, value: &str) {
     }
 }
 
-/// Keeps a browser from running a response as a page of this origin: users choose the content and the type of files and of BOSH responses.
+/// Keeps a browser from running a response as a page of this origin: users choose the content and the type of files and
+/// of BOSH responses.
 pub(super) fn sandbox(response: &mut Response) {
     let policy = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'; sandbox");
     let headers = response.headers_mut();

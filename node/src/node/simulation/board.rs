@@ -66,8 +66,8 @@ impl Board {
         self.asked.clear();
     }
 
-    /// The next request, which has this id, and what begins with it. The node is made, then followed, then items are published, some of them under
-    /// a condition that does not hold; in the end it is read.
+    /// The next request, which has this id, and what begins with it. The node is made, then followed, then items are
+    /// published, some of them under a condition that does not hold; in the end it is read.
     pub(super) fn ask(
         &mut self,
         id: &str,

@@ -1,5 +1,5 @@
-//! A device of a simulation: logs in at any edge, says what chance wants, manages its stream (XEP-0198), comes back when its connection is
-//! lost, and says again what was not acknowledged. What it sees goes into the history.
+//! A device of a simulation: logs in at any edge, says what chance wants, manages its stream (XEP-0198), comes back
+//! when its connection is lost, and says again what was not acknowledged. What it sees goes into the history.
 
 use std::{
     collections::{BTreeMap, VecDeque},

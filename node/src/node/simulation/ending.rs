@@ -1,5 +1,6 @@
-//! A pubsub node whose items expire, and that devices are subscribed to for a while, as one of them sees it: nothing ends before its time, and what has
-//! ended does not come back, whoever leads. In the end, when all is well, everything has ended.
+//! A pubsub node whose items expire, and that devices are subscribed to for a while, as one of them sees it: nothing
+//! ends before its time, and what has ended does not come back, whoever leads. In the end, when all is well, everything
+//! has ended.
 //!
 //! Times are those of leaders' clocks on the wall. When one of them was wrong, only what has ended is judged.
 
@@ -24,7 +25,8 @@ const NODE: &str = "fleeting";
 /// Seconds after which an item ends.
 const ITEM_EXPIRE: u64 = 2;
 
-/// Milliseconds by which things may end late where there is a leader that nothing is wrong with: it looks four times a second.
+/// Milliseconds by which things may end late where there is a leader that nothing is wrong with: it looks four times a
+/// second.
 const SLACK: u64 = 1_000;
 
 /// What a device has to do with the node.
@@ -211,7 +213,8 @@ impl Lease {
     }
 }
 
-/// Something is there or not, as was asked and answered at these times. It must not be there again, nor be gone before its end.
+/// Something is there or not, as was asked and answered at these times. It must not be there again, nor be gone before
+/// its end.
 fn judge(what: &str, is_there: bool, (asked, now): (u64, u64), end: u64, gone: &mut Option<u64>, timely: bool) {
     if !is_there {
         assert!(!timely || now >= end, "{what} has ended at {now}, before {end}");

@@ -1,6 +1,8 @@
-//! A machine of a simulation: a disk that forgets what was not synced, clocks that may be wrong, and a process that may die at any moment.
+//! A machine of a simulation: a disk that forgets what was not synced, clocks that may be wrong, and a process that may
+//! die at any moment.
 //!
-//! Each process is a runtime of one thread with its own virtual time, and nothing else: when the runtime is dropped, the process is dead.
+//! Each process is a runtime of one thread with its own virtual time, and nothing else: when the runtime is dropped,
+//! the process is dead.
 
 use std::{
     cell::Cell,
@@ -160,7 +162,8 @@ impl Host {
         self.process = Some(Process { node, is_open, runtime });
     }
 
-    /// The process dies; with `power`, the machine loses its power, too. Of what was written and not synced, some is on the disk.
+    /// The process dies; with `power`, the machine loses its power, too. Of what was written and not synced, some is on
+    /// the disk.
     pub(super) fn crash(&mut self, power: bool) {
         let Some(process) = self.process.take() else { return };
         self.network.darken(self.number, power);

@@ -71,8 +71,8 @@ fn in_world(seed: u64, story: impl FnOnce(u64, bool) -> History + Send + 'static
     played.join().expect("it ends well")
 }
 
-/// Plays the seed in `HERON_SEED`, 0 if there is none. The other tests have it played in a process of its own, so that nothing remains of
-/// one seed when the next is played.
+/// Plays the seed in `HERON_SEED`, 0 if there is none. The other tests have it played in a process of its own, so that
+/// nothing remains of one seed when the next is played.
 #[test]
 fn one_seed() {
     let began = Instant::now();

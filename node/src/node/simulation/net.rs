@@ -1,7 +1,8 @@
 //! The network of a simulation: connections that are ordered, late, cut in one direction or both, and broken.
 //!
-//! Nothing moves while a host runs: between two steps [`Network::carry`] brings what is due to whoever reads it. A direction that is cut
-//! holds what goes that way until it is healed, as TCP does, unless somebody loses patience first.
+//! Nothing moves while a host runs: between two steps [`Network::carry`] brings what is due to whoever reads it. A
+//! direction that is cut holds what goes that way until it is healed, as TCP does, unless somebody loses patience
+//! first.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -172,7 +172,8 @@ impl Evaluator {
         self.shard.is_following() || self.group.has_lease(heronry_cluster::Term(self.shard.term().term))
     }
 
-    /// It leads and has no lease: for a moment that is nothing. Later edges are told, and it begins another round when it is back.
+    /// It leads and has no lease: for a moment that is nothing. Later edges are told, and it begins another round when
+    /// it is back.
     fn await_lease(&mut self) {
         if self.shard.is_following() {
             return;
@@ -217,7 +218,8 @@ impl Evaluator {
         self.around.statuses.leads(self.id, leads);
     }
 
-    /// Lets what has been evaluated leave. Without the lease it stays: it leaves with the next run that has it, or never.
+    /// Lets what has been evaluated leave. Without the lease it stays: it leaves with the next run that has it, or
+    /// never.
     fn act(&mut self) {
         if self.may_act() {
             if self

@@ -41,7 +41,8 @@ struct Running {
 }
 
 impl Export {
-    /// Begins to send what the returned handle traces; without an endpoint it traces nothing. At most `waiting_max` spans wait.
+    /// Begins to send what the returned handle traces; without an endpoint it traces nothing. At most `waiting_max`
+    /// spans wait.
     ///
     /// # Errors
     /// When the endpoint cannot be one.

@@ -1,10 +1,13 @@
-//! Spans of a stanza on its way: read by an edge, evaluated by shards, committed, delivered by an edge. For OpenTelemetry.
+//! Spans of a stanza on its way: read by an edge, evaluated by shards, committed, delivered by an edge. For
+//! OpenTelemetry.
 //!
-//! Nothing about a trace is sent with a stanza. The stanza's name in the cluster, its sender's session and its frame, goes wherever
-//! it goes; from that name everybody who touches it derives whether it is traced, the trace's id and the ids of its spans. So
-//! edges and shards agree without a word, and what is not traced costs nothing: without an endpoint, one branch a stanza.
+//! Nothing about a trace is sent with a stanza. The stanza's name in the cluster, its sender's session and its frame,
+//! goes wherever it goes; from that name everybody who touches it derives whether it is traced, the trace's id and the
+//! ids of its spans. So edges and shards agree without a word, and what is not traced costs nothing: without an
+//! endpoint, one branch a stanza.
 //!
-//! Attributes are numbers and names of kinds. Addresses, bodies and anything else that a device has said are not among them.
+//! Attributes are numbers and names of kinds. Addresses, bodies and anything else that a device has said are not among
+//! them.
 
 mod export;
 
@@ -175,7 +178,8 @@ impl Trace {
         );
     }
 
-    /// An edge has had the stanza for a device of `shard` since `began`, and has given it to the socket as far as that took it.
+    /// An edge has had the stanza for a device of `shard` since `began`, and has given it to the socket as far as that
+    /// took it.
     pub(crate) fn delivered(&self, conn: Conn, shard: ShardId, began: SystemTime, written: bool) {
         let attributes = vec![KeyValue::new("heronry.written", written)];
         let (step, parent) = (Step::Deliver(conn), Some(Step::Evaluate(shard)));

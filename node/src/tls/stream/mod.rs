@@ -1,4 +1,5 @@
-//! An established TLS connection. While idle it holds keys and sequence numbers, and no buffer (`docs/decisions/0029-tls.md`).
+//! An established TLS connection. While idle it holds keys and sequence numbers, and no buffer
+//! (`docs/decisions/0029-tls.md`).
 
 use std::io;
 use std::pin::Pin;
@@ -164,7 +165,8 @@ impl<S> Stream<S> {
         }
     }
 
-    /// The only handshake message that a client may still send is `KeyUpdate`, which ends with its record (RFC 8446 §5.1).
+    /// The only handshake message that a client may still send is `KeyUpdate`, which ends with its record (RFC 8446
+    /// §5.1).
     fn handshake_fragment(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
         let suite = self.suite.tls13().ok_or(AlertDescription::NoRenegotiation)?;
         let expected = &KEY_UPDATE[usize::from(self.key_update_bytes)..KEY_UPDATE.len() - 1];
@@ -211,7 +213,8 @@ impl<S> Stream<S> {
         Ok(())
     }
 
-    /// Decrypts the complete records in `buffer` and keeps the rest. Their application data is `buffer[..*data]`, also after an error.
+    /// Decrypts the complete records in `buffer` and keeps the rest. Their application data is `buffer[..*data]`, also
+    /// after an error.
     fn open_records(&mut self, buffer: &mut [u8], data: &mut usize) -> Result<(), AlertDescription> {
         let mut start = 0;
         while self.ended_by.is_none() {
@@ -236,7 +239,8 @@ impl<S> Stream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream<S> {
-    /// Decrypts in place and returns the length of the application data. A bad record ends the connection after that data.
+    /// Decrypts in place and returns the length of the application data. A bad record ends the connection after that
+    /// data.
     fn decrypt(&mut self, context: &mut Context<'_>, buffer: &mut [u8]) -> usize {
         let mut data = 0;
         if let Err(alert) = self.open_records(buffer, &mut data) {

@@ -1,4 +1,5 @@
-//! Rolling upgrade: all nodes are restarted, one after another, with the next program, while XMPP and MQTT devices talk.
+//! Rolling upgrade: all nodes are restarted, one after another, with the next program, while XMPP and MQTT devices
+//! talk.
 //!
 //! `HERON_OLD` names the program of the last release, from which the nodes come to this one (`make test-upgrade`).
 //! Without it they go from this program to one that claims the next feature level.

@@ -1,4 +1,5 @@
-//! MQTT against real processes: mosquitto's clients, paho, MQTT.js and slixmpp, and raw packets for what they would not send.
+//! MQTT against real processes: mosquitto's clients, paho, MQTT.js and slixmpp, and raw packets for what they would not
+//! send.
 
 mod devices;
 

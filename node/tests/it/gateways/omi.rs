@@ -1,4 +1,5 @@
-//! The O-MI gateway, by lxml, websockets and slixmpp. `OMI_SCHEMAS=DIRECTORY` also validates every response by the published schemas.
+//! The O-MI gateway, by lxml, websockets and slixmpp. `OMI_SCHEMAS=DIRECTORY` also validates every response by the
+//! published schemas.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The release of commit 8403b22, whose data directory has every kind of row. `node/tests/released/record.py` has made it.
+//! The release of commit 8403b22, whose data directory has every kind of row. `node/tests/released/record.py` has made
+//! it.
 
 use std::{collections::BTreeSet, process::Command};
 

@@ -24,8 +24,8 @@ use crate::edge::http::{
 /// Requests on their way to a session: as many as the widest window has.
 const REQUESTS_QUEUED: usize = 3;
 
-/// A session with its requests and its timer. Each turn of the task begins with [`Self::receive`] and ends with [`Self::expire`]; these two
-/// arrange for the next turn.
+/// A session with its requests and its timer. Each turn of the task begins with [`Self::receive`] and ends with
+/// [`Self::expire`]; these two arrange for the next turn.
 pub(in crate::edge) struct BoshSocket {
     session: Session<Reply>,
     /// The address that created the session.

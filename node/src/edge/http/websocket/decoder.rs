@@ -1,7 +1,7 @@
 //! Decoder of a client's WebSocket frames (RFC 6455 §5).
 //!
-//! tungstenite parses frame headers. Its own reader is not used: it keeps a buffer as large as the largest message for as long as the connection
-//! lives, and this one keeps nothing between messages.
+//! tungstenite parses frame headers. Its own reader is not used: it keeps a buffer as large as the largest message for
+//! as long as the connection lives, and this one keeps nothing between messages.
 
 use std::io::Cursor;
 
@@ -68,7 +68,8 @@ impl Decoder {
         self.decode(input, Data::Text, bytes_max)
     }
 
-    /// As [`Self::next`] for binary messages, whose bytes are returned as they arrive: never more than were taken from `input`.
+    /// As [`Self::next`] for binary messages, whose bytes are returned as they arrive: never more than were taken from
+    /// `input`.
     pub(super) fn next_binary(&mut self, input: &mut &[u8]) -> Result<Option<Message>, Violation> {
         let complete = self.decode(input, Data::Binary, usize::MAX)?;
         Ok(complete.or_else(|| self.0.as_mut()?.data.as_mut().map(std::mem::take).map(Message::Data)))

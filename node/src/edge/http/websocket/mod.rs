@@ -15,7 +15,8 @@ use super::{
     response::{self, HttpError, Response},
 };
 
-/// Answers a handshake. After status 101 the connection becomes a [`WebSocket`]. No extension is negotiated, so there is no compression.
+/// Answers a handshake. After status 101 the connection becomes a [`WebSocket`]. No extension is negotiated, so there
+/// is no compression.
 ///
 /// # Errors
 /// Status 400 without the subprotocol `xmpp` (RFC 7395 §3.1), or `mqtt` or one of its names from before 3.1.1.

@@ -22,7 +22,8 @@ use crate::edge::{
 /// What a frame header and a namespace declaration add to a stanza, in bytes, about.
 const OVERHEAD_BYTES: usize = 32;
 
-/// Reads raw bytes, which [`Self::next_frame`] decodes, and writes an RFC 6120 stream as messages. It has no buffers while it is idle.
+/// Reads raw bytes, which [`Self::next_frame`] decodes, and writes an RFC 6120 stream as messages. It has no buffers
+/// while it is idle.
 ///
 /// For MQTT it is a plain byte stream in both directions, because packets need not align with messages (MQTT 5 §6).
 pub(in crate::edge) struct WebSocket {
@@ -80,7 +81,8 @@ impl WebSocket {
         Ok(None)
     }
 
-    /// Reads raw bytes. A close frame is the end of the socket and not of the stream, so the session can be resumed (RFC 7395 §3.6).
+    /// Reads raw bytes. A close frame is the end of the socket and not of the stream, so the session can be resumed
+    /// (RFC 7395 §3.6).
     pub(in crate::edge) fn poll_read(
         &mut self,
         context: &mut Context<'_>,
