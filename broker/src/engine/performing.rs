@@ -1,6 +1,7 @@
 //! Effect execution: the end of a transaction proposes its writes, and its effects are performed once they are
 //! committed.
 
+use super::account::presence::unavailable::postpone_departures;
 use super::durable::unconfirmed;
 use super::session::Receipt;
 use super::transaction::{Effect, Entity, Transaction};
@@ -12,12 +13,12 @@ use heronry_xmpp::stanza::Stanza;
 impl Engine {
     /// Ends a transaction: proposes its writes, and queues its effects for when they may leave. The [`Router`] performs
     /// them.
-    pub(crate) fn finish(&mut self, transaction: Transaction, io: &mut Io<'_>) {
+    pub(crate) fn finish(&mut self, mut transaction: Transaction, io: &mut Io<'_>) {
+        let departed = (!transaction.departures.is_empty()).then(|| postpone_departures(&mut transaction));
         let Transaction {
             entity,
             writes,
             effects,
-            departures,
             ..
         } = transaction;
         let wrote = !writes.is_empty();
@@ -42,8 +43,8 @@ impl Engine {
                 self.pipeline.hold(after, effect);
             }
         }
-        if !departures.is_empty() {
-            self.ready.push_back(Effect::Departed(departures));
+        if let Some(departed) = departed {
+            self.ready.push_back(departed);
         }
     }
 
@@ -139,16 +140,9 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Done(session, frame) => self.engine.frame_done(session, frame),
             Effect::Durable { to, number, effect } => self.send_durable(to, number, effect, io),
             Effect::ReportDone(to, number) => self.engine.note_done(to, number),
-
             Effect::Scan(asked) => self.engine.scan_begins(*asked, io),
             Effect::Service(task) => self.services().perform(task, io),
-            Effect::Departed(departures) => {
-                for departure in departures {
-                    let mut transaction = Transaction::of(&departure.full.bare());
-                    transaction.departures.push(departure);
-                    self.finish(transaction, io);
-                }
-            }
+            Effect::Departed(report) => self.finish(*report, io),
             Effect::ResumeQueues => self.engine.resume_queues(),
             Effect::Forget => self.forget_departed(io),
             Effect::RelationQuery(to, query) if to == self.engine.id => {

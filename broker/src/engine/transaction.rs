@@ -93,8 +93,8 @@ pub(crate) enum Effect {
     Service(ServiceTask),
     /// Services forget removed accounts: the note of the removal is committed.
     Forget,
-    /// Sessions were ended in a transaction of a service, and are reported to all services.
-    Departed(Vec<Departure>),
+    /// The transaction that tells the services of sessions which another transaction has ended.
+    Departed(Box<Transaction>),
     /// Replayed notifications are committed.
     ResumeQueues,
     /// A pubsub node queries an account's relation to a requester.

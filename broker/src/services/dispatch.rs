@@ -74,7 +74,7 @@ macro_rules! services {
             }
 
             fn account_removed(&mut self, account: &BareJid, budget: &mut usize, io: &mut Io<'_>) -> bool {
-                $(self.services.$module(self.engine).account_removed(account, budget, io))&&*
+                $(self.services.$module(self.engine).account_removed(account, budget, io))&*
             }
 
             fn restore(

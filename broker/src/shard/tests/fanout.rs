@@ -273,3 +273,33 @@ fn what_waits_is_delivered_by_the_next_leader() {
     assert_eq!(news.heard(0), all);
     assert_eq!(news.heard(1), all);
 }
+
+/// The notification that ends the session is one batch, and what the end means for nodes is the next.
+#[test]
+fn a_temporary_subscription_ends_with_a_slow_session_wherever_the_process_is_killed() {
+    let fields = field("pubsub#tempsub", "1") + &field("heronry#slow_subscribers", "disconnect");
+    for batches in 0..8 {
+        let mut news = News::new(1, &fields, |_| {});
+        news.broker.stall(news.devices[0], true);
+        news.broker.hold_commits();
+        let mut ids = 0..100;
+        while !news.broker.counted.contains(&Event::SessionEnded("too-slow")) {
+            if news.broker.commit(1) == 0 && !news.broker.counted.contains(&Event::SessionEnded("too-slow")) {
+                news.publish(ids.next().expect("the session ends"));
+            }
+        }
+        news.broker.commit(batches);
+        news.broker.kill(false);
+        news.broker.pass(Duration::from_secs(30));
+        let (juliet, _) = session(&mut news.broker, &plain("juliet", "secret"));
+        let owner = "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'><subscriptions node='news'/></pubsub>";
+        let heard = news.broker.say(
+            juliet,
+            &format!("<iq id='q' type='get' to='pubsub.example.org'>{owner}</iq>"),
+        );
+        assert!(
+            heard.contains("type='result'") && !heard.contains("device-0"),
+            "{batches}: {heard}"
+        );
+    }
+}

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::engine::{Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
+use crate::engine::{Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
 use crate::link::SessionId;
 use crate::tables::{Table, account_key};
-use heronry_rows::{Key, Rows};
+use heronry_rows::{Key, Rows, Write};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 
@@ -28,6 +28,28 @@ struct UnavailableRow {
 
 fn unavailable_key(account: &BareJid, session: SessionId) -> Key {
     account_key(Table::Unavailable, account.as_str(), &session.to_bytes())
+}
+
+/// Moves the departures of a transaction that no router finishes into a transaction of their own, and returns the
+/// effect that finishes that one. A row for each session lets the next leader report it if only the first is committed.
+pub(in crate::engine) fn postpone_departures(transaction: &mut Transaction) -> Effect {
+    let mut report = Transaction::of_shard();
+    report.departures = std::mem::take(&mut transaction.departures);
+    for Departure { session, full, .. } in &report.departures {
+        let key = unavailable_key(&full.bare(), *session);
+        if transaction.written(&key).is_none() {
+            let resource = full.resource().to_owned();
+            transaction.put(
+                key.clone(),
+                &UnavailableRow {
+                    resource,
+                    ..UnavailableRow::default()
+                },
+            );
+            report.writes.push(Write::Delete(key));
+        }
+    }
+    Effect::Departed(Box::new(report))
 }
 
 impl Engine {
@@ -155,6 +177,16 @@ impl<H: Hooks> Router<'_, H> {
             let unavailable = Arc::new(Stanza::presence(PresenceType::Unavailable, []).with_from(&full));
             let pending = PendingBroadcast::Unavailable(account.clone(), session);
             is_sent = engine.send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&pending), io);
+            let is_last = self
+                .engine
+                .sessions_of_account(account.as_str())
+                .all(|other| other.priority.is_none());
+            transaction.departures.push(Departure {
+                session,
+                full,
+                frame: None,
+                is_last,
+            });
         }
         if !is_sent {
             transaction.delete(key);
