@@ -22,7 +22,7 @@
 //!
 //! - [`pubsub`]: pubsub nodes and their notifications;
 //! - [`mqtt`]: sessions of MQTT clients, whose topics are pubsub nodes;
-//! - [`muc`]: rooms;
+//! - `muc`: multi-user chat rooms;
 //! - [`things`]: registry, provisioning, and the bridge and twins of things;
 //! - [`archive`]: the message archives of accounts and rooms;
 //! - [`upload`]: HTTP file upload (XEP-0363).

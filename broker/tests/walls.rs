@@ -1,6 +1,10 @@
 //! The walls inside the broker (ARCHITECTURE.md), checked on its sources. Tests and comments may name anything.
 
-#![expect(clippy::disallowed_methods, reason = "reads the sources")]
+#![expect(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "reads the sources, and may fail loudly"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

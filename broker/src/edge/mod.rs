@@ -309,7 +309,7 @@ impl Connection {
         match (&mut self.state, done) {
             (_, PasswordDone::Completed(account, version, keys)) => add_keys(account, version, keys, io),
             (State::Negotiating(_), PasswordDone::Verified(verdict)) => {
-                self.respond(|responder, random| responder.password_verified(verdict, random), io)
+                self.respond(|responder, random| responder.password_verified(verdict, random), io);
             }
             (State::Negotiating(negotiating), PasswordDone::Derived(keys)) => negotiating.register(self.conn, keys, io),
             (State::Mqtt(client), PasswordDone::Verified(verdict)) => client.password_verified(verdict, io),

@@ -26,10 +26,10 @@ impl<H: Hooks> Router<'_, H> {
             match consequence {
                 Consequence::Push(to, content) => {
                     self.engine
-                        .push_change(transaction, account, requester, to, &content, io)
+                        .push_change(transaction, account, requester, to, &content, io);
                 }
                 Consequence::Deliver(to, stanza) => {
-                    self.engine.address(transaction, account, requester, to, &stanza, io)
+                    self.engine.address(transaction, account, requester, to, &stanza, io);
                 }
                 Consequence::Remember(flag) => {
                     if let Some(index) = requester {
@@ -67,7 +67,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 Consequence::Sees(contact) => {
                     self.engine
-                        .request_last_items_of_contact(transaction, account, &contact, io)
+                        .request_last_items_of_contact(transaction, account, &contact, io);
                 }
                 // Callers that can defer their answer remove these beforehand.
                 Consequence::Gather(_)

@@ -114,7 +114,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Effect::PresenceBroadcast(to, broadcast, pending) => self.forward_broadcast(to, broadcast, pending, io),
             Effect::LastItemsRequest(to, request) if to == self.engine.id => {
-                self.peer_message(to, ToPeer::LastItemsRequest(Box::new(request)), io)
+                self.peer_message(to, ToPeer::LastItemsRequest(Box::new(request)), io);
             }
             Effect::LastItemsRequest(to, request) => self.forward_last_items_request(to, request, io),
 
@@ -146,7 +146,7 @@ impl<H: Hooks> Router<'_, H> {
             Effect::ResumeQueues => self.engine.resume_queues(),
             Effect::Forget => self.forget_departed(io),
             Effect::RelationQuery(to, query) if to == self.engine.id => {
-                self.peer_message(to, ToPeer::RelationQuery(Box::new(query)), io)
+                self.peer_message(to, ToPeer::RelationQuery(Box::new(query)), io);
             }
             Effect::RelationQuery(to, query) => self.forward_query(to, query, io),
 

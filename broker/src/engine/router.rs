@@ -251,7 +251,7 @@ impl<H: Hooks> Router<'_, H> {
             ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
             ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
             ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
-                self.nodes().peer_message(peer, message, io)
+                self.nodes().peer_message(peer, message, io);
             }
         }
     }
@@ -261,11 +261,11 @@ impl<H: Hooks> Router<'_, H> {
         match message {
             ToReplica::NewLeader => self.succeeded_by(replica, term, io),
             ToReplica::UnderWay { sessions, last } if term == self.engine.term => {
-                self.inherit(replica, sessions, last, io)
+                self.inherit(replica, sessions, last, io);
             }
             // From a leader older than this replica's last term, the message concerns other deliveries.
             ToReplica::Safe if self.engine.is_following() && term > self.engine.term => {
-                self.engine.carried_over.forget()
+                self.engine.carried_over.forget();
             }
             ToReplica::Missing { edge, sessions, last } if self.engine.is_following() && term > self.engine.term => {
                 self.attach_for_edge(replica, term, edge, &sessions, last, io);

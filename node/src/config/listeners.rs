@@ -51,9 +51,8 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), ConfigError> {
             return Err(ConfigError::SharedPort {
                 key,
                 origin: loaded.source(key),
-                address,
                 other,
-                taken,
+                addresses: Box::new([address, taken]),
             });
         }
     }

@@ -127,18 +127,16 @@ pub enum ConfigError {
         origin: Source,
     },
     /// Two listeners have one port. A start ends as it does when another process has the port.
-    #[error("`{key}` in {origin} has {address}, and `{other}` has {taken}: give one of them another port")]
+    #[error("`{key}` in {origin} has {}, and `{other}` has {}: give one of them another port", addresses[0], addresses[1])]
     SharedPort {
         /// The key of one listener.
         key: &'static str,
         /// Where it was given.
         origin: Source,
-        /// Its address.
-        address: SocketAddr,
         /// The key of the other listener.
         other: &'static str,
-        /// The address of that one.
-        taken: SocketAddr,
+        /// The addresses of both, in this order.
+        addresses: Box<[SocketAddr; 2]>,
     },
 }
 

@@ -73,6 +73,6 @@ fn an_account_that_cannot_be_read_blocks_every_sender() {
     let romeo = Jid::parse("romeo@example.org").unwrap();
     with_engine(&Empty, |engine, juliet, io| assert!(!engine.blocks(juliet, &romeo, io)));
     with_engine(&Unreadable, |engine, juliet, io| {
-        assert!(engine.blocks(juliet, &romeo, io))
+        assert!(engine.blocks(juliet, &romeo, io));
     });
 }

@@ -176,7 +176,7 @@ impl Service for RoomService<'_> {
     }
 
     fn specs() -> impl Iterator<Item = &'static Spec> {
-        super::SPECS.into_iter()
+        super::SPECS.iter()
     }
 
     /// A room removes an occupant whose address returns an error. An account's own bounce is no such news.

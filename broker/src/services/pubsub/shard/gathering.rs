@@ -13,6 +13,7 @@ pub(super) const KIND: &str = "pubsub";
 
 /// The progress of a request to all nodes.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is boxed as a whole")]
 pub(crate) enum Answers {
     /// Shards are asked.
     Shards {

@@ -20,7 +20,7 @@ impl Nodes for PubsubService<'_> {
     ) {
         match change {
             Consequence::RelationChanged(contact, relation) => {
-                self.send_relation(transaction, account, contact, relation, io)
+                self.send_relation(transaction, account, contact, relation, io);
             }
             Consequence::Blocked(address, blocked) => self.apply_block(transaction, account, address, *blocked, io),
             _ => {}

@@ -80,7 +80,7 @@ impl PubsubService<'_> {
             SlowSubscribers::Disconnect if is_slow => self.engine.overwhelmed(transaction, index, &stanza, None, io),
             SlowSubscribers::Newest => {
                 self.engine
-                    .enqueue_newest(transaction, index, &notify.address, origin, stanza, io)
+                    .enqueue_newest(transaction, index, &notify.address, origin, stanza, io);
             }
             SlowSubscribers::Keep | SlowSubscribers::Disconnect => {
                 self.engine.enqueue(transaction, index, origin, stanza, None, io);

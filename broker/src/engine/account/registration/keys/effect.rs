@@ -132,7 +132,7 @@ impl<H: Hooks> Registrar<'_, H> {
                 self.add_invited_contact(transaction, &to, contact, io);
             }
             Action::Reserve(until) if !self.engine.account_exists(&to, io) => {
-                transaction.put(reservation_key(&to), until)
+                transaction.put(reservation_key(&to), until);
             }
             Action::Subscribe(_) | Action::Reserve(_) => {}
         }
