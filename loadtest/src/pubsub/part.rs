@@ -5,6 +5,7 @@
 
 use std::{
     io::{self, Write},
+    os::fd::AsFd,
     process::{Child, Command, Stdio},
     rc::Rc,
 };
@@ -14,6 +15,7 @@ use heronry_client::connection::Transport;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
+    net::unix::pipe,
     process::ChildStdout,
     sync::mpsc,
 };
@@ -126,12 +128,16 @@ impl Part {
         self.order(Order::Begin);
     }
 
-    /// The measured time is over: what was found.
+    /// The measured time ends.
+    pub fn end(&mut self) {
+        self.order(Order::End);
+    }
+
+    /// What was found, after [`Self::end`].
     ///
     /// # Errors
     /// When the process has ended.
-    pub async fn end(&mut self) -> anyhow::Result<Found> {
-        self.order(Order::End);
+    pub async fn found(&mut self) -> anyhow::Result<Found> {
         self.found.recv().await.context("a process with subscribers has ended")
     }
 
@@ -177,12 +183,14 @@ async fn speak(subscribers: Vec<End<Transport>>) -> anyhow::Result<()> {
     let (complete, mut completed) = mpsc::unbounded_channel();
     let heard = Rc::new(Heard::new(subscribers.len(), complete));
     let mut listening = std::pin::pin!(listen(subscribers, heard.clone()));
-    let mut orders = BufReader::new(tokio::io::stdin()).lines();
+    // Orders are read in this event loop and first, so that no notification that follows one overtakes it.
+    let orders = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
+    let mut orders = BufReader::new(orders).lines();
     let mut watch = None;
     loop {
         // All of these are cancel safe.
         tokio::select! {
-            Some(Ok(complete)) = completed.recv() => say(&Word::Complete(complete))?,
+            biased;
             order = orders.next_line() => {
                 let Some(order) = order? else { return Ok(()) };
                 match serde_json::from_str(&order)? {
@@ -196,6 +204,7 @@ async fn speak(subscribers: Vec<End<Transport>>) -> anyhow::Result<()> {
                     }
                 }
             }
+            Some(Ok(complete)) = completed.recv() => say(&Word::Complete(complete))?,
             stopped = &mut listening => return Err(stopped.into()),
         }
     }

@@ -245,11 +245,14 @@ pub(super) async fn measure(
     };
     let (server, verdict) = measured("notifications", (warm_up, duration), process, notified, begin).await?;
     let mut found = vec![Found::new(heard, verdict)];
+    // The publisher goes on while the parts answer, so all counts end before the first answer is awaited.
+    let items = tally.items.get();
+    parts.iter_mut().for_each(Part::end);
     for part in parts {
-        found.push(part.end().await?);
+        found.push(part.found().await?);
     }
     let notifications = found.iter().map(|found| found.notified).sum::<u64>();
-    if tally.items.get() == 0 || notifications == 0 {
+    if items == 0 || notifications == 0 {
         bail!("not one item reached everybody in {duration:?}");
     }
     let mut each = Latencies::default();
@@ -258,7 +261,7 @@ pub(super) async fn measure(
     let generator = others.iter().fold(own, |sum, part| sum.with(&part.generator));
     let per_notification = |cpu_seconds: f64| cpu_seconds * 1e6 / notifications as f64;
     Ok(Measured {
-        items: tally.items.get(),
+        items,
         notifications,
         notifications_per_second: notifications as f64 / generator.wall_seconds,
         misplaced: found.iter().map(|found| found.misplaced).sum(),

@@ -94,7 +94,7 @@ fn subscribers_are_shared_by_edges_and_processes() {
     let number = |name: &str| result[name].as_u64().expect("a number");
     assert_eq!((number("edges"), number("processes")), (2, 3));
     assert!(number("items") > 0, "{report}");
-    // Each process is told a little later than the others that the measured time begins.
+    // An item may be under way at the start of the measured time, and one at its end.
     let (notifications, expected) = (number("notifications"), number("items") * 7);
     assert!(notifications.abs_diff(expected) <= 14, "{report}");
     assert_eq!(number("misplaced"), 0);
