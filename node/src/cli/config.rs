@@ -26,7 +26,9 @@ pub(super) enum ConfigCommand {
 pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(), Failure> {
     match command {
         ConfigCommand::Check { file } => {
-            if args.config.as_ref().is_some_and(|other| other != file) {
+            // The argument wins over the environment, as every flag does.
+            let inherited = std::env::var_os("HERONRY_CONFIG").map(PathBuf::from);
+            if args.config != inherited && args.config.as_ref().is_some_and(|other| other != file) {
                 return Err(Failure::usage("name the file once: as FILE or with --config"));
             }
             let sources = Sources {

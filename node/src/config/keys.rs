@@ -92,8 +92,8 @@ impl Keys {
         self.sections.iter().any(|section| section.name == name)
     }
 
-    /// The known key whose name is nearest to `name`, when it is near enough to be meant.
-    pub fn nearest(&self, name: &str) -> Option<&str> {
+    /// The known key, or else the section, whose name is nearest to `name`, when it is near enough to be meant.
+    pub fn nearest<'a>(&'a self, name: &str) -> Option<&'a str> {
         let segments = name.split('.').count();
         let likeness = |key: &str, segments: usize| {
             let [name, key] = [name, key].map(|dotted| {
@@ -102,17 +102,17 @@ impl Keys {
             });
             strsim::normalized_damerau_levenshtein(name, key)
         };
-        self.keys
-            .iter()
-            .map(|key| {
-                // A good key without its outer sections, or in the wrong one, is as likely as a typing error.
-                let whole = strsim::normalized_damerau_levenshtein(name, &key.name);
-                let part = f64::max(0.95 * likeness(&key.name, segments), 0.9 * likeness(&key.name, 1));
-                (whole.max(part), key.name.as_str())
-            })
-            .max_by(|a, b| a.0.total_cmp(&b.0))
-            .filter(|(likeness, _)| *likeness >= 0.5)
-            .map(|(_, name)| name)
+        // A good name without its outer sections, or in the wrong one, is as likely as a typing error.
+        let score = |known: &str| {
+            let part = f64::max(0.95 * likeness(known, segments), 0.9 * likeness(known, 1));
+            strsim::normalized_damerau_levenshtein(name, known).max(part)
+        };
+        let best = |names: Vec<&'a str>| {
+            let best = names.into_iter().max_by(|a, b| score(a).total_cmp(&score(b)));
+            best.filter(|best| score(best) >= 0.5)
+        };
+        best(self.keys.iter().map(|key| key.name.as_str()).collect())
+            .or_else(|| best(self.sections.iter().map(|section| section.name.as_str()).collect()))
     }
 
     fn add_section(&mut self, path: &str, schema: &Value, defaults: &toml::Value) {
@@ -299,6 +299,7 @@ mod tests {
         assert_eq!(nearest("admin.lsten"), Some("admin.listen"));
         assert_eq!(nearest("mqtt.listen"), Some("gateway.mqtt.listen"));
         assert_eq!(nearest("coap.lisen"), Some("gateway.coap.listen"));
+        assert_eq!(nearest("limit"), Some("limits"));
         assert_eq!(nearest("xyzzy"), None);
     }
 }

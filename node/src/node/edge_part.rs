@@ -63,7 +63,7 @@ impl EdgePart {
         let limits = config.limits.connection_limits(connections_max(config));
         tracing::info!(
             connections_max = limits.strangers.connections_max,
-            "as many connections are taken"
+            "the edge limits its connections"
         );
         let edge = Edge::new(
             Arc::clone(&routing.registry),

@@ -356,7 +356,8 @@ fn what_config_show_prints_passes_config_check() {
     let shown = ended(heronry(&["config", "show"]).output().unwrap()).ok().stdout;
     let file = place.directory.path().join("shown.toml");
     fs::write(&file, shown).unwrap();
-    let checked = ended(heronry(&["config", "check", file.to_str().unwrap()]).output().unwrap()).ok();
+    let mut check = heronry(&["config", "check", file.to_str().unwrap()]);
+    let checked = ended(check.env("HERONRY_CONFIG", "another.toml").output().unwrap()).ok();
     assert_eq!(checked.stdout, format!("{}: ok\n", file.display()));
 }
 
