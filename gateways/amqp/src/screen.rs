@@ -178,6 +178,11 @@ impl Screen {
         if transfer.aborted {
             link.partial = Vec::new();
         }
+        // §3.2: a message begins with a section, whose descriptor is a symbol or a number. What follows a described
+        // descriptor cannot mend it, so it is not waited for.
+        if link.partial.starts_with(&[0, 0]) {
+            return Err(undecodable());
+        }
         if transfer.more || transfer.aborted {
             return Ok(Vec::new());
         }
@@ -220,6 +225,12 @@ mod tests {
         assert_eq!(screen.check(transfer(false, b"i")), Ok(transfer(false, b"\xA1\x02hi")));
         screen.check(transfer(true, b"\xB1\xFF")).unwrap();
         assert_eq!(screen.check(transfer(false, b"\xFF\xFF\xFF")), Err(undecodable()));
+    }
+
+    #[test]
+    fn a_message_that_begins_with_no_section_is_refused_before_its_end() {
+        assert!(attached().check(transfer(true, b"\x00\x53\x75\xB0")).is_ok());
+        assert_eq!(attached().check(transfer(true, &[0; 8])), Err(undecodable()));
     }
 
     #[test]
