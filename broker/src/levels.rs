@@ -8,7 +8,7 @@
 //! level 7 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 10;
+pub const HIGHEST: u32 = 11;
 
 // Level 2
 
@@ -120,3 +120,10 @@ pub const MQTT_CHECK: u32 = 10;
 pub const JSON_AGGREGATES: u32 = 10;
 /// Cursors from which shards go on with a listing of things.
 pub const THINGS_CURSOR: u32 = 10;
+
+// Level 11
+
+/// Publishes of MQTT clients that their own shard orders and delivers, and queues without rows.
+pub const SEQUENCER: u32 = 11;
+/// The states of members of shared subscriptions, and messages that one hands on to another.
+pub const HANDING_ON: u32 = 11;

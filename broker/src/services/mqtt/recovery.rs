@@ -45,7 +45,7 @@ impl MqttService<'_> {
         let mut from = queues.clone();
         while let Some((first, _)) = rows.scan(&queues, &from, 1)?.pop() {
             let (name, _) = split_key(&first).ok_or_else(|| damaged_row(&first))?;
-            from = end_of(&client_key(Table::MqttQueue, name, &[]));
+            from = end_of(&client_key(self.engine, Table::MqttQueue, name, &[]));
             let last = rows.scan_back(&queues, &from, 1)?;
             for key in last.iter().map(|(key, _)| key).chain([&first]) {
                 self.load_queue_row(name, key).ok_or_else(|| damaged_row(key))?;

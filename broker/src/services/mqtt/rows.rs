@@ -1,5 +1,6 @@
 //! The rows of MQTT and their keys. Those of a session begin with the client's full JID, in the slot of its account.
 
+use crate::engine::Engine;
 use crate::link::mqtt::{Message, Options, SECOND};
 use crate::pubsub::topic::peer::account_of;
 use crate::tables::{Table, named_key};
@@ -105,13 +106,13 @@ pub(super) struct Position {
 }
 
 impl Position {
-    pub(super) fn key(self, client: &str) -> Key {
+    pub(super) fn key(self, engine: &Engine, client: &str) -> Key {
         let rest = [
             &self.seq.to_be_bytes()[..],
             &self.offset.to_be_bytes(),
             &self.id.to_be_bytes(),
         ];
-        client_key(Table::MqttQueue, client, &rest.concat())
+        client_key(engine, Table::MqttQueue, client, &rest.concat())
     }
 
     pub(super) fn of_key(key: &[u8]) -> Option<Self> {
@@ -138,7 +139,7 @@ pub(super) struct ProgressRow {
     pub(super) rows: u64,
 }
 
-pub(super) fn client_key(table: Table, client: &str, rest: &[u8]) -> Key {
+pub(super) fn client_key(_engine: &Engine, table: Table, client: &str, rest: &[u8]) -> Key {
     named_key(jid::slot(account_of(client)), table, client, rest)
 }
 
@@ -153,15 +154,15 @@ pub(super) fn end_of(prefix: &[u8]) -> Key {
     [prefix.strip_suffix(&[0]).unwrap_or(prefix), &[1]].concat().into()
 }
 
-pub(super) fn session_key(client: &str) -> Key {
-    client_key(Table::MqttSession, client, &[])
+pub(super) fn session_key(engine: &Engine, client: &str) -> Key {
+    client_key(engine, Table::MqttSession, client, &[])
 }
 
-pub(super) fn subscription_key(client: &str, filter: &str) -> Key {
-    client_key(Table::MqttSubscription, client, filter.as_bytes())
+pub(super) fn subscription_key(engine: &Engine, client: &str, filter: &str) -> Key {
+    client_key(engine, Table::MqttSubscription, client, filter.as_bytes())
 }
 
 /// The key of a QoS 2 packet identifier that is not released. Its row holds whether it has come from a backup.
-pub(super) fn received_key(client: &str, id: u32) -> Key {
-    client_key(Table::MqttReceived, client, &id.to_be_bytes())
+pub(super) fn received_key(engine: &Engine, client: &str, id: u32) -> Key {
+    client_key(engine, Table::MqttReceived, client, &id.to_be_bytes())
 }

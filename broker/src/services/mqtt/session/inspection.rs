@@ -1,7 +1,7 @@
 //! Inspection of sessions by operators: filters, will and queue of one client, the subscribers of a topic, and the
 //! messages that a session loses.
 
-use crate::engine::{Findings, Io, Loss, SubscribersOf, Subscription, Transaction, Will};
+use crate::engine::{Engine, Findings, Io, Loss, SubscribersOf, Subscription, Transaction, Will};
 use crate::mqtt::MqttService;
 use crate::mqtt::rows::{Position, SessionRow, client_key, session_key};
 use crate::pubsub::topic::index::unqualified;
@@ -22,7 +22,7 @@ impl MqttService<'_> {
     /// `None` if there is no such session.
     pub(crate) fn inspect_client(&self, name: &str, io: &Io<'_>) -> Option<Findings> {
         let client = self.mqtt.sessions.clients.get(name)?;
-        let row: SessionRow = self.engine.row_or_log(&session_key(name), io)?;
+        let row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
         let subscriptions = self.subscriptions_of_client(name, "", io).into_iter();
         let subscriptions = subscriptions.map(|(filter, row)| Subscription {
             filter,
@@ -115,8 +115,11 @@ impl MqttService<'_> {
             return (u64::from(last.id) + IDS - u64::from(first.id)) % IDS + 1;
         }
         let middle = first.seq.midpoint(last.seq);
-        let prefix = client_key(Table::MqttQueue, name, &[]);
-        let before = self.engine.rows(io).scan_back(&prefix, &key_after(name, middle), 1);
+        let prefix = client_key(self.engine, Table::MqttQueue, name, &[]);
+        let before = self
+            .engine
+            .rows(io)
+            .scan_back(&prefix, &key_after(self.engine, name, middle), 1);
         let halves = position_in(&before.unwrap_or_default()).zip(self.row_after_seq(name, middle, io));
         halves.map_or(0, |(before, after)| {
             self.rows_between(name, first, before, io) + self.rows_between(name, after, last, io)
@@ -124,14 +127,18 @@ impl MqttService<'_> {
     }
 
     fn row_after_seq(&self, name: &str, seq: u64, io: &Io<'_>) -> Option<Position> {
-        let prefix = client_key(Table::MqttQueue, name, &[]);
-        position_in(&self.engine.scan_or_log(&prefix, &key_after(name, seq), 1, io))
+        let prefix = client_key(self.engine, Table::MqttQueue, name, &[]);
+        position_in(
+            &self
+                .engine
+                .scan_or_log(&prefix, &key_after(self.engine, name, seq), 1, io),
+        )
     }
 }
 
 /// A key between the rows of a queue up to `seq` and the later ones.
-fn key_after(name: &str, seq: u64) -> Key {
-    client_key(Table::MqttQueue, name, &(seq + 1).to_be_bytes())
+fn key_after(engine: &Engine, name: &str, seq: u64) -> Key {
+    client_key(engine, Table::MqttQueue, name, &(seq + 1).to_be_bytes())
 }
 
 fn position_in(rows: &[(Key, Value)]) -> Option<Position> {

@@ -55,11 +55,11 @@ impl MqttService<'_> {
         let row = match is_repeat {
             true => self
                 .engine
-                .row_or_log(&session_key(name), io)
+                .row_or_log(&session_key(self.engine, name), io)
                 .ok_or(Reason::SERVER_UNAVAILABLE),
             false => self.admit_client(name, &connect, io).map(|account| {
                 let row = self.open_session(edge, conn, name, connect, io);
-                transaction.put(session_key(name), &row);
+                transaction.put(session_key(self.engine, name), &row);
                 transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
                 row
             }),
@@ -160,7 +160,7 @@ impl MqttService<'_> {
         if !self.mqtt.sessions.is(name, |client| !client.has_connection()) {
             return None;
         }
-        let mut row: SessionRow = self.engine.row_or_log(&session_key(name), io)?;
+        let mut row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
         self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
         self.extend_grace(&mut row);
         Some(row)
@@ -186,7 +186,10 @@ impl MqttService<'_> {
     pub(super) fn resume_client(&mut self, name: &str, received: u64, io: &mut Io<'_>) {
         let has_queue = self.mqtt.sessions.is(name, |client| client.queue.is_some());
         let row = has_queue
-            .then(|| self.engine.row_or_log::<SessionRow>(&session_key(name), io))
+            .then(|| {
+                self.engine
+                    .row_or_log::<SessionRow>(&session_key(self.engine, name), io)
+            })
             .flatten();
         if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
             && client.state == State::Inherited
@@ -217,7 +220,10 @@ impl MqttService<'_> {
         client.state = State::Disconnected;
         let mut transaction = transaction_of(name);
         transaction.cause(client.notice(Notice::Closed(ending.reason.0.into())));
-        let mut row: SessionRow = self.engine.row_or_log(&session_key(name), io).unwrap_or_default();
+        let mut row: SessionRow = self
+            .engine
+            .row_or_log(&session_key(self.engine, name), io)
+            .unwrap_or_default();
         (row.left_at, row.sent) = (now, sent);
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
         if wish.is_outage && row.will.is_some() {
@@ -250,12 +256,16 @@ impl MqttService<'_> {
         }
         if has_expired && let Some(client) = self.mqtt.sessions.remove(name) {
             row.expiry = 0;
-            transaction.delete(session_key(name));
+            transaction.delete(session_key(self.engine, name));
             let tables = [
                 client.queue.map(|_| Table::MqttQueue),
                 client.has_received.then_some(Table::MqttReceived),
             ];
-            for prefix in tables.into_iter().flatten().map(|table| client_key(table, name, &[])) {
+            for prefix in tables
+                .into_iter()
+                .flatten()
+                .map(|table| client_key(self.engine, table, name, &[]))
+            {
                 match self.engine.scan_or_log(&prefix, &prefix, FEW_ROWS, io) {
                     rows if rows.len() < FEW_ROWS => rows.into_iter().for_each(|(key, _)| transaction.delete(key)),
                     _ => transaction
@@ -265,7 +275,7 @@ impl MqttService<'_> {
             }
         }
         if !has_expired || row.will.is_some() {
-            transaction.put(session_key(name), &row);
+            transaction.put(session_key(self.engine, name), &row);
             self.mqtt.sessions.update(name, &row, State::Disconnected);
         }
         self.engine.finish(transaction, io);

@@ -71,12 +71,14 @@ impl MqttService<'_> {
     }
 
     fn has_received(&self, client: &str, id: u32, io: &Io<'_>) -> bool {
-        self.engine.row_or_log::<()>(&received_key(client, id), io).is_some()
+        self.engine
+            .row_or_log::<()>(&received_key(self.engine, client, id), io)
+            .is_some()
     }
 
     /// Frees a packet identifier that has come from a backup: its client has released it since, and uses it again.
     fn release_restored(&mut self, client: &str, id: u32, io: &mut Io<'_>) {
-        let key = received_key(client, id);
+        let key = received_key(self.engine, client, id);
         if self.engine.row_or_log::<bool>(&key, io) == Some(true) {
             let mut transaction = transaction_of(client);
             transaction.delete(key);
@@ -98,7 +100,7 @@ impl MqttService<'_> {
         client.has_received = true;
         let mut transaction = transaction_of(&frame_ref.client);
         if !self.has_received(&frame_ref.client, id, io) {
-            transaction.put(received_key(&frame_ref.client, id), &());
+            transaction.put(received_key(self.engine, &frame_ref.client, id), &());
             if let Some(publish) = publish {
                 let to = self.engine.config().shard_of(&publish.topic);
                 self.engine
@@ -112,7 +114,7 @@ impl MqttService<'_> {
     pub(super) fn client_releases(&mut self, frame_ref: FrameRef, repeat: bool, id: u32, io: &mut Io<'_>) {
         let (mut transaction, mut reason) = (transaction_of(&frame_ref.client), Reason::SUCCESS);
         if self.has_received(&frame_ref.client, id, io) {
-            transaction.delete(received_key(&frame_ref.client, id));
+            transaction.delete(received_key(self.engine, &frame_ref.client, id));
         } else if !repeat {
             reason = Reason::PACKET_IDENTIFIER_NOT_FOUND;
         }

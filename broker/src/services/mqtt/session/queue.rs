@@ -152,7 +152,7 @@ impl MqttService<'_> {
             id: client.last_id,
         };
         let after = std::mem::replace(&mut queue.last, position).seq;
-        transaction.put_bytes(position.key(name), value.clone());
+        transaction.put_bytes(position.key(self.engine, name), value.clone());
         if self.engine.is_traced() {
             let message = QueueRow::decode(value.clone()).ok().and_then(|row| row.message);
             self.engine.trace_client("queued", name, message.as_ref(), io.now);
@@ -192,8 +192,13 @@ impl MqttService<'_> {
             && let Some(queue) = client.queue.as_ref().filter(|queue| queue.cursor.seq < queue.committed)
             && let room @ 1.. = queue.room(client.window)
         {
-            let prefix = client_key(Table::MqttQueue, name, &[]);
-            let from = client_key(Table::MqttQueue, name, &(queue.cursor.seq + 1).to_be_bytes());
+            let prefix = client_key(self.engine, Table::MqttQueue, name, &[]);
+            let from = client_key(
+                self.engine,
+                Table::MqttQueue,
+                name,
+                &(queue.cursor.seq + 1).to_be_bytes(),
+            );
             let rows = self.engine.scan_or_log(&prefix, &from, room.min(ROWS), io).into_iter();
             let rows = rows.filter_map(|(key, value)| Some((Position::of_key(&key)?, value)));
             if !self.send_rows(name, rows, io) {
@@ -222,7 +227,7 @@ impl MqttService<'_> {
             // §4.3.3: a message whose delivery has begun does not expire.
             let message = row.message.as_mut();
             if message.is_some_and(|message| !message.age(position.seq, io.now)) && !dup {
-                expired.push(Write::Delete(position.key(name)));
+                expired.push(Write::Delete(position.key(self.engine, name)));
                 continue;
             }
             queue.in_flight.push_back((position, bytes));
@@ -263,7 +268,7 @@ impl MqttService<'_> {
             ..Delivery::default()
         };
         let mut transaction = transaction_of(name);
-        transaction.put(position.key(name), &QueueRow::default());
+        transaction.put(position.key(self.engine, name), &QueueRow::default());
         transaction.cause(client.notice(Notice::Deliver(release)));
         self.engine.finish(transaction, io);
     }
@@ -282,7 +287,7 @@ impl MqttService<'_> {
             if let Ok(index) = queue.in_flight.binary_search_by_key(seq, |(position, _)| position.seq)
                 && let Some((position, _)) = queue.in_flight.remove(index)
             {
-                transaction.delete(position.key(name));
+                transaction.delete(position.key(self.engine, name));
             }
         }
         client.queue.take_if(|queue| queue.is_empty());

@@ -102,7 +102,7 @@ impl MqttService<'_> {
     }
 
     fn note_retrieved(&mut self, name: &str, filter: &str, io: &mut Io<'_>) {
-        let key = subscription_key(name, filter);
+        let key = subscription_key(self.engine, name, filter);
         if let Some(mut row) = self.engine.row_or_log::<SubscriptionRow>(&key, io) {
             row.awaits_retained = false;
             let mut transaction = transaction_of(name);

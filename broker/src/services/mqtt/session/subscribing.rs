@@ -190,7 +190,7 @@ impl MqttService<'_> {
     fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
         let row = || {
             self.engine
-                .row_or_log::<SubscriptionRow>(&subscription_key(name, filter), io)
+                .row_or_log::<SubscriptionRow>(&subscription_key(self.engine, name, filter), io)
         };
         self.mqtt.sessions.is(name, |client| client.subscriptions > 0) && row().is_some()
     }
@@ -212,8 +212,8 @@ impl MqttService<'_> {
         let connected = client.has_connection();
         let mut transaction = transaction_of(name);
         match row {
-            Some(row) => transaction.put(subscription_key(name, filter), &row),
-            None => transaction.delete(subscription_key(name, filter)),
+            Some(row) => transaction.put(subscription_key(self.engine, name, filter), &row),
+            None => transaction.delete(subscription_key(self.engine, name, filter)),
         }
         if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
             let options = row.map(|row| row.options);
@@ -313,7 +313,7 @@ impl MqttService<'_> {
         let Some(count @ 1..) = self.mqtt.sessions.clients.get(name).map(|client| client.subscriptions) else {
             return Vec::new();
         };
-        let prefix = subscription_key(name, start);
+        let prefix = subscription_key(self.engine, name, start);
         let rows = self.engine.scan_or_log(&prefix, &prefix, count as usize, io);
         let decoded = |(key, row): (Key, Value)| {
             let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;

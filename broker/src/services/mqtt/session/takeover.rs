@@ -29,7 +29,9 @@ impl MqttService<'_> {
         let Some(client) = self.mqtt.sessions.clients.get(name).filter(|_| connect.yields) else {
             return false;
         };
-        let row = self.engine.row_or_log::<SessionRow>(&session_key(name), io);
+        let row = self
+            .engine
+            .row_or_log::<SessionRow>(&session_key(self.engine, name), io);
         let (has_will, asked_at) = row.map_or((false, 0), |row| (row.will.is_some(), row.asked_at));
         if client.has_connection() && io.now.0.saturating_sub(connect.age) < asked_at {
             let refusal = Notice::Closed(Reason::SESSION_TAKEN_OVER.0.into());
