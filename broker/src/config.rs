@@ -14,6 +14,7 @@ use crate::engine::account::{external_services, push};
 use crate::feature::Feature;
 use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};
+use crate::policy::Policies;
 use crate::upload::UploadConfig;
 use crate::{archive, extensions, muc, pubsub};
 use heronry_rows::{Rows, RowsError, Timestamp};
@@ -120,6 +121,8 @@ pub struct Config {
     pub external_services: external_services::Settings,
     /// The lists that administrators edit (XEP-0133). Empty at the start: each shard fills its own copy from its rows.
     pub access_lists: AccessLists,
+    /// The policies of the domains. Empty at the start, as the access lists are.
+    pub policies: Policies,
     /// The contact addresses of the service (XEP-0157).
     pub contact_addresses: ContactAddresses,
     /// The things service.
@@ -165,6 +168,7 @@ impl Config {
             registration_keys: keys::Settings::default(),
             external_services: external_services::Settings::default(),
             access_lists: AccessLists::default(),
+            policies: Policies::default(),
             contact_addresses: ContactAddresses::default(),
             things: crate::things::Settings::default(),
             upload: None,

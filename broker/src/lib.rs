@@ -31,6 +31,7 @@
 //!
 //! - [`extensions`]: every document that the broker follows; [`feature`]: what an extension may see and cause;
 //! - [`tables`]: every kind of row and its life cycle; [`rows`]: applied rows with uncommitted writes over them;
+//! - [`policy`]: a domain's settings for topics;
 //! - [`levels`]: what each feature level of a cluster has added; [`sizes`]: the bounds that depend on it;
 //! - `testkit` (a Cargo feature): a whole cluster in one thread under virtual time.
 
@@ -43,6 +44,7 @@ pub mod federation;
 mod lazy_box;
 pub mod levels;
 pub mod link;
+pub mod policy;
 pub mod rows;
 mod services;
 pub mod shard;

@@ -151,6 +151,7 @@ impl Config {
             registration_keys: self.registration.settings(),
             external_services: self.external_services.settings()?,
             access_lists: shard::AccessLists::default(),
+            policies: heronry_broker::policy::Policies::default(),
             contact_addresses: self.contact.addresses(),
             things: self.things.settings(),
             upload: self.upload_service(upload_key),
