@@ -42,6 +42,9 @@ pub struct Messages {
     pub messages_per_second: f64,
     /// Messages that were repeated or overtaken, since the first one. A server that keeps order has none.
     pub misplaced: u64,
+    /// Messages that never arrived; `None` in a scenario that does not wait for the last ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing: Option<u64>,
     /// From the write of the sender to the read of the receiver.
     pub latency: Summary,
     /// CPU time of the server's process for each message; `None` when its id was not given.
@@ -150,6 +153,7 @@ pub(super) async fn watch(
         messages,
         messages_per_second: messages as f64 / verdict.wall_seconds,
         misplaced: tally.misplaced.get(),
+        missing: None,
         latency,
         server_cpu_us_per_message: server.as_ref().map(|server| server.cpu_seconds * 1e6 / messages as f64),
         server,
@@ -186,6 +190,7 @@ impl Tabular for Messages {
         rows.push(row("latency p99.9", microseconds(self.latency.p999_us as f64)));
         rows.push(row("latency max", microseconds(self.latency.max_us as f64)));
         rows.push(row("misplaced messages", self.misplaced.to_string()));
+        rows.extend(self.missing.map(|missing| row("missing messages", missing.to_string())));
         rows.extend(self.server.iter().flat_map(ServerUse::rows));
         rows
     }
