@@ -125,5 +125,7 @@ pub const THINGS_CURSOR: u32 = 10;
 
 /// Publishes of MQTT clients that their own shard orders and delivers, and queues without rows.
 pub const SEQUENCER: u32 = 11;
+/// Policies of domains, and the note in a node's row of whether an owner has chosen the length of its history.
+pub const POLICIES: u32 = 11;
 /// The states of members of shared subscriptions, and messages that one hands on to another.
 pub const HANDING_ON: u32 = 11;

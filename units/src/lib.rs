@@ -221,6 +221,11 @@ pub mod duration {
         serializer.serialize_str(&humantime::format_duration(*duration).to_string())
     }
 
+    /// The duration that a text states.
+    pub fn parse(text: &str) -> Option<Duration> {
+        humantime::parse_duration(text).ok()
+    }
+
     /// Reads the text form.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
         humantime::parse_duration(&String::deserialize(deserializer)?).map_err(D::Error::custom)

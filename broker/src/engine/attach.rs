@@ -278,6 +278,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.read_blocks(io);
         self.administration().read_notices(io);
         self.engine.read_access_lists(io);
+        self.read_policies(io);
         let message = ToEdge::Leading;
         io.out.push(Output::AllEdges { term, message });
         io.out.push(Output::AllPeers { term });

@@ -64,6 +64,7 @@ mod overload;
 mod peers;
 mod performing;
 mod pipeline;
+mod policies;
 mod refusals;
 mod restore;
 mod results;

@@ -2,12 +2,21 @@
 //!
 //! Each shard has a copy of every domain's policy as a row, and in its [`Config`], where evaluations read it.
 
+mod file;
+mod rows;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::file::{FILE_BYTES_MAX, InvalidPolicy};
+pub use self::rows::{PolicyRequest, PolicyRow, TopicsRow};
 use crate::config::Config;
+use crate::link::ShardId;
 use crate::pubsub::topic::index::Index;
+
+/// The shard that gives policies their versions, and so always has the latest.
+pub const FIRST_SHARD: ShardId = ShardId(0);
 
 /// What a policy says about one topic. `None` leaves the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,11 +51,28 @@ pub struct Policies {
 }
 
 /// The `expire_after` of an entry that exempts its topics from that of a wider filter.
-const NEVER: Duration = Duration::MAX;
+const NEVER: Duration = Duration::ZERO;
 
 impl Policy {
-    /// A number that grows with each policy that is applied to the domain. It is the same in all shards and terms, and
-    /// never 0.
+    fn of(row: &PolicyRow) -> Self {
+        let mut topics = Index::default();
+        for (rank, entry) in row.topics.iter().enumerate() {
+            let settings = TopicSettings {
+                keep: entry.keep,
+                expire_after: entry.expire_after_seconds.map(Duration::from_secs),
+            };
+            topics.set(&format!("/{}\0", entry.filter), Some(Entry { rank, settings }));
+        }
+        let expiries = row.topics.iter().filter_map(|entry| entry.expire_after_seconds);
+        Self {
+            version: row.version,
+            topics,
+            shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
+        }
+    }
+
+    /// When the policy was applied, in microseconds of [`FIRST_SHARD`]. It grows with each change of the domain's
+    /// policy, is the same in all shards and terms, and is never 0.
     pub const fn version(&self) -> u64 {
         self.version
     }
@@ -85,16 +111,98 @@ impl Policies {
     pub const fn changes(&self) -> u64 {
         self.changes
     }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_domain.is_empty()
+    }
+
+    /// The version of a domain's policy; 0 if it has none.
+    pub(crate) fn version_of(&self, domain: &str) -> u64 {
+        self.of(domain).map_or(0, Policy::version)
+    }
+
+    pub(crate) fn replace(&mut self, domain: &str, row: &PolicyRow) {
+        self.by_domain.insert(domain.into(), Arc::new(Policy::of(row)));
+        self.changes += 1;
+    }
+
+    pub(crate) fn replace_all<'d>(&mut self, rows: impl Iterator<Item = (&'d str, PolicyRow)>) {
+        let policies = rows.map(|(domain, row)| (domain.into(), Arc::new(Policy::of(&row))));
+        self.by_domain = policies.collect();
+        self.changes += 1;
+    }
 }
 
 impl Config {
     /// What its domain's policy says about a qualified topic, such as `pubsub.example.org/plant/7`.
     pub fn topic_settings(&self, qualified_topic: &str) -> TopicSettings {
-        if self.policies.by_domain.is_empty() {
+        if self.policies.is_empty() {
             return TopicSettings::default();
         }
         let (service, topic) = qualified_topic.split_at(qualified_topic.find('/').unwrap_or_default());
-        let policy = self.domain_of(service).and_then(|domain| self.policies.of(domain));
+        let domain = self.domain_of(service).filter(|_| !service.contains('@'));
+        let policy = domain.and_then(|domain| self.policies.of(domain));
         policy.map_or_else(TopicSettings::default, |policy| policy.settings(topic))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(entries: &[&str]) -> Config {
+        let text = format!("topics = [{{ {} }}]", entries.join(" }, { "));
+        let mut config = Config::alone("example.org", 1);
+        config.domains.push("example.net".into());
+        config
+            .policies
+            .replace("example.org", &PolicyRow::parse(&text, 100).unwrap());
+        config
+    }
+
+    #[test]
+    fn each_key_comes_from_the_most_specific_filter_that_has_it() {
+        let mut entries = [
+            "filter = '#', keep = 1, expire_after = '9s'",
+            "filter = '+/+/state', keep = 2",
+            "filter = 'a/#', keep = 3",
+            "filter = 'a', keep = 4",
+            "filter = 'a/+/log', keep = 5, expire_after = 'never'",
+            "filter = 'a/7/#', expire_after = '2s'",
+        ];
+        for _ in 0..entries.len() {
+            entries.rotate_left(1);
+            let config = config(&entries);
+            for (topic, keep, seconds) in [
+                ("b", Some(1), Some(9)),
+                ("/b", Some(1), Some(9)),
+                ("b/1/state", Some(2), Some(9)),
+                ("a/1/state", Some(3), Some(9)),
+                ("a", Some(4), Some(9)),
+                ("a/1/log", Some(5), None),
+                ("a/7/log", Some(5), Some(2)),
+                ("$b", None, None),
+            ] {
+                let expire_after = seconds.map(Duration::from_secs);
+                let settings = config.topic_settings(&format!("pubsub.example.org/{topic}"));
+                assert_eq!(settings, TopicSettings { keep, expire_after }, "{topic}");
+            }
+            let policy = config.policies.of("example.org").unwrap();
+            assert_eq!(policy.shortest_expiry(), Some(Duration::from_secs(2)));
+        }
+    }
+
+    #[test]
+    fn a_policy_holds_neither_in_other_domains_nor_for_nodes_of_accounts() {
+        let config = config(&["filter = '#', keep = 0"]);
+        for topic in [
+            "pubsub.example.net/a",
+            "ann@example.org/a",
+            "a.b@example.org/a",
+            "a",
+            "",
+        ] {
+            assert_eq!(config.topic_settings(topic), TopicSettings::default(), "{topic}");
+        }
     }
 }

@@ -138,7 +138,7 @@ impl Table {
             }
             Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRestore::LeftOut(LeftOut::Notifications),
             Self::Outbox | Self::FederationQueue => OnRestore::Afterwards(Afterwards::Effects),
-            Self::AccessList => OnRestore::Afterwards(Afterwards::Everywhere),
+            Self::AccessList | Self::Policy => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubDeparting | Self::PubsubRooted | Self::Notice => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubLeftover => OnRestore::Afterwards(Afterwards::WithNode),
             Self::PubsubDigest => OnRestore::Afterwards(Afterwards::WithSubscriber),
@@ -270,6 +270,7 @@ impl Table {
             | Self::Deadline
             | Self::Restored
             | Self::AccessList
+            | Self::Policy
             | Self::PubsubLeftover
             | Self::PubsubNotifying
             | Self::PubsubEvent

@@ -192,6 +192,8 @@ pub enum Table {
     MqttRetained = 115,
     /// (source shard): how far a delivery is that takes several batches. Written by the shard.
     MqttProgress = 116,
+    /// (domain): its policy. Written by the shard.
+    Policy = 120,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.

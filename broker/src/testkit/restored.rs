@@ -262,6 +262,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     // Nor do they have other servers: `shard::tests::restore` has their queues, and `mqtt::operators` the counts of
     // losses.
     seen.extend([Table::FederationQueue as u8, Table::Losses as u8]);
+    // Policies come over the admin port: `mqtt::policy` restores one.
+    seen.insert(Table::Policy as u8);
     let unseen = Table::ALL.iter().filter(|table| !seen.contains(&(**table as u8)));
     let unseen: Vec<_> = unseen.collect();
     assert!(wrong.is_empty(), "{}\nunseen {unseen:?}", wrong.join("\n"));

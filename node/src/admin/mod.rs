@@ -12,6 +12,7 @@ mod import;
 mod inspection;
 mod keys;
 mod metrics;
+mod policy;
 mod server;
 mod service;
 mod settling;

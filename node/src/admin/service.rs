@@ -14,9 +14,10 @@ use heronry_proto::admin::{
     ClusterInitReply, ClusterInitRequest, ClusterRebalanceReply, ClusterRebalanceRequest, ClusterSettingsReply,
     ClusterSettingsRequest, ClusterStatusReply, ClusterStatusRequest, ClusterUpgradeReply, ClusterUpgradeRequest,
     ConfigurationReply, ConfigurationRequest, ExportedUser, Health, HeldToken as WireToken, ListedUser, LogFilterReply,
-    LogFilterRequest, PubsubListReply, PubsubListRequest, PubsubQueryReply, PubsubQueryRequest, PubsubSubscribersReply,
-    PubsubSubscribersRequest, RestoreAdvanceReply, RestoreAdvanceRequest, RestoreBeginReply, RestoreBeginRequest,
-    RestoreRowsReply, RestoreRowsRequest, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys, SendMessageReply,
+    LogFilterRequest, PolicyApplyReply, PolicyApplyRequest, PolicyShowReply, PolicyShowRequest, PubsubListReply,
+    PubsubListRequest, PubsubQueryReply, PubsubQueryRequest, PubsubSubscribersReply, PubsubSubscribersRequest,
+    RestoreAdvanceReply, RestoreAdvanceRequest, RestoreBeginReply, RestoreBeginRequest, RestoreRowsReply,
+    RestoreRowsRequest, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys, SendMessageReply,
     SendMessageRequest, SessionEndReply, SessionEndRequest, SessionListReply, SessionListRequest, StatusReply,
     StatusRequest, StopReply, StopRequest, TraceReply, TraceRequest, UserAddReply, UserAddRequest, UserCountReply,
     UserDeleteReply, UserDeleteRequest, UserDisableReply, UserDisableRequest, UserExportReply, UserImportReply,
@@ -405,6 +406,14 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     async fn registration_keys(&self, request: Request<KeyCommand>) -> Answer<KeyList> {
         self.execute_key_command(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn policy_apply(&self, request: Request<PolicyApplyRequest>) -> Answer<PolicyApplyReply> {
+        self.apply_policy(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn policy_show(&self, request: Request<PolicyShowRequest>) -> Answer<PolicyShowReply> {
+        self.show_policy(&request.into_inner().domain).await.map(Response::new)
     }
 
     async fn user_messages(&self, request: Request<UserMessagesRequest>) -> Answer<UserMessagesReply> {

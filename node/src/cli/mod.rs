@@ -18,6 +18,7 @@ mod kernel;
 mod key;
 mod networks;
 mod operate;
+mod policy;
 mod probe;
 mod progress;
 mod pubsub;
@@ -79,6 +80,9 @@ enum Command {
     /// Addresses from which no connection is taken
     #[command(subcommand)]
     Ban(ban::BanCommand),
+    /// What the topics of a domain keep, and for how long
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
     /// Sessions of a running broker
     #[command(subcommand)]
     Session(operate::SessionCommand),
@@ -159,6 +163,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::User(command) => user::run(command, &flags.load_with_context()?)?,
         Command::Key(command) => key::run(command, &config()?)?,
         Command::Ban(command) => ban::run(command, &config()?)?,
+        Command::Policy(command) => policy::run(command, &config()?)?,
         Command::Session(command) => operate::session(command, &config()?)?,
         Command::Messages(args) => operate::messages(args, &config()?)?,
         Command::Send(args) => operate::send(args, &config()?)?,

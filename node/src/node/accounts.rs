@@ -89,6 +89,16 @@ impl Accounts {
         {
             return Err(BrokerError::Refused(bound.to_string()));
         }
+        // The level is 0 until it is known.
+        if matches!(request, Administer::Policy(_)) && self.router.feature_level() < levels::POLICIES {
+            return Err(match self.router.feature_level() {
+                0 => unavailable(shard, "is not known to this node yet"),
+                level => BrokerError::Refused(format!(
+                    "a policy needs feature level {}, and the cluster has {level}: see `heronry cluster upgrade`",
+                    levels::POLICIES
+                )),
+            });
+        }
         let timeout = timeout_of(&request);
         let answer = match self.led_elsewhere(shard) {
             Some(_) if matches!(request, Administer::Inspect(_)) && !self.are_others_inspected() => {
@@ -321,6 +331,7 @@ const fn timeout_of(request: &Administer) -> Duration {
         | Administer::Send(_)
         | Administer::Pubsub(_)
         | Administer::Inspect(_)
+        | Administer::Policy(_)
         | Administer::Trace { .. }
         | Administer::Revoke { .. } => ANSWER_TIMEOUT,
     }

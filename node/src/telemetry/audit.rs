@@ -14,6 +14,7 @@ const ACTS: &[&str] = &[
     "revoke-key",
     "redeem-key",
     "edit-list",
+    "apply-policy",
     "delete-account",
     "disable-account",
     "enable-account",
@@ -45,7 +46,7 @@ pub(crate) const METRICS: &[Metric] = &[Metric::counter(
     "act",
     "`report-spam`, `report-abuse` (XEP-0377); `add-account`, `delete-account`, `disable-account`, `enable-account`, `set-password`, \
      `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `export-accounts`, `ban-address`, `unban-address`, \
-     `backup`, `restore`, `cluster`",
+     `apply-policy`, `backup`, `restore`, `cluster`",
 )])
     .each(&[ACTS])];
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use heronry_broker::{
     link::{Conn, NodeId, ShardId},
+    policy::PolicyRequest,
     shard::{
         Account, Administer, Administered, Existing, Findings, HeldToken, Imported, Inspection, Listed, Phase, Restore,
         SessionInfo, TraceStep,
@@ -193,6 +194,7 @@ impl Answer {
             Some(answer::What::Findings(found)) => {
                 Administered::Findings(Box::new(Findings::decode(found).map_err(form)?))
             }
+            Some(answer::What::Policy(proto::Policy { version, text })) => Administered::Policy { version, text },
             Some(answer::What::Restoring(number)) => Administered::Restoring(phase(number)?),
             // The others are answers of the node, not of a shard.
             Some(answer::What::Connection(connection)) => return Ok(Self::Connection(connection)),
@@ -307,6 +309,10 @@ fn administered_of(administered: &Administered) -> answer::What {
             steps: steps.iter().cloned().map(trace_step_of).collect(),
             dropped: *dropped,
         }),
+        Administered::Policy { version, text } => answer::What::Policy(proto::Policy {
+            version: *version,
+            text: text.clone(),
+        }),
         Administered::Findings(found) => answer::What::Findings(found.encode_to_vec().into()),
     }
 }
@@ -350,6 +356,7 @@ fn administer_of(request: &Administer) -> administer::What {
             let what = Some(question.clone());
             administer::What::Inspect(Inspection { what }.encode_to_vec().into())
         }
+        Administer::Policy(request) => administer::What::Policy(request.encode_to_vec().into()),
         Administer::Restore(step) => administer::What::Restore(restore_of(step)),
         Administer::Sessions { account, from } => administer::What::Sessions(proto::SessionsOf {
             jid: account.as_ref().map(|account| account.as_str().to_owned()),
@@ -400,6 +407,7 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
             Some(question) => Administer::Inspect(question),
             None => return no("an inspection that is not known"),
         },
+        Some(administer::What::Policy(request)) => Administer::Policy(PolicyRequest::decode(request).map_err(form)?),
         Some(administer::What::Restore(step)) => Administer::Restore(restore(step)?),
         Some(administer::What::Sessions(asked)) => Administer::Sessions {
             account: asked.jid.as_deref().map(address).transpose()?,

@@ -37,6 +37,7 @@ mod load;
 mod log_reader;
 mod openssl;
 mod operators;
+mod policy;
 mod process;
 mod proxied;
 mod proxy;

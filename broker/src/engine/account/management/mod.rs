@@ -17,6 +17,7 @@ use crate::engine::hooks::{Cause, Clients};
 use crate::engine::{
     Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
 };
+use crate::policy::PolicyRequest;
 use heronry_rows::{Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
@@ -116,6 +117,8 @@ pub enum Administer {
     Restore(Restore),
     /// A question about a session, an account, a topic or the backlog.
     Inspect(Inspect),
+    /// Reads or replaces a domain's policy.
+    Policy(PolicyRequest),
 }
 
 /// The result of an operator's request.
@@ -158,6 +161,13 @@ pub enum Administered {
     },
     /// The answer to [`Administer::Inspect`].
     Findings(Box<Findings>),
+    /// The answer to [`Administer::Policy`].
+    Policy {
+        /// The version of the policy that the shard has; 0: it has none.
+        version: u64,
+        /// Empty unless it was asked for.
+        text: String,
+    },
     /// There is such an account already.
     Exists,
     /// There is no such account.
@@ -204,6 +214,7 @@ impl Administer {
             | Self::Keys(_)
             | Self::Restore(_)
             | Self::Inspect(_)
+            | Self::Policy(_)
             | Self::Send(_)
             | Self::Pubsub(_)
             | Self::Trace { .. } => None,
@@ -227,6 +238,7 @@ impl<H: Hooks> Router<'_, H> {
         match request {
             Administer::Restore(step) => self.restore(ticket, step, io),
             Administer::Inspect(question) => self.inspect(ticket, question, io),
+            Administer::Policy(request) => self.administer_policy(ticket, request, io),
             Administer::Send(message) => self.operator_sends(ticket, &message, io),
             Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
             Administer::Trace { id, jid } => {
@@ -332,6 +344,7 @@ impl<H: Hooks> Router<'_, H> {
                 | Administer::Keys(_)
                 | Administer::Restore(_)
                 | Administer::Inspect(_)
+                | Administer::Policy(_)
                 | Administer::Federation
                 | Administer::Send(_)
                 | Administer::Pubsub(_)

@@ -1,0 +1,95 @@
+//! Policies in a shard: a row for each domain, of which the shard's configuration has a copy.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+
+use super::{Administered, Effect, Hooks, Io, Router, Transaction};
+use crate::levels;
+use crate::policy::{PolicyRequest, PolicyRow};
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, Value};
+
+impl<H: Hooks> Router<'_, H> {
+    /// Loads the policies at the start of a term. That also drops one whose batch was not committed.
+    pub(super) fn read_policies(&mut self, io: &Io<'_>) {
+        let prefix = self.policy_key("");
+        let rows = self.engine.scan_or_log(&prefix, &prefix, usize::MAX, io);
+        if rows.is_empty() && self.engine.config.policies.is_empty() {
+            return;
+        }
+        let policies = rows.iter().filter_map(|(key, value)| {
+            let policy = decode(key, value);
+            if policy.is_none() {
+                tracing::error!("a policy cannot be read: apply it again");
+            }
+            policy
+        });
+        Arc::make_mut(&mut self.engine.config).policies.replace_all(policies);
+    }
+
+    /// Answers with the version that the shard has after the request, once that is committed.
+    pub(crate) fn administer_policy(&mut self, ticket: u64, request: PolicyRequest, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        let result = match self.engine.feature_level() >= levels::POLICIES {
+            true => self.answer_about_policy(&mut transaction, request, io),
+            false => Administered::Unavailable,
+        };
+        transaction.cause(Effect::Administered(ticket, result));
+        self.finish(transaction, io);
+    }
+
+    /// Restores a policy from a backup; the latest of the shards' copies wins. `None`: the row is damaged.
+    pub(super) fn restore_policy(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+        let (domain, row) = decode(key, value)?;
+        self.put_later_policy(transaction, domain, &row);
+        Some(())
+    }
+
+    fn answer_about_policy(
+        &mut self,
+        transaction: &mut Transaction,
+        request: PolicyRequest,
+        io: &Io<'_>,
+    ) -> Administered {
+        let (domain, key) = (&request.domain, self.policy_key(&request.domain));
+        let former = self.engine.config.policies.version_of(domain);
+        let former_row = || self.engine.row_or_log::<PolicyRow>(&key, io);
+        let mut text = String::new();
+        if request.wants_text && former > 0 {
+            let Some(row) = former_row() else {
+                return Administered::Unavailable;
+            };
+            text = row.text;
+        }
+        if let Some(mut row) = request.policy {
+            if row.version == 0 {
+                let is_same = former_row().is_some_and(|held| held.text == row.text && held.topics == row.topics);
+                row.version = match is_same {
+                    true => former,
+                    false => self.engine.stamp(io).0.max(former + 1),
+                };
+            }
+            self.put_later_policy(transaction, domain, &row);
+        }
+        let version = self.engine.config.policies.version_of(domain);
+        Administered::Policy { version, text }
+    }
+
+    fn put_later_policy(&mut self, transaction: &mut Transaction, domain: &str, row: &PolicyRow) {
+        if row.version > self.engine.config.policies.version_of(domain) {
+            transaction.put(self.policy_key(domain), row);
+            Arc::make_mut(&mut self.engine.config).policies.replace(domain, row);
+        }
+    }
+
+    fn policy_key(&self, domain: &str) -> Key {
+        shard_key(Table::Policy, self.engine.id.0, domain.as_bytes())
+    }
+}
+
+/// The domain and the policy in a row.
+fn decode<'k>(key: &'k Key, value: &Value) -> Option<(&'k str, PolicyRow)> {
+    let domain = std::str::from_utf8(key.get(3..)?).ok()?;
+    Some((domain, PolicyRow::decode(value.clone()).ok()?))
+}

@@ -1,0 +1,126 @@
+//! Policies in the Admin service: a file is checked and audited here, and then brought to every shard.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use heronry_broker::{
+    link::ShardId,
+    policy::{FIRST_SHARD, PolicyRequest, PolicyRow},
+    shard::{Administer, Administered},
+};
+use heronry_proto::admin::{PolicyApplyReply, PolicyApplyRequest, PolicyShowReply};
+use heronry_xmpp::jid::BareJid;
+use prost::Message as _;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use super::{Broker, service::AdminService};
+use crate::telemetry::{OPERATOR, audit};
+
+/// How long shards without a leader are asked again. The command line waits longer.
+const PATIENCE: Duration = Duration::from_secs(12);
+
+const TRY_AGAIN: Duration = Duration::from_millis(200);
+
+impl<B: Broker> AdminService<B> {
+    /// Replaces a domain's policy in all shards.
+    pub(super) async fn apply_policy(&self, request: PolicyApplyRequest) -> Result<PolicyApplyReply, Status> {
+        let (domain, limits) = (self.served_domain(&request.domain)?, &self.config().limits);
+        let policy = PolicyRow::parse(&request.text, limits.pubsub.items_per_node_max)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let (bytes, topics) = (policy.encoded_len(), policy.topics.len() as u64);
+        if bytes > limits.entry_bytes_max / 2 {
+            return Err(Status::failed_precondition(format!(
+                "the policy takes {bytes} bytes, which is more than half of `limits.entry_bytes_max`"
+            )));
+        }
+        let request = PolicyRequest {
+            domain: domain.clone(),
+            policy: Some(policy),
+            wants_text: false,
+        };
+        // A task of its own goes on when the caller hangs up, which would leave the shards with different policies.
+        let service = self.clone();
+        let spread = tokio::spawn(async move { service.spread_policy(request).await }).await;
+        spread.map_err(|_| Status::unavailable("the broker is stopping: apply the policy again"))??;
+        Ok(PolicyApplyReply { domain, topics })
+    }
+
+    /// A domain's latest policy, and the number of shards that are known to lack it.
+    pub(super) async fn show_policy(&self, domain: &str) -> Result<PolicyShowReply, Status> {
+        let mut request = PolicyRequest {
+            domain: self.served_domain(domain)?,
+            policy: None,
+            wants_text: true,
+        };
+        let (version, text) = self
+            .ask_about_policy(FIRST_SHARD, &request, Instant::now() + PATIENCE)
+            .await?;
+        request.wants_text = false;
+        let others = self.ask_other_shards(&request, Instant::now()).await?;
+        let behind = others.iter().flatten().filter(|(held, _)| *held < version);
+        Ok(PolicyShowReply {
+            shards_behind: behind.count() as u64,
+            domain: request.domain,
+            text,
+            applied_micros: version,
+        })
+    }
+
+    async fn spread_policy(&self, mut request: PolicyRequest) -> Result<(), Status> {
+        let until = Instant::now() + PATIENCE;
+        let first = self.ask_about_policy(FIRST_SHARD, &request, until).await;
+        if let Err(refusal) = &first
+            && refusal.code() == Code::FailedPrecondition
+        {
+            return Err(refusal.clone());
+        }
+        audit(OPERATOR, "apply-policy", &request.domain);
+        let unfinished = |state: &str, why: &Status| {
+            let why = why.message().trim_end_matches("; try again");
+            Status::unavailable(format!("{state} ({why}): apply it again"))
+        };
+        let (version, _) = first.map_err(|why| unfinished("at most one shard has the new policy", &why))?;
+        if let Some(policy) = &mut request.policy {
+            policy.version = version;
+        }
+        let others = self.ask_other_shards(&request, until).await?;
+        let failures: Vec<_> = others.iter().filter_map(|answer| answer.as_ref().err()).collect();
+        failures.first().map_or(Ok(()), |why| {
+            let state = format!(
+                "{} of {} shards may lack the new policy",
+                failures.len(),
+                others.len() + 1
+            );
+            Err(unfinished(&state, why))
+        })
+    }
+
+    async fn ask_other_shards(&self, request: &PolicyRequest, until: Instant) -> Result<Vec<Held>, Status> {
+        let others = (0..self.shards()?).map(ShardId).filter(|shard| *shard != FIRST_SHARD);
+        Ok(join_all(others.map(|shard| self.ask_about_policy(shard, request, until))).await)
+    }
+
+    /// Repeats the request until that time while the shard is unavailable.
+    async fn ask_about_policy(&self, shard: ShardId, request: &PolicyRequest, until: Instant) -> Held {
+        loop {
+            match self.ask_shard(shard, Administer::Policy(request.clone())).await {
+                Ok(Administered::Policy { version, text }) => return Ok((version, text)),
+                Ok(_) => return Err(Status::internal("the shard has not answered with a policy")),
+                Err(status) if status.code() != Code::Unavailable || Instant::now() >= until => return Err(status),
+                Err(_) => tokio::time::sleep(TRY_AGAIN).await,
+            }
+        }
+    }
+
+    /// The domain of this name; the first one when that is empty.
+    fn served_domain(&self, named: &str) -> Result<String, Status> {
+        let (domains, prepared) = (&self.config().domains, BareJid::new(None, named).ok());
+        let is_named = |domain: &str| named.is_empty() || prepared.as_ref().is_some_and(|jid| jid.domain() == domain);
+        let found = domains.iter().find(|domain| is_named(domain)).cloned();
+        found.ok_or_else(|| Status::not_found(format!("there is no domain {named:?}, only {}", domains.join(", "))))
+    }
+}
+
+/// The version of the policy that a shard has, and its text if that was asked for.
+type Held = Result<(u64, String), Status>;

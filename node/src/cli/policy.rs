@@ -1,0 +1,130 @@
+//! `heronry policy apply|show`.
+
+use std::{
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use clap::{Args, Subcommand};
+use heronry_broker::policy::{FILE_BYTES_MAX, PolicyRow};
+use heronry_proto::admin::{PolicyApplyRequest, PolicyShowRequest};
+use tonic::Code;
+
+use super::{
+    Failure,
+    client::{self, Client, Interruption},
+    note, say,
+};
+use crate::{config::Config, text_file};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum PolicyCommand {
+    /// Replace a domain's policy with that of a file, in the whole cluster
+    Apply {
+        /// A TOML file; - is standard input
+        file: PathBuf,
+        /// Only check the file, which needs no running broker
+        #[arg(long)]
+        check: bool,
+        #[command(flatten)]
+        domain: Domain,
+    },
+    /// Print a domain's policy as it was applied
+    Show {
+        #[command(flatten)]
+        domain: Domain,
+        /// Print a JSON object, which also says when it was applied
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Domain {
+    /// Which domain [default: the broker's first]
+    #[arg(long)]
+    domain: Option<String>,
+}
+
+pub(super) fn run(command: PolicyCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        PolicyCommand::Apply { file, check: true, .. } => check(&file, config),
+        PolicyCommand::Apply { file, domain, .. } => apply(&file, domain.domain.unwrap_or_default(), config),
+        PolicyCommand::Show { domain, json } => show(domain.domain.unwrap_or_default(), json, config),
+    }
+}
+
+fn check(file: &Path, config: &Config) -> Result<(), Failure> {
+    let policy = PolicyRow::parse(&read(file)?, config.limits.pubsub.items_per_node_max);
+    let topics = policy.map_err(|error| invalid(file, error))?.topics.len() as u64;
+    say(format_args!("{} is a valid policy: {}", name(file), entries(topics)));
+    Ok(())
+}
+
+fn apply(file: &Path, domain: String, config: &Config) -> Result<(), Failure> {
+    let text = read(file)?;
+    let reply = client::ask_within(config, None, async |admin| {
+        let reply = admin.policy_apply(PolicyApplyRequest { domain, text }).await;
+        reply.map_err(|status| match status.code() {
+            Code::InvalidArgument => Interruption::Local(invalid(file, status.message())),
+            _ => Interruption::Broker(status),
+        })
+    })?;
+    let reply = reply.into_inner();
+    say(format_args!(
+        "policy of {} applied: {}",
+        reply.domain,
+        entries(reply.topics)
+    ));
+    Ok(())
+}
+
+fn show(domain: String, json: bool, config: &Config) -> Result<(), Failure> {
+    let reply = client::call(config, Client::policy_show, PolicyShowRequest { domain })?;
+    let applied = (reply.applied_micros > 0).then(|| UNIX_EPOCH + Duration::from_micros(reply.applied_micros));
+    if json {
+        say(serde_json::json!({
+            "domain": reply.domain,
+            "text": reply.text,
+            "applied": applied.map(|at| humantime::format_rfc3339_seconds(at).to_string()),
+            "shards_behind": reply.shards_behind,
+        }));
+    } else if applied.is_some() {
+        // No line end is added, so that the output is the file.
+        let mut out = io::stdout().lock();
+        let _ = out.write_all(reply.text.as_bytes()).and_then(|()| out.flush());
+    } else {
+        say(format_args!("# {} has no policy", reply.domain));
+    }
+    if reply.shards_behind > 0 {
+        let behind = reply.shards_behind;
+        note(format_args!(
+            "this policy has not reached {behind} of the shards: apply it again"
+        ));
+    }
+    Ok(())
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    let text = match file == Path::new("-") {
+        true => text_file::decode(io::stdin().lock(), FILE_BYTES_MAX as u64),
+        false => text_file::read(file, FILE_BYTES_MAX as u64),
+    };
+    text.map_err(|error| Failure::usage(format!("{} cannot be read: {error}", name(file))))
+}
+
+fn invalid(file: &Path, problem: impl std::fmt::Display) -> Failure {
+    Failure::usage(format!("{}, {problem}", name(file)))
+}
+
+fn name(file: &Path) -> String {
+    match file == Path::new("-") {
+        true => "standard input".to_owned(),
+        false => file.display().to_string(),
+    }
+}
+
+fn entries(topics: u64) -> String {
+    format!("{topics} topic filter{}", if topics == 1 { "" } else { "s" })
+}
