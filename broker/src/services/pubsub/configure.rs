@@ -25,11 +25,15 @@ impl Evaluation<'_> {
         if form.kind != Kind::Submit {
             return Err(StanzaError::bad_request().into());
         }
+        let (form, row) = (&*self.without_keep(&node, form), node.row.clone());
+        self.note_max_items(&mut node, Some(form));
         let before = std::mem::take(&mut node.config);
         node.config = self.configured(&before, form)?;
-        let parents = node.row.parents.clone();
         self.relate(&mut node, &Kinship::of(form)?, false)?;
-        if node.config == before && node.row.parents == parents {
+        if node.config == before && node.row.parents == row.parents {
+            if node.row != row {
+                self.put_node(&node);
+            }
             self.put_state(&node);
             self.has_surplus = self.surplus(&node) > 0;
             return Ok(None);
@@ -53,7 +57,7 @@ impl Evaluation<'_> {
     /// Applies a changed configuration to the node's items and subscriptions.
     pub(crate) fn after_change(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
         self.aggregation_changed(node, before)?;
-        if node.config.items_max(self.limits()) == 0 {
+        if self.items_max(node) == 0 {
             self.drop_items(node)?;
         }
         // Items beyond the new maximum are removed in slices, even if no request waits for that any more.

@@ -40,6 +40,7 @@ impl Evaluation<'_> {
             kinship = Kinship::of(form)?;
         }
         let mut node = self.new_node(config)?;
+        self.note_max_items(&mut node, configuration);
         self.relate(&mut node, &kinship, true)?;
         self.notify_root_of_new(&node);
         self.list(&node)?;
@@ -142,6 +143,7 @@ impl Evaluation<'_> {
                 chain: None,
                 config: None,
                 creator: creator.to_string(),
+                has_own_max_items: None,
                 has_own_payload_size: false,
                 incarnation,
                 owners: vec![creator.to_string()],

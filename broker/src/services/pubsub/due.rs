@@ -87,7 +87,7 @@ impl Evaluation<'_> {
             .chain(lease.map(|(end, ..)| end))
             .chain(self.next_window_deadline(node)?)
             .min();
-        if node.state.items > node.config.items_max(self.limits()) {
+        if node.state.items > self.items_max(node) {
             next = Some(self.now.0);
         }
         let next = next.unwrap_or_default();

@@ -93,12 +93,13 @@ impl Evaluation<'_> {
             .into_iter()
             .chain(publishers)
             .map(|(type_, var, values)| Field::of(type_, var, values));
-        let form = node
+        let mut form = node
             .config
             .metadata()
             .chain(own)
             .chain(node.row.chain.iter().flat_map(|chain| chain.metadata()))
             .fold(Form::new(Kind::Result, METADATA_FORM_TYPE), Form::with);
+        self.show_keep(&node, &mut form);
         let query = Element::new("query", NS_INFO)
             .with_attr("node", self.address.node.as_str())
             .with_child(identity)

@@ -122,7 +122,7 @@ impl Evaluation<'_> {
         if let Some(since) = query.since {
             return Ok(self.missed(node, since)?);
         }
-        if query.max == Some(1) {
+        if query.max == Some(1) || (query.page.is_none() && self.keeps_nothing(node)) {
             return Ok(Slice::of(self.latest_item(node)?.into_iter().collect()));
         }
         if query.page.is_none() || query.max.is_some() {

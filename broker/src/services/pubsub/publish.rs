@@ -53,7 +53,9 @@ impl Evaluation<'_> {
             }
         }
         let published = self.put_items(&mut node, affiliation, items)?;
-        self.put_state(&node);
+        if self.topic.unwritten.is_none() {
+            self.put_state(&node);
+        }
         let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
         // §7.1.2 requires ids only for items that came without one, but some clients always expect them.
         let ids = published
@@ -70,7 +72,8 @@ impl Evaluation<'_> {
         items: &[NewItem],
     ) -> Result<Vec<(String, ItemRow)>, StanzaError> {
         self.keeps_up(node)?;
-        if node.config.persist_items && items.len() as u64 > node.config.items_max(self.limits()) {
+        let items_max = self.items_max(node);
+        if node.config.persist_items && items.len() as u64 > items_max && self.keep(node).is_none() {
             return Err(errors::max_items_exceeded());
         }
         // §7.1.2.3: the service sets the publisher.
@@ -78,8 +81,8 @@ impl Evaluation<'_> {
         let number = node.state.sequence + 1;
         node.state.one_each &= items.len() <= 1;
         let mut published = Vec::with_capacity(items.len());
-        // Of a batch a transient node keeps the last one, or none.
-        let items_max = usize::try_from(node.config.items_max(self.limits())).unwrap_or(usize::MAX);
+        // Of a batch, a transient node or a short history keeps the last ones, or none.
+        let items_max = usize::try_from(items_max).unwrap_or(usize::MAX);
         for (position, item) in items.iter().enumerate() {
             let row = ItemRow {
                 payload: item
@@ -148,8 +151,10 @@ impl Evaluation<'_> {
                 Waiver::All => self.asks_as(&node)?,
                 Waiver::None | Waiver::Room => self.may_publish(&node)?,
             };
-            if let Some(form) = preconditions
-                && !(node.config.meets(form, self.limits()).map_err(improper)? && kinship.is_of(&node))
+            if let Some(form) = preconditions.map(|form| self.without_keep(&node, form))
+                && !(node.config.meets(&form, self.limits()).map_err(improper)?
+                    && kinship.is_of(&node)
+                    && !self.contradicts_keep(&node, &form))
             {
                 return Err(errors::precondition_not_met().into());
             }
@@ -163,8 +168,13 @@ impl Evaluation<'_> {
             // §7.1.3.3.
             return Err(StanzaError::item_not_found().into());
         }
+        let unwritten = self.unwritten_node().filter(|_| preconditions.is_none());
+        if let Some(node) = unwritten.as_ref().filter(|_| !self.retains_any(items)) {
+            self.topic.unwritten = Some(node.clone());
+            return Ok((node.clone(), Affiliation::Owner));
+        }
         let mut config = self.default_config_for(preconditions);
-        if self.makes_topic(items) {
+        if unwritten.is_some() || self.makes_topic(items) {
             config = self.topic_config(config);
         }
         if let Some(form) = preconditions {
@@ -173,6 +183,7 @@ impl Evaluation<'_> {
             config = config.with_submitted(form, self.limits()).map_err(improper)?;
         }
         let mut node = self.new_node(config)?;
+        self.note_max_items(&mut node, preconditions);
         self.relate(&mut node, &kinship, true)?;
         self.notify_root_of_new(&node);
         self.list(&node)?;
@@ -271,8 +282,11 @@ impl Evaluation<'_> {
 
     /// §7.1.2.5: evicts items from a full node. Returns the ids whose retraction has to be notified.
     fn make_room(&mut self, node: &mut Node, published: &[(String, ItemRow)]) -> Result<Vec<String>, StanzaError> {
-        if node.state.items <= node.config.items_max(self.limits()) {
+        if self.surplus(node) == 0 {
             return Ok(Vec::new());
+        }
+        if self.keep(node) == Some(0) {
+            return self.drop_items(node).map(|()| Vec::new());
         }
         let is_transient = !node.config.persist_items;
         if node.config.publish_node_full() == WhenFull::Reject && !is_transient {
@@ -282,6 +296,10 @@ impl Evaluation<'_> {
             };
         }
         let evicted = self.evict(node, published.len())?;
+        if self.surplus(node) > 0 {
+            // A policy has shortened the history: the rest goes in slices.
+            self.expire_later(node)?;
+        }
         Ok(match node.config.publish_node_full() {
             WhenFull::RetractOldest if node.config.notify_retract && !is_transient => evicted,
             _ => Vec::new(),
@@ -290,7 +308,7 @@ impl Evaluation<'_> {
 
     /// The number of items beyond the node's maximum.
     pub(super) fn surplus(&self, node: &Node) -> u64 {
-        node.state.items.saturating_sub(node.config.items_max(self.limits()))
+        node.state.items.saturating_sub(self.items_max(node))
     }
 
     /// Evicts the next slice of surplus items. Returns whether more are left.

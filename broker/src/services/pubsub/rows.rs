@@ -30,6 +30,10 @@ pub(crate) struct NodeRow {
     /// The collections it is in (XEP-0248).
     #[prost(message, repeated, tag = "6")]
     pub(crate) parents: Vec<ParentRow>,
+    /// Whether an owner has chosen `pubsub#max_items`, which then holds against the domain's policy. A row from before
+    /// feature level 11 does not say: there any value but the default counts as chosen.
+    #[prost(bool, optional, tag = "20")]
+    pub(crate) has_own_max_items: Option<bool>,
     /// An owner has chosen the size of payloads; see [`NodeRow::config_within`].
     #[prost(bool, tag = "55")]
     pub(crate) has_own_payload_size: bool,

@@ -32,10 +32,11 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// The node's latest value: its newest item or, if that is void, its retained value.
+    /// The node's latest value: its newest item or, if that is void or the node keeps none, its retained value.
     pub(crate) fn latest_item(&self, node: &Node) -> Result<Option<(String, ItemRow)>, StanzaError> {
         match self.newest_item(node)? {
             Some((_, item)) if self.is_void(&item) => self.retained_item(node),
+            None if self.keeps_nothing(node) => self.retained_item(node),
             newest => Ok(newest),
         }
     }

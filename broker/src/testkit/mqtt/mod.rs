@@ -4,6 +4,7 @@
 mod exactly_once;
 mod faults;
 mod operators;
+mod policy;
 mod sessions;
 mod topics;
 mod values;

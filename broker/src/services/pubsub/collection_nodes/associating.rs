@@ -320,6 +320,7 @@ impl Evaluation<'_> {
     pub(crate) fn configuration_form(&self, node: &Node, kind: Kind) -> Result<Form, StanzaError> {
         let collections = node.row.parents.iter().map(|parent| parent.node.clone()).collect();
         let mut form = node.config.form(kind);
+        self.show_keep(node, &mut form);
         if kind == Kind::Form {
             self.offer_roster_groups(&mut form)?;
         }

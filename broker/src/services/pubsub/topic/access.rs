@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::engine::Config;
+use crate::engine::{Config, Creators};
 use crate::link::ShardId;
 use crate::pubsub::config::PublishModel;
 use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
@@ -117,6 +117,17 @@ impl Evaluation<'_> {
             volatile_bytes_max: (is_plain && !is_observed)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })
+    }
+
+    /// The rights at a topic without a node, where each publish counts as creating one. Unless topics are open, they
+    /// hold only for this publisher.
+    pub(super) fn unwritten_access(&self, node: &Node) -> Result<Access, StanzaError> {
+        let mut access = self.topic_access(node)?;
+        if self.config.pubsub_creators == Creators::Admins {
+            access.publishers = Accounts::new(true, []);
+            access.readers.0.clear();
+        }
+        Ok(access)
     }
 
     fn all_affiliated(&self, node: &Node) -> Result<Vec<(String, Affiliation)>, StanzaError> {

@@ -7,6 +7,7 @@
 mod access;
 mod cache;
 pub(crate) mod credit;
+mod history;
 pub(crate) mod index;
 mod node;
 pub mod peer;

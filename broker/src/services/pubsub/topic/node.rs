@@ -1,6 +1,7 @@
 //! A pubsub node as a topic: its items become messages, whichever protocol published them, and one of them may be
 //! retained.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use super::Topics;
@@ -27,6 +28,10 @@ pub(crate) struct AsTopic<'a> {
     pub(crate) topics: Option<&'a Topics>,
     /// The message that the item was made of.
     pub(super) source: Option<Message>,
+    /// The policy's `keep` for the node's name, once it is looked up.
+    pub(super) keep: OnceCell<Option<u32>>,
+    /// The node that stands in for a topic that has none and gets none.
+    pub(crate) unwritten: Option<Node>,
     has_published: bool,
     /// The messages for subscribers.
     messages: Vec<Message>,
@@ -104,7 +109,7 @@ impl Evaluation<'_> {
             }
             let mut message = source.unwrap_or_else(|| self.message_of(item));
             message.retain |= is_current;
-            if message.retain {
+            if message.retain && self.topic.unwritten.is_none() {
                 self.retain(node, id, item, &message, is_native);
             }
             if !node.config.deliver_payloads {
@@ -210,10 +215,11 @@ impl Evaluation<'_> {
 
     /// The evaluation has succeeded.
     pub(crate) fn topic_outcome(&mut self) -> Result<Outcome, StanzaError> {
+        // A leftover row is written when a history ends.
         let changes_access = self.rows.writes().iter().any(|write| {
             matches!(
                 Table::of_key(write.key()),
-                Some(Table::PubsubNode | Table::PubsubAffiliation | Table::PubsubSubscription)
+                Some(Table::PubsubNode | Table::PubsubAffiliation | Table::PubsubSubscription | Table::PubsubLeftover)
             )
         });
         let mut outcome = Outcome {
@@ -226,9 +232,10 @@ impl Evaluation<'_> {
         }
         let cache = self.topic.topics.map(|topics| &topics.cache);
         let cached = cache.and_then(|cache| cache.access(self.address.entity()));
-        let access = match cached.filter(|_| !changes_access) {
-            Some(access) => access,
-            None => Arc::new(self.topic_access(&self.node()?)?),
+        let access = match (&self.topic.unwritten, cached.filter(|_| !changes_access)) {
+            (Some(node), _) => Arc::new(self.unwritten_access(node)?),
+            (None, Some(access)) => access,
+            (None, None) => Arc::new(self.topic_access(&self.node()?)?),
         };
         let publication = Publication {
             topic: self.address.entity().to_owned(),
