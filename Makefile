@@ -23,7 +23,7 @@ help:
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
-	@echo 'make bench    costs beside mosquitto and a bare relay, in one run (ARGS="--quick" is shorter)'
+	@echo 'make bench    costs beside mosquitto, RabbitMQ and a bare relay, in one run (ARGS="--quick" is shorter)'
 	@echo 'make million  a million sessions on this machine, with an HTML report (SESSIONS=50000 for fewer)'
 	@echo 'make scale-out  what operations cost each process with 1, 2 and 3 cores'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
@@ -78,7 +78,7 @@ bench million scale-out: $(if $(BIN),,build)
 
 bench:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
-	@exec loadtest/compare/bench.py $(MEASURED)
+	@rabbitmq=$$(tools/rabbitmq.sh) || true; exec loadtest/compare/bench.py $${rabbitmq:+--rabbitmq "$$rabbitmq"} $(MEASURED)
 
 million:
 	@exec loadtest/compare/million.py $(if $(SESSIONS),--sessions $(SESSIONS)) $(MEASURED)

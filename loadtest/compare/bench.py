@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Heronry beside mosquitto and a bare relay in one run, as Markdown tables: costs, MQTT, overload, and a reconnect storm.
+"""Heronry beside mosquitto, RabbitMQ and a bare relay in one run, as Markdown tables: costs, MQTT, overload, and a reconnect storm.
 
 Each figure comes from a fresh server that is pinned to one processor, with the generator on another. CPU figures are medians of
 several rounds over all scenarios, so that a machine whose speed drifts treats all servers alike. A measurement during which the hypervisor
@@ -13,16 +13,18 @@ import os
 import statistics
 import subprocess
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
-from functools import cached_property
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import cache, cached_property, partial
+from pathlib import Path
 from typing import Any
 
 import bench_tables
 import command
 import host
-from cluster import say
-from servers import Heronry, Mosquitto
+from cluster import MQTT_PORT, START_SECONDS, Cluster, say, until
+from servers import Heronry, Mosquitto, RabbitMq
 
 TIMEOUT_SECONDS = 900
 # By default mosquitto saves every 30 minutes. With `saving` it writes and fsyncs its whole database after each change.
@@ -33,6 +35,8 @@ MOSQUITTOS = {
 }
 # Keys of `limits.shard` that refuse early, for fleets that prefer latency to bursts.
 EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms"}
+# The end of the name of a server whose topics keep no history, and the policy that says so.
+KEEP_0, KEEP_0_POLICY = "-keep-0", '[[topics]]\nfilter = "#"\nkeep = 0\n'
 # Scenarios that take long, or whose figures do not depend on the machine's speed.
 MEASURED_ONCE = ("idle", "mqtt-idle", "storm")
 # By then an idle store has flushed its memtables. Idle CPU needs longer: the deadlines of logins must have passed.
@@ -59,6 +63,12 @@ class Size:
     publishers: int = 300
     subscribers: tuple[int, ...] = (1000, 5000)
     storm_sessions: int = 15_000
+    mqtt_pairs: int = 200
+    # Publishers of which each sends ten messages a second, or all it can.
+    sensors: int = 2000
+    bridge_topics: int = 10_000
+    # For how long log entries are counted.
+    quiet: float = 10
 
 
 FULL = Size(warm_up=0.5, duration=2.5, settle=35, watch=30, idle_sessions=19_000, rounds=5, patience=240)
@@ -68,25 +78,31 @@ QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000)
 class Bench:
     """Measures what the tables ask for, each thing once in a round.
 
-    A server is `xmpp` or `mqtt` (Heronry by that protocol), `xmpp-early` (with `EARLY_SHEDDING`), `relay`, or one of `MOSQUITTOS`.
+    A server is `xmpp` or `mqtt` (Heronry by that protocol), `xmpp-early` (with `EARLY_SHEDDING`), `mqtt-cluster` (three cores and an
+    edge), `relay`, `rabbitmq`, or one of `MOSQUITTOS`. `KEEP_0` may follow `mqtt` and `mqtt-cluster`. Heronry is the program `heronry`.
     A result is that of a scenario of `heronry-loadtest`; it is empty if the scenario has failed.
     """
 
-    def __init__(self, options: argparse.Namespace, size: Size) -> None:
-        self.programs, self.size = options.bin, size
+    def __init__(self, options: argparse.Namespace, size: Size, rabbitmq: Path | None = None) -> None:
+        self.programs, self.size, self.rabbitmq = options.bin, size, rabbitmq
+        self.heronry: Path = self.programs / "heronry"
         processors = sorted(os.sched_getaffinity(0))
         self.server_cpu, self.generator_cpu = processors[0], processors[-1]
         self.timing = f"--warm-up {size.warm_up} --duration {size.duration}"
         self.results: dict[str, dict[str, Any]] = {}
         self.rounds: dict[str, list[dict[str, Any]]] = {}
-        self.repeated: dict[str, tuple[str, str, int, str]] = {}
+        self.repeated: dict[str, Callable[[], dict[str, Any]]] = {}
         self.began = time.monotonic()
         self.patience = size.patience
         self.discarded = self.disturbed = 0
 
-    def messages(self, server: str, flags: str = "", tls: str = "none") -> dict[str, Any]:
-        scenario = {"xmpp": "messages", "relay": "floor"}.get(server, "mqtt")
-        return self.result(server, f"{scenario} --pairs {self.size.pairs} {self.timing} {flags}", 2 * self.size.pairs, tls)
+    def variants(self, server: str) -> list[str]:
+        """A Heronry as shipped, and with `keep = 0` if the program has policies."""
+        return [server, server + KEEP_0] if has_policies(self.heronry) else [server]
+
+    def messages(self, server: str, flags: str = "", tls: str = "none", pairs: int = 0) -> dict[str, Any]:
+        scenario, pairs = {"xmpp": "messages", "relay": "floor"}.get(server, "mqtt"), pairs or self.size.pairs
+        return self.result(server, f"{scenario} --pairs {pairs} {self.timing} {flags}", 2 * pairs, tls)
 
     @cached_property
     def half_rate(self) -> int:
@@ -113,9 +129,23 @@ class Bench:
         flags = f"--users {users} --concurrency {at_once} --source-addresses 4 --duration {self.size.duration}"
         return self.result("xmpp", f"login {flags}", users, tls)
 
-    def fanout(self, server: str, subscribers: int) -> dict[str, Any]:
+    def fanout(self, server: str, subscribers: int, flags: str = "") -> dict[str, Any]:
         scenario = {"xmpp": "fanout", "relay": "floor"}.get(server, "mqtt --pairs 1")
-        return self.result(server, f"{scenario} --subscribers {subscribers} {self.timing}", subscribers + 1)
+        return self.result(server, f"{scenario} --subscribers {subscribers} {self.timing} {flags}", subscribers + 1)
+
+    def fan_in(self, server: str, flags: str, subscribers: int = 1) -> dict[str, Any]:
+        # The longer warm-up creates the topics.
+        timing = f"--warm-up {4 * self.size.warm_up} --duration {self.size.duration}"
+        scenario = f"mqtt --wildcard --pairs {self.size.sensors} --subscribers {subscribers} {timing} {flags}"
+        return self.result(server, scenario, self.size.sensors + subscribers)
+
+    def bridge(self, server: str, qos: int, topics: int) -> dict[str, Any]:
+        return self.result(server, f"mqtt --wildcard --pairs 1 --window 256 --qos {qos} --topics {topics} {self.timing}", 2)
+
+    def log_entries(self, server: str) -> dict[str, Any]:
+        """With `entries_per_message`. The load outlasts the time in which they are counted."""
+        pairs = 5 * self.size.pairs
+        return self.result(server, f"mqtt --qos 1 --pairs {pairs} --rate {2 * pairs} --warm-up 3 --duration {self.size.quiet}", 2 * pairs)
 
     def publishes(self, server: str) -> dict[str, Any]:
         scenario = "telemetry --publishers" if server == "xmpp" else "mqtt --qos 1 --pairs"
@@ -130,24 +160,27 @@ class Bench:
         return self.result("xmpp", f"storm --sessions {sessions} --source-addresses 8 --settle {self.size.warm_up}", sessions, "starttls")
 
     def result(self, server: str, scenario: str, accounts: int, tls: str = "none") -> dict[str, Any]:
-        name = f"{server}: {scenario.strip()} --tls {tls}"
+        heronry = self.heronry
+        is_other_program = server.startswith(("xmpp", "mqtt")) and heronry != self.programs / "heronry"
+        name = f"{server}{f' of {heronry}' if is_other_program else ''}: {scenario.strip()} --tls {tls}"
         if name not in self.results:
-            self.add_round(name, server, scenario, accounts, tls)
-            if not scenario.startswith(MEASURED_ONCE):
-                self.repeated[name] = (server, scenario, accounts, tls)
+            measure = partial(self.measure, heronry, server, scenario, accounts, tls)
+            self.add_round(name, measure)
+            if not scenario.startswith(MEASURED_ONCE) and "cluster" not in server:
+                self.repeated[name] = measure
         return self.results[name]
 
     def repeat(self) -> None:
         """Measures the further rounds of all that has been asked for."""
         for _ in range(1, self.size.rounds):
-            for name, arguments in self.repeated.items():
-                self.add_round(name, *arguments)
+            for name, measure in self.repeated.items():
+                self.add_round(name, measure)
 
-    def add_round(self, name: str, server: str, scenario: str, accounts: int, tls: str) -> None:
+    def add_round(self, name: str, measure: Callable[[], dict[str, Any]]) -> None:
         rounds = self.rounds.setdefault(name, [])
         say(f"{time.monotonic() - self.began:4.0f} s  round {len(rounds) + 1}  {name}")
         try:
-            rounds.append(self.undisturbed(lambda: self.measure(server, scenario, accounts, tls)))
+            rounds.append(self.undisturbed(measure))
         except command.FAILURES as error:
             say(f"        failed: {error}")
             rounds.append({})
@@ -168,24 +201,54 @@ class Bench:
             self.patience -= took
             self.discarded += 1
 
-    def measure(self, name: str, scenario: str, accounts: int, tls: str) -> dict[str, Any]:
+    def measure(self, heronry: Path, name: str, scenario: str, accounts: int, tls: str) -> dict[str, Any]:
         if name == "relay":
             return self.loadtest(f"{scenario} --relay-pin {self.server_cpu}")
+        if "cluster" in name:
+            return self.count_entries(heronry, name, scenario, accounts)
         # The storm meets the rate limits as shipped, and comes back by token, which rules out choosing a mechanism.
         is_storm = scenario.startswith("storm")
         first_port = host.free_ports(5)
         with (Mosquitto(first_port, self.server_cpu, MOSQUITTOS[name]) if name in MOSQUITTOS else
-              Heronry(self.programs / "heronry", first_port, self.server_cpu, rates=is_storm, mqtt=name == "mqtt",
+              RabbitMq(self.rabbitmq, first_port, self.server_cpu) if name == "rabbitmq" else
+              Heronry(heronry, first_port, self.server_cpu, rates=is_storm, mqtt=name.startswith("mqtt"),
                       shard_limits=EARLY_SHEDDING if name == "xmpp-early" else None)) as server:
-            server.start()
-            if name not in MOSQUITTOS:
+            if isinstance(server, RabbitMq):
                 server.create_accounts(accounts, command.PASSWORD)
+            server.start()
+            if isinstance(server, Heronry):
+                server.create_accounts(accounts, command.PASSWORD)
+                if name.endswith(KEEP_0):
+                    keep_nothing(heronry, server.directory, server.arguments())
             plain, direct = (server.port, server.port_tls) if name.startswith("xmpp") else (server.port_mqtt, server.port_mqtt_tls)
             result = self.loadtest(
                 f"{scenario} --server 127.0.0.1:{direct if tls == 'direct' else plain} --tls {tls} --pid {server.pid} "
                 f"--password-template {command.PASSWORD} {'' if is_storm else '--mechanism SCRAM-SHA-1'}")
             server.process.kill()
             return result
+
+    def count_entries(self, heronry: Path, name: str, scenario: str, accounts: int) -> dict[str, Any]:
+        """Divides the log entries that all cores propose by the messages that the edge receives, once all topics exist."""
+        with Cluster(heronry, edges=(4,), mqtt=True) as cluster, ThreadPoolExecutor() as threads:
+            cores, edge = [cluster.nodes[core] for core in cluster.cores], cluster.nodes[4]
+
+            def counts() -> tuple[float, float]:
+                entries = sum(core.metric("heronry_shard_proposals_total") for core in cores)
+                return entries, edge.metric('heronry_mqtt_messages_total{direction="received"')
+
+            cluster.start()
+            cluster.create_accounts(accounts, command.PASSWORD)
+            if name.endswith(KEEP_0):
+                keep_nothing(heronry, cluster.directory, cores[0].flags)
+            load = threads.submit(self.loadtest, f"{scenario} --server {edge.address}:{MQTT_PORT} --password-template {command.PASSWORD}")
+            until(START_SECONDS, lambda: load.done() or counts()[1] >= accounts)
+            before = counts()
+            time.sleep(self.size.quiet)
+            entries, messages = (after - first for after, first in zip(counts(), before))
+            result = load.result()
+            if not messages:
+                raise RuntimeError("the load was over before log entries were counted")
+            return {**result, "entries_per_message": entries / messages}
 
     def loadtest(self, arguments: str) -> dict[str, Any]:
         line = [str(self.programs / "heronry-loadtest"), *arguments.split(), "--pin", str(self.generator_cpu), "--json", "-"]
@@ -194,9 +257,20 @@ class Bench:
             raise RuntimeError(done.stderr.strip())
         report = json.loads(done.stdout)
         result = report["result"]
-        if result.get("misplaced") or any(step["lost"] for step in result.get("steps", [])):
-            raise RuntimeError(f"messages were misplaced or sessions lost: {result}")
+        if result.get("misplaced") or result.get("missing") or any(step["lost"] for step in result.get("steps", [])):
+            raise RuntimeError(f"messages were misplaced or missing, or sessions lost: {result}")
         return {**result, "generator": report["generator"]}
+
+
+@cache
+def has_policies(heronry: Path) -> bool:
+    return subprocess.run([heronry, "policy", "--help"], capture_output=True).returncode == 0
+
+
+def keep_nothing(heronry: Path, directory: Path, flags: list[str]) -> None:
+    file = directory / "policy.toml"
+    file.write_text(KEEP_0_POLICY)
+    subprocess.run([str(heronry), "policy", "apply", str(file), *flags], check=True, stdout=subprocess.DEVNULL)
 
 
 def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
@@ -219,19 +293,34 @@ TABLES: dict[str, Callable[[Bench], str]] = {
 
 
 def main(options: argparse.Namespace) -> bool:
+    if options.write and (options.also or not set(options.only) <= set(TABLES)):
+        raise RuntimeError("--write takes whole tables of one program")
     host.raise_open_files()
-    bench = Bench(options, QUICK if options.quick else FULL)
-    setup = f"`make bench{' ARGS=--quick' if options.quick else ''}` on {command.this_machine()}"
-    for name in options.only:
-        TABLES[name](bench)
+    size = QUICK if options.quick else FULL
+    bench = Bench(options, replace(size, rounds=options.rounds or size.rounds), options.rabbitmq)
+    rounds = f", rounds: {options.rounds}," if options.rounds else ""
+    setup = f"`make bench{' ARGS=--quick' if options.quick else ''}`{rounds} on {command.this_machine()}"
+    rows = [name for name in options.only if name not in TABLES]
+
+    def tables() -> Iterator[tuple[str, str]]:
+        for heronry in [options.bin / "heronry", *options.also]:
+            bench.heronry, of = heronry, f" of {heronry}" if options.also else ""
+            yield from ((name + of, TABLES[name](bench)) for name in options.only if name in TABLES)
+            if rows:
+                yield "mqtt rows" + of, bench_tables.mqtt(bench, rows)
+
+    # The first pass measures the first round.
+    list(tables())
     bench.repeat()
     measured = sum(map(len, bench.rounds.values()))
     disturbed = f"Other machines disturbed {bench.disturbed} of the run's {measured} measurements; {bench.discarded} more were repeated."
     command.write_json(options.out / "bench.json", bench.results)
     command.write_json(options.out / "bench-rounds.json", bench.rounds)
-    for name in options.only:
-        beside = f", with mosquitto {Mosquitto().version()}" if name in ("costs", "mqtt") else ""
-        text = f"{TABLES[name](bench)}\n\n{setup}{beside}.\n{disturbed}"
+    for name, table in tables():
+        beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt")) else ""
+        if options.rabbitmq and name.startswith("mqtt"):
+            beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
+        text = f"{table}\n\n{setup}{beside}.\n{disturbed}"
         print(f"\n## {name}\n\n{text}\n", flush=True)
         if options.write:
             command.write_section(f"make bench, {name}", text)
@@ -241,5 +330,10 @@ def main(options: argparse.Namespace) -> bool:
 if __name__ == "__main__":
     flags = command.parser(__doc__)
     flags.add_argument("--quick", action="store_true", help="one round instead of five, and fewer idle sessions")
-    flags.add_argument("--only", nargs="+", choices=TABLES, default=list(TABLES), help="these tables")
+    flags.add_argument("--rounds", type=command.at_least(1), help="so many rounds")
+    flags.add_argument("--only", nargs="+", choices=[*TABLES, *bench_tables.MQTT_ROWS], default=list(TABLES), metavar="NAME",
+                       help=f"these tables ({', '.join(TABLES)}) or rows of mqtt ({', '.join(bench_tables.MQTT_ROWS)})")
+    flags.add_argument("--also", nargs="+", type=command.program, default=[], metavar="PROGRAM",
+                       help="further builds of heronry, each with its own tables, in the same rounds")
+    flags.add_argument("--rabbitmq", type=Path, metavar="DIRECTORY", help="also measure the RabbitMQ there (tools/rabbitmq.sh)")
     command.run(main, flags)

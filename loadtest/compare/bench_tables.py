@@ -1,6 +1,8 @@
 """The tables of bench.py, with the project's targets. Asking `Bench` for a figure measures it."""
 
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from command import markdown, number
@@ -34,8 +36,14 @@ class Target:
         return f"{text}: {'met' if met else '**missed**'}"
 
 
+Rows = Iterator[list[str]]
+# By default, and with `keep = 0`.
+QOS1_TARGETS = Target(2.5, "mosquitto"), Target(1.5, "mosquitto")
+PERSISTENT = "mosquitto-persistent"
+
+
 def row(what: str, ours: float | None, *targets: Target, **others: float | None) -> list[str]:
-    """Heronry's figure, mosquitto's and the relay's with Heronry's ratio to each, and the targets."""
+    """Heronry's figure, mosquitto's and the relay's or RabbitMQ's with Heronry's ratio to each, and the targets."""
     def beside(name: str) -> str:
         if name not in others:
             return "–"
@@ -44,20 +52,21 @@ def row(what: str, ours: float | None, *targets: Target, **others: float | None)
             return FAILED
         return number(theirs) + (f" ({ours / theirs:.2f} ×)" if ours is not None and min(ours, theirs) > 0 else "")
     verdicts = "; ".join(target.judge(ours, others) for target in targets)
-    return [what, FAILED if ours is None else number(ours), beside("mosquitto"), beside("relay"), verdicts]
+    return [what, FAILED if ours is None else number(ours), beside("mosquitto"), beside("rabbitmq" if "rabbitmq" in others else "relay"), verdicts]
 
 
-def comparison(rows: list[list[str]]) -> str:
-    return markdown([["", "Heronry", "mosquitto (Heronry's ratio)", "bare relay (Heronry's ratio)", "target"], *rows])
+def comparison(rows: list[list[str]], third: str = "bare relay") -> str:
+    return markdown([["", "Heronry", "mosquitto (Heronry's ratio)", f"{third} (Heronry's ratio)", "target"], *rows])
 
 
 def cpu(result: dict[str, Any], per: str = "message") -> float | None:
     return result.get(f"server_cpu_us_per_{per}")
 
 
-def message_row(bench: "Bench", server: str, what: str, *targets: Target, flags: str = "", tls: str = "none") -> list[str]:
-    others = {other: cpu(bench.messages(other, flags, tls)) for other in (["mosquitto", "relay"] if tls == "none" else ["mosquitto"])}
-    return row(what, cpu(bench.messages(server, flags, tls)), *targets, **others)
+def message_row(bench: "Bench", server: str, what: str, *targets: Target, flags: str = "", tls: str = "none", pairs: int = 0) -> list[str]:
+    beside = ["mosquitto", "relay"] if tls == "none" else ["mosquitto"]
+    others = {other: cpu(bench.messages(other, flags, tls, pairs)) for other in beside}
+    return row(what, cpu(bench.messages(server, flags, tls, pairs)), *targets, **others)
 
 
 def memory_row(bench: "Bench", server: str, what: str, target: Target, tls: str = "none") -> list[str]:
@@ -120,18 +129,96 @@ def scaled_row(what: str, unit_us: float | None, bound_us: float, ours_us: float
             Target(bound_us / REFERENCE_MESSAGE_US).judge(ours, {})]
 
 
-def mqtt(bench: "Bench") -> str:
+def mqtt(bench: "Bench", only: Collection[str] = ()) -> str:
+    """All rows, or those of `MQTT_ROWS` with these names."""
+    tables = []
+    for named, third in (QOS0_ROWS, "bare relay"), (QOS1_ROWS, "RabbitMQ, quorum queues"):
+        if rows := [cells for name, make in named.items() if name in only or not only for cells in make(bench)]:
+            tables.append(comparison(rows, third))
+    return "\n\n".join(tables)
+
+
+def qos0_pairs(bench: "Bench", window: int, bound: float) -> Rows:
+    pairs = bench.size.mqtt_pairs
+    what = f"CPU per QoS 0 message, {pairs} pairs, window {window}, µs"
+    yield message_row(bench, "mqtt", what, Target(bound, "mosquitto"), flags=f"--window {window}", pairs=pairs)
+
+
+def qos0_fan_in(bench: "Bench") -> Rows:
+    sensors, rate = bench.size.sensors, 10 * bench.size.sensors
+    ours, theirs = (cpu(bench.fan_in(server, f"--rate {rate}")) for server in ("mqtt", "mosquitto"))
+    what = f"CPU per QoS 0 message, {number(sensors)} publishers into one `#`, {number(rate)} a second, µs"
+    yield row(what, ours, Target(1, "mosquitto"), mosquitto=theirs)
+
+
+def mqtt_memory(bench: "Bench") -> Rows:
+    yield memory_row(bench, "mqtt", "memory per idle connection, KiB", Target(1.2))
+    yield memory_row(bench, "mqtt", "… TLS 1.3", Target(0.5, "mosquitto"), "direct")
+
+
+def variants(bench: "Bench", what: str, figure: Callable[[str], float | None], targets: tuple[Target, Target], server: str = "mqtt",
+             **others: float | None) -> Rows:
+    """A row for the defaults and one for `keep = 0`, each with its target."""
+    for variant, name, target in zip(bench.variants(server), (what, "… with `keep = 0`"), targets):
+        yield row(name, figure(variant), target, **others)
+
+
+def qos1_pairs(bench: "Bench") -> Rows:
     def rate(server: str) -> float | None:
         return bench.publishes(server).get("messages_per_second")
 
-    return comparison([
-        message_row(bench, "mqtt", "CPU per QoS 0 message, window 1, µs", Target(1.5, "mosquitto")),
-        message_row(bench, "mqtt", "… window 8", Target(1.5, "mosquitto"), flags="--window 8"),
-        memory_row(bench, "mqtt", "memory per idle connection, KiB", Target(1.2)),
-        memory_row(bench, "mqtt", "… TLS 1.3", Target(0.5, "mosquitto"), "direct"),
-        row("durable QoS 1 publishes a second; mosquitto saves every 30 min", rate("mqtt"), mosquitto=rate("mosquitto-persistent")),
-        row("… mosquitto saves after every change", rate("mqtt"), mosquitto=rate("mosquitto-saving")),
-    ])
+    def cost(server: str) -> float | None:
+        return cpu(bench.publishes(server))
+
+    rabbitmq = ["rabbitmq"] if bench.rabbitmq else []
+    what = f"CPU per QoS 1 message, {bench.size.publishers} pairs, µs"
+    yield from variants(bench, what, cost, QOS1_TARGETS, "mqtt", mosquitto=cost(PERSISTENT), **{other: cost(other) for other in rabbitmq})
+    yield row("their messages a second, by default; mosquitto saves every 30 min", rate("mqtt"), mosquitto=rate(PERSISTENT),
+              **{other: rate(other) for other in rabbitmq})
+    yield row("… mosquitto saves after every change", rate("mqtt"), mosquitto=rate("mosquitto-saving"))
+
+
+def qos1_shared(bench: "Bench") -> Rows:
+    def cost(server: str) -> float | None:
+        return cpu(bench.fan_in(server, "--qos 1 --shared", subscribers=4))
+    what = f"CPU per QoS 1 message, {number(bench.size.sensors)} publishers into a shared subscription of 4, µs"
+    return variants(bench, what, cost, QOS1_TARGETS, mosquitto=cost(PERSISTENT))
+
+
+def qos1_fanout(bench: "Bench") -> Rows:
+    def cost(server: str) -> float | None:
+        return cpu(bench.fanout(server, subscribers, "--qos 1"))
+    subscribers, target = bench.size.subscribers[0], Target(1, "mosquitto")
+    return variants(bench, f"CPU per QoS 1 delivery, 1 → {number(subscribers)}, µs", cost, (target, target), mosquitto=cost(PERSISTENT))
+
+
+def log_entries(bench: "Bench") -> Rows:
+    def entries(server: str) -> float | None:
+        return bench.log_entries(server).get("entries_per_message")
+    return variants(bench, "log entries per QoS 1 message, three quiet cores", entries, (Target(2.3), Target(1.3)), "mqtt-cluster")
+
+
+def bridge(bench: "Bench", qos: int) -> Rows:
+    def ratio(server: str) -> float | None:
+        one, many = (bench.bridge(server, qos, count).get("messages_per_second") for count in (1, topics))
+        return many / one if one and many else None
+    topics, target = bench.size.bridge_topics, Target(0.5, at_least=True)
+    what = f"rate of a bridge to {number(topics)} topics over that to one, QoS {qos}"
+    if qos == 0:
+        yield row(what, ratio("mqtt"), target, mosquitto=ratio("mosquitto"))
+    else:
+        yield from variants(bench, what, ratio, (target, target), mosquitto=ratio(PERSISTENT))
+
+
+QOS0_ROWS: dict[str, Callable[["Bench"], Rows]] = {
+    "qos0-pairs": partial(qos0_pairs, window=1, bound=0.9), "qos0-window": partial(qos0_pairs, window=8, bound=0.25),
+    "qos0-fan-in": qos0_fan_in, "qos0-bridge": partial(bridge, qos=0), "mqtt-memory": mqtt_memory,
+}
+QOS1_ROWS: dict[str, Callable[["Bench"], Rows]] = {
+    "qos1-pairs": qos1_pairs, "qos1-shared": qos1_shared, "qos1-fan-out": qos1_fanout, "qos1-bridge": partial(bridge, qos=1),
+    "log-entries": log_entries,
+}
+MQTT_ROWS = [*QOS0_ROWS, *QOS1_ROWS]
 
 
 def latency(summary: dict[str, int], unit_us: float = 1000) -> str:

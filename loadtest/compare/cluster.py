@@ -21,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 from servers import hardware, import_accounts, machine, make_certificate
 
@@ -32,7 +33,7 @@ MANY_SHARDS = 64
 START_SECONDS, PLACE_SECONDS = 120, 120
 SLOTS = 4096
 # Not the default ports, which a broker on this machine may have taken for all addresses.
-C2S_PORTS, TLS_PORTS, PEER_PORT, ADMIN_PORT = range(25220, 25224), range(25230, 25234), 25269, 25280
+C2S_PORTS, TLS_PORTS, PEER_PORT, ADMIN_PORT, MQTT_PORT = range(25220, 25224), range(25230, 25234), 25269, 25280, 25283
 
 
 def say(text):
@@ -55,6 +56,8 @@ class Node:
         }
         if role == "core":
             settings["peer.bootstrap"] = len(cluster.cores)
+        elif cluster.mqtt:
+            settings["gateway.mqtt.listen"] = f"{self.address}:{MQTT_PORT}"
         self.flags = ["--data", str(cluster.directory / f"node-{number}")]
         for key, value in settings.items():
             self.flags += ["--set", f"{key}={value}"]
@@ -77,6 +80,12 @@ class Node:
         done = subprocess.run([self.cluster.binary, *arguments, *self.flags], capture_output=True, text=True)
         return json.loads(done.stdout) if done.returncode == 0 and done.stdout.startswith(("{", "[")) else None
 
+    def metric(self, prefix):
+        """The sum of the series that begin so."""
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://{self.address}:{ADMIN_PORT}/metrics", timeout=10) as page:
+            return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(prefix))
+
     def kill(self):
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
@@ -91,8 +100,8 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, binary, cores=CORES, edges=EDGES, shards=SHARDS, settings=None):
-        self.network, self.settings = f"127.81.{random.randrange(256)}", settings or {}
+    def __init__(self, binary, cores=CORES, edges=EDGES, shards=SHARDS, settings=None, mqtt=False):
+        self.network, self.settings, self.mqtt = f"127.81.{random.randrange(256)}", settings or {}, mqtt
         self.binary, self.cores, self.edges, self.shards = str(pathlib.Path(binary).resolve()), cores, edges, shards
 
     def __enter__(self):

@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -33,6 +34,12 @@ def programs(text: str) -> Path:
     for name in ("heronry", "heronry-loadtest"):
         if not os.access(Path(text, name), os.X_OK):
             raise argparse.ArgumentTypeError(f"there is no {name} in {text}: run `make build`")
+    return Path(text).resolve()
+
+
+def program(text: str) -> Path:
+    if not shutil.which(Path(text).resolve()):
+        raise argparse.ArgumentTypeError(f"{text} is no program")
     return Path(text).resolve()
 
 

@@ -205,7 +205,9 @@ class Mosquitto(Server):
 
     def configure(self):
         (self.directory / "mosquitto.conf").write_text("\n".join([
-            f"user {getpass.getuser()}", "allow_anonymous true", "set_tcp_nodelay true", "log_type error", *self.settings,
+            f"user {getpass.getuser()}", "allow_anonymous true", "set_tcp_nodelay true", "log_type error",
+            # By default it drops what a subscriber is more than 1 000 messages behind.
+            "max_queued_messages 100000", *self.settings,
             f"listener {self.port} 127.0.0.1", f"listener {self.port_tls} 127.0.0.1", "certfile certificate.pem", "keyfile key.pem", ""]))
 
     def command(self):
@@ -221,6 +223,65 @@ class Mosquitto(Server):
     def version(self):
         usage = subprocess.run([self.command()[0], "-h"], capture_output=True, text=True).stdout
         return usage.split()[2]
+
+
+class RabbitMq(Server):
+    """With its MQTT plugin, and a quorum queue for each persistent session, so it fsyncs before PUBACK."""
+
+    name = "rabbitmq"
+
+    def __init__(self, programs, port=19222, cpu=None):
+        """`programs` is the directory of rabbitmq-server, erl and epmd."""
+        super().__init__(port, cpu)
+        self.programs = pathlib.Path(programs).resolve()
+        self.port_mqtt, self.port_mqtt_tls, self.port_epmd, self.port_nodes = port, None, port + 3, port + 4
+
+    def __enter__(self):
+        super().__enter__()
+        # Erlang would start this as a daemon that listens on every address and outlives the server.
+        self.epmd = subprocess.Popen([self.programs / "epmd", "-address", "127.0.0.1", "-port", str(self.port_epmd)])
+        return self
+
+    def __exit__(self, *_):
+        super().__exit__()
+        self.epmd.kill()
+        self.epmd.wait()
+
+    def configure(self):
+        (self.directory / "enabled_plugins").write_text("[rabbitmq_mqtt].\n")
+        (self.directory / "rabbitmq.conf").write_text("\n".join([
+            "listeners.tcp = none", "distribution.listener.interface = 127.0.0.1", "log.console = true", "log.file = false",
+            f"mqtt.listeners.tcp.1 = 127.0.0.1:{self.port_mqtt}", "mqtt.durable_queue_type = quorum",
+            "definitions.import_backend = local_filesystem", f"definitions.local.path = {self.directory}/definitions.json", ""]))
+
+    def create_accounts(self, count, password):
+        """Before start(), which reads them."""
+        salt, names = b"salt", [f"u{n}@localhost" for n in range(count)]
+        hashed = base64.b64encode(salt + hashlib.sha256(salt + password.encode()).digest()).decode()
+        (self.directory / "definitions.json").write_text(json.dumps({
+            "vhosts": [{"name": "/"}],
+            "users": [{"name": name, "password_hash": hashed, "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": []}
+                      for name in names],
+            "permissions": [{"user": name, "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"} for name in names]}))
+
+    def command(self):
+        return [str(self.programs / "rabbitmq-server")]
+
+    def environment(self):
+        files = {"CONFIG_FILE": "rabbitmq.conf", "ENABLED_PLUGINS_FILE": "enabled_plugins", "MNESIA_BASE": "data", "LOG_BASE": "log"}
+        return {
+            "PATH": f"{self.programs}:{os.environ['PATH']}", "HOME": str(self.directory), "RABBITMQ_NODENAME": "rabbit@localhost",
+            "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(self.port_epmd), "RABBITMQ_DIST_PORT": str(self.port_nodes),
+            # With this its script replaces itself, so the pid is the server's own.
+            "RUNNING_UNDER_SYSTEMD": "true", **{f"RABBITMQ_{key}": str(self.directory / file) for key, file in files.items()}}
+
+    def is_ready(self):
+        # It listens before it has read the accounts.
+        return "Server startup complete" in self.output()
+
+    def version(self):
+        plugins = (self.programs / "rabbitmq-server").resolve().parents[1] / "plugins"
+        return next((plugin.name.partition("-")[2] for plugin in plugins.glob("rabbitmq_mqtt-*")), "of an unknown version")
 
 
 class Heronry(Server):

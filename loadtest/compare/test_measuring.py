@@ -12,6 +12,7 @@ from unittest import mock
 from xml.etree import ElementTree
 
 import bench
+import bench_tables
 import command
 import million_report
 from bench_tables import Target, row, scaled_row
@@ -63,7 +64,8 @@ class Runs(unittest.TestCase):
 
 class Scenarios(unittest.TestCase):
     def setUp(self) -> None:
-        size = bench.Size(warm_up=0, duration=1, overload=1, settle=0, watch=0.1, idle_sessions=10, pairs=2, publishers=4)
+        size = bench.Size(warm_up=0, duration=1, overload=1, settle=0, watch=0.1, idle_sessions=10, pairs=2, publishers=4,
+                          subscribers=(3,), mqtt_pairs=2, sensors=6, bridge_topics=5, quiet=1)
         self.bench = bench.Bench(argparse.Namespace(bin=BIN), size)
 
     def test_mqtt_clients_work_with_mosquitto(self) -> None:
@@ -76,6 +78,16 @@ class Scenarios(unittest.TestCase):
 
     def test_mqtt_clients_work_with_heronry(self) -> None:
         self.assertGreater(self.bench.idle("mqtt", "direct")["server"]["anonymous_bytes"], 0)
+
+    def test_mqtt_rows_are_measured_without_a_loss_and_in_order(self) -> None:
+        self.bench.timing = "--warm-up 0 --duration 0.5"
+        table = bench_tables.mqtt(self.bench, ["qos0-bridge", "qos1-shared"])
+        self.assertNotIn(bench_tables.FAILED, table)
+        self.assertIn("`keep = 0`", table)
+        self.assertEqual({result["missing"] for result in self.bench.results.values()}, {0})
+
+    def test_the_log_entries_of_a_cluster_are_counted(self) -> None:
+        self.assertGreater(self.bench.log_entries("mqtt-cluster")["entries_per_message"], 0.5)
 
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload("xmpp-early")
