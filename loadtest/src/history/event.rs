@@ -123,6 +123,27 @@ pub enum What {
         /// The ids of its items, the oldest first.
         items: Vec<String>,
     },
+    /// An MQTT client has got CONNACK.
+    MqttConnected,
+    /// It has got SUBACK.
+    MqttSubscribed {
+        /// For which topic filter.
+        filter: String,
+    },
+    /// It sends PUBLISH. A repeat on a later connection is recorded again.
+    MqttSent(MqttMessage),
+    /// It has got PUBACK or PUBREC without an error.
+    MqttAcknowledged {
+        /// For which of its messages.
+        number: u64,
+    },
+    /// It has received a message. A repeat that QoS 2 recognizes by the packet identifier is not recorded.
+    MqttReceived {
+        /// The publisher.
+        from: String,
+        /// As it came: with RETAIN if it is a retained value for a new subscription.
+        message: MqttMessage,
+    },
     /// Two machines are dead at the same time: what they alone had is lost, more than a cluster promises to survive.
     TwoDead,
     /// A node leads a shard.
@@ -141,6 +162,19 @@ pub enum What {
         /// A digest of all rows.
         digest: String,
     },
+}
+
+/// A PUBLISH packet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MqttMessage {
+    /// Counts the messages of its publisher, across topics and connections.
+    pub number: u64,
+    /// Its topic name.
+    pub topic: String,
+    /// 0, 1 or 2.
+    pub qos: u8,
+    /// Its RETAIN flag.
+    pub retain: bool,
 }
 
 /// How a call ended.

@@ -10,6 +10,7 @@
 //! | `order.rs` | what one session sends to one address arrives in that order |
 //! | `registers.rs` | reads and writes of a row are linearizable |
 //! | `nodes.rs` | a pubsub node has one order, keeps what it has confirmed, tells each session of everything once, and of nothing that it refused |
+//! | `mqtt.rs` | MQTT: a publisher's order across topics, nothing acknowledged lost, no repeat without a reconnect, retained values in their place |
 //! | `leaders.rs` | a row has one writer: one process leads a shard in a term, and its replicas are the same |
 //!
 //! The workload must give each message an id and a body that no other message has. Nothing here does I/O but
@@ -19,6 +20,7 @@
 mod event;
 mod leaders;
 mod messages;
+mod mqtt;
 mod nodes;
 mod order;
 mod registers;
@@ -27,7 +29,7 @@ mod tests;
 mod violation;
 
 pub use self::{
-    event::{Event, History, Returned, What},
+    event::{Event, History, MqttMessage, Returned, What},
     messages::Summary,
     violation::Violation,
 };
@@ -39,6 +41,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     order::check(history, &mut found);
     registers::check(history, &mut found);
     nodes::check(history, &mut found);
+    mqtt::check(history, &mut found);
     leaders::check(history, &mut found);
     found
 }

@@ -147,6 +147,18 @@ pub enum Violation {
         /// What was published after that.
         later: String,
     },
+    /// An MQTT message did not reach a subscriber as promised.
+    #[error("message {number} of {publisher} at {subscriber}: {why}")]
+    Mqtt {
+        /// The client that received it, or should have.
+        subscriber: String,
+        /// The client that sent it.
+        publisher: String,
+        /// Its number.
+        number: u64,
+        /// What is wrong.
+        why: String,
+    },
     /// Two nodes led a shard in one term.
     #[error("shard {shard} was led by {one} and by {other} in term {term}")]
     TwoLeaders {
