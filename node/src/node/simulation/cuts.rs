@@ -67,9 +67,7 @@ impl Plant {
             hosts().all(|host| leads_as_planned(host) && problems(host, Kind::FewReplicas).is_empty())
         });
         world.people();
-        let edges: Vec<_> = world.hosts.values().filter(|host| host.is_edge).collect();
-        let edges = edges.iter().map(|host| host.number).cycle();
-        let clients = edges.take(CLIENTS).enumerate();
+        let clients = world.edges().into_iter().cycle().take(CLIENTS).enumerate();
         let clients: Vec<_> = clients
             .map(|(number, edge)| MqttClient::new(format!("meter{number}"), edge))
             .collect();
@@ -100,7 +98,8 @@ impl Plant {
         }
     }
 
-    /// Lets the time pass. By its end every client has, once, all but the latest publishes, and has noticed nothing.
+    /// Lets the time pass. By its end every client has all but the latest publishes, once and in their order, and has
+    /// noticed nothing.
     #[track_caller]
     fn flows_after(&mut self, millis: u64) {
         self.pass(millis - UNDER_WAY);
@@ -189,11 +188,9 @@ impl Plant {
     }
 }
 
-/// The numbers up to `last`, in their order.
+/// The numbers up to `last`, as they came.
 fn up_to(numbers: &[u16], last: u16) -> Vec<u16> {
-    let mut numbers: Vec<u16> = numbers.iter().copied().filter(|number| *number <= last).collect();
-    numbers.sort_unstable();
-    numbers
+    numbers.iter().copied().filter(|number| *number <= last).collect()
 }
 
 /// What a node's health says of that kind.

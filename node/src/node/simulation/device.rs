@@ -36,7 +36,7 @@ use super::{
 };
 
 /// How long a device waits for an answer before it takes the connection for lost.
-const PATIENCE: Duration = Duration::from_secs(8);
+pub(super) const PATIENCE: Duration = Duration::from_secs(8);
 
 /// Of every account.
 pub(super) const PASSWORD: &str = "wherefore";
@@ -73,7 +73,7 @@ impl Devices {
         });
     }
 
-    fn is_calm(&self) -> bool {
+    pub(super) fn is_calm(&self) -> bool {
         self.calm.load(Ordering::Acquire)
     }
 

@@ -16,7 +16,8 @@
 //! | `device.rs` | a device, which writes down what it sees |
 //! | `board.rs` | the pubsub node that devices publish to and follow |
 //! | `ending.rs` | the one whose items and subscriptions end by themselves |
-//! | `mqtt.rs` | an MQTT client |
+//! | `mqtt.rs` | an MQTT connection, and a client that keeps its first one |
+//! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
 //! | `cuts.rs` | stories of single links that are cut for long |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
@@ -28,6 +29,7 @@ mod ending;
 mod host;
 mod mqtt;
 mod net;
+mod roamer;
 mod weather;
 mod world;
 
@@ -37,7 +39,7 @@ use std::{
 };
 
 use self::world::World;
-use heronry_loadtest::history::{History, Summary, check};
+use heronry_loadtest::history::{History, Summary, What, check};
 
 /// Seeds of one test; there are [`PARTS`] such tests.
 const SEEDS: u64 = 50;
@@ -85,8 +87,10 @@ fn one_seed() {
     let summary = Summary::of(&history);
     println!("{summary:?} in {:?}", began.elapsed());
     assert_eq!(check(&history), [], "seed {seed}");
+    let mut events = history.events().iter();
+    let has_mqtt = events.any(|event| matches!(event.what, What::MqttReceived { .. }));
     assert!(
-        summary.delivered > 0 && summary.returned > 0,
+        summary.delivered > 0 && summary.returned > 0 && has_mqtt,
         "nothing happened: {summary:?}"
     );
 }

@@ -1,5 +1,5 @@
-//! An MQTT client of a simulation: it has a will, subscribes to everything, and publishes numbers with QoS 1 at a
-//! steady pace. It never connects again, so a socket that closes stays on record.
+//! MQTT in a simulation: a connection, and a client that has a will, subscribes to everything, and publishes numbers
+//! with QoS 1 at a steady pace. That client never connects again, so a socket that closes stays on record.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::{
     device::PASSWORD,
     host::MQTT_PORT,
-    net::{HostId, Plug, address},
+    net::{End, HostId, Plug, address},
 };
 
 /// From one publish to the next.
@@ -23,6 +23,12 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(500);
 
 /// Topics that a client publishes to in turn, so that every shard has some.
 const TOPICS: u16 = 3;
+
+/// A connection that speaks MQTT 5.
+pub(super) struct Link {
+    stream: End,
+    framer: Framer,
+}
 
 /// A client, as the world looks at it. Clones are handles.
 #[derive(Clone)]
@@ -49,6 +55,39 @@ pub(super) struct Seen {
     pub(super) troubles: Vec<String>,
 }
 
+impl Link {
+    pub(super) async fn dial(plug: &Plug, edge: HostId) -> io::Result<Self> {
+        let stream = plug.dial(&address(edge, MQTT_PORT).to_string()).await?;
+        let framer = Framer::default();
+        Ok(Self { stream, framer })
+    }
+
+    /// Takes these packets and writes them.
+    pub(super) async fn write(&mut self, packets: &mut Vec<Packet>) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        for packet in packets.drain(..) {
+            packet.encode(Version::V5, &mut bytes);
+        }
+        self.stream.write_all(&bytes).await
+    }
+
+    /// Waits for at least one packet. The end of the connection is an error. Cancel safe.
+    pub(super) async fn read(&mut self) -> io::Result<Vec<Packet>> {
+        let (mut packets, mut buffer) = (Vec::new(), [0; 1024]);
+        while packets.is_empty() {
+            let read = self.stream.read(&mut buffer).await?;
+            let mut input = &buffer[..read];
+            if input.is_empty() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            while let Some(frame) = self.framer.next(&mut input, 1 << 20).expect("a frame") {
+                packets.push(Packet::decode(frame, Version::V5).expect("a packet"));
+            }
+        }
+        Ok(packets)
+    }
+}
+
 impl MqttClient {
     pub(super) fn new(name: String, edge: HostId) -> Self {
         let seen = Arc::default();
@@ -66,30 +105,15 @@ impl MqttClient {
     }
 
     async fn talk(&self, plug: Plug, may_publish: impl Fn() -> bool) -> io::Result<()> {
-        let mut stream = plug.dial(&address(self.edge, MQTT_PORT).to_string()).await?;
-        let (mut framer, mut buffer) = (Framer::default(), vec![0; 4096]);
+        let mut link = Link::dial(&plug, self.edge).await?;
         let mut ticks = tokio::time::interval(PUBLISH_EVERY);
         let mut packets = vec![self.connect()];
         loop {
-            let mut bytes = Vec::new();
-            packets
-                .drain(..)
-                .for_each(|packet| packet.encode(Version::V5, &mut bytes));
-            if !bytes.is_empty() {
-                stream.write_all(&bytes).await?;
-            }
+            link.write(&mut packets).await?;
             // Both are cancel safe.
             tokio::select! {
                 _ = ticks.tick() => packets.extend(may_publish().then(|| self.publish())),
-                read = stream.read(&mut buffer) => {
-                    let mut input = &buffer[..read?];
-                    if input.is_empty() {
-                        return Ok(());
-                    }
-                    while let Some(frame) = framer.next(&mut input, 1 << 20).expect("a frame") {
-                        packets.extend(self.answer(Packet::decode(frame, Version::V5).expect("a packet")));
-                    }
-                }
+                read = link.read() => packets.extend(read?.into_iter().filter_map(|packet| self.answer(packet))),
             }
         }
     }

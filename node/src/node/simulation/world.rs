@@ -18,6 +18,7 @@ use super::{
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
     net::{HostId, Network, Plug, address},
+    roamer,
     weather::Weather,
 };
 use crate::{
@@ -136,6 +137,7 @@ impl World {
         self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
+        roamer::start(self);
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
             self.step();
@@ -314,16 +316,23 @@ impl World {
         }
     }
 
+    /// The machines that take connections of devices.
+    pub(super) fn edges(&self) -> Vec<HostId> {
+        let edges = self.hosts.values().filter(|host| host.is_edge);
+        edges.map(|host| host.number).collect()
+    }
+
+    /// A flag that a device has to set before the world ends.
+    pub(super) fn await_settled(&mut self) -> Arc<AtomicBool> {
+        let settled = Arc::default();
+        self.settled.push(Arc::clone(&settled));
+        settled
+    }
+
     fn device(&mut self, identity: Identity) {
-        let edges = self
-            .hosts
-            .values()
-            .filter(|host| host.is_edge)
-            .map(|host| host.number)
-            .collect();
         let (device, settled) = Device::new(
             identity,
-            edges,
+            self.edges(),
             self.network.at(DEVICES),
             self.random.fork(),
             Arc::clone(&self.devices),

@@ -1,0 +1,320 @@
+//! A roaming MQTT client: a persistent session that connects at any edge, drops its connection now and then, and
+//! repeats what was not answered. It publishes bursts across topics with every QoS, and subscribes to retained counters
+//! while they change. What it sees goes into the history.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use heronry_loadtest::history::{MqttMessage, What};
+use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, QoS, Subscribe, SubscriptionOptions};
+use heronry_xmpp::jid::BareJid;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{
+    device::{Devices, PASSWORD, PATIENCE},
+    mqtt::Link,
+    net::{HostId, Plug},
+    world::World,
+};
+
+/// Clients that subscribe. In a fleet the others only publish.
+const SUBSCRIBERS: usize = 3;
+
+/// Clients of a world in which all share one account.
+const FLEET: usize = 12;
+
+/// The most milliseconds from one action of a client to its next, for each client of the world.
+const PAUSE_MAX: u64 = 500;
+
+/// A client begins no burst while so many of its messages are not answered.
+const UNANSWERED_MAX: usize = 12;
+
+/// The silence after which a client sends PINGREQ.
+const PING_AFTER: Duration = Duration::from_secs(1);
+
+/// The packet identifier of SUBSCRIBE. Those of messages are their numbers.
+const SUBSCRIBE_ID: u16 = u16::MAX;
+
+/// A client.
+struct Roamer {
+    account: String,
+    /// Its client identifier, and its name in topics and in the history.
+    name: String,
+    edges: Vec<HostId>,
+    pause_max: u64,
+    random: fastrand::Rng,
+    devices: Arc<Devices>,
+    /// The number of its last message.
+    published: u16,
+    /// Messages with QoS 1 and 2 that have no PUBACK or PUBREC.
+    unanswered: BTreeMap<u16, MqttMessage>,
+    /// Its own packet identifiers between PUBREC and PUBCOMP.
+    released: BTreeSet<u16>,
+    /// The broker's packet identifiers between PUBLISH and PUBREL.
+    received: BTreeSet<u16>,
+    /// The filter that has no SUBACK yet.
+    subscribing: Option<String>,
+    /// Filters that it subscribes to later, the last one first.
+    filters: Vec<String>,
+    /// What it writes next.
+    out: Vec<Packet>,
+}
+
+/// Starts the clients of a world: a few with an account each, or in every fourth world a fleet on one account.
+pub(super) fn start(world: &mut World) {
+    let is_fleet = world.random.u8(..4) == 0;
+    let count = if is_fleet { FLEET } else { SUBSCRIBERS };
+    let names: Vec<_> = (0..count).map(|number| format!("roamer{number}")).collect();
+    let accounts = if is_fleet { &names[..1] } else { &names[..] };
+    let address = |name: &String| BareJid::new(Some(name), "localhost").expect("an address");
+    world.add_accounts(accounts.iter().map(address).collect());
+    for (number, name) in names.iter().enumerate() {
+        let (mut random, subscribes) = (world.random.fork(), number < SUBSCRIBERS);
+        let roamer = Roamer {
+            account: accounts[number % accounts.len()].clone(),
+            name: name.clone(),
+            edges: world.edges(),
+            pause_max: PAUSE_MAX * count as u64,
+            devices: Arc::clone(&world.devices),
+            published: 0,
+            unanswered: BTreeMap::new(),
+            released: BTreeSet::new(),
+            received: BTreeSet::new(),
+            subscribing: subscribes.then(|| "plant/#".to_owned()),
+            filters: counters(if subscribes { &names } else { &[] }, &mut random),
+            out: Vec::new(),
+            random,
+        };
+        let settled = world.await_settled();
+        world.spawn(|plug| roamer.run(plug, settled));
+    }
+}
+
+/// Filters for the counters of these clients, with and without wildcards, in any order. None overlaps another.
+fn counters(names: &[String], random: &mut fastrand::Rng) -> Vec<String> {
+    let of_client = |name| match random.bool() {
+        true => vec![format!("counter/{name}/#")],
+        false => (0..3).map(|qos| format!("counter/{name}/{qos}")).collect(),
+    };
+    let mut filters: Vec<_> = names.iter().flat_map(of_client).collect();
+    random.shuffle(&mut filters);
+    filters
+}
+
+impl Roamer {
+    /// Lives for ever. It is `settled` while its connection answers and none of its requests is under way.
+    async fn run(mut self, plug: Plug, settled: Arc<AtomicBool>) {
+        loop {
+            let edge = self.edges[self.random.usize(..self.edges.len())];
+            if let Ok(Ok(link)) = timeout(PATIENCE, Link::dial(&plug, edge)).await {
+                // It comes back, whatever has ended the connection.
+                let _ = self.live(link, &settled).await;
+            }
+            settled.store(false, Ordering::Release);
+            sleep(Duration::from_millis(self.random.u64(20..1500))).await;
+        }
+    }
+
+    async fn live(&mut self, mut link: Link, settled: &AtomicBool) -> io::Result<()> {
+        self.out = vec![self.connect()];
+        link.write(&mut self.out).await?;
+        let mut packets = timeout(PATIENCE, link.read()).await??;
+        if !matches!(&packets[0], Packet::ConnAck(ack) if !ack.reason.is_error()) {
+            return Ok(());
+        }
+        let (mut heard, mut next) = (Instant::now(), self.next_action());
+        loop {
+            // In the end only what it hears makes it settled, so a connection that has died in silence does not count.
+            if !packets.is_empty() {
+                heard = Instant::now();
+                packets.drain(..).for_each(|packet| self.answer(packet));
+                settled.store(self.is_settled(), Ordering::Release);
+            }
+            link.write(&mut self.out).await?;
+            // Both are cancel safe.
+            tokio::select! {
+                biased;
+                read = link.read() => packets = read?,
+                () = sleep_until(next) => {
+                    next = self.next_action();
+                    if heard.elapsed() > PATIENCE || !self.act(heard.elapsed()) {
+                        return link.write(&mut self.out).await;
+                    }
+                }
+            }
+        }
+    }
+
+    fn next_action(&mut self) -> Instant {
+        let pause_max = if self.devices.is_calm() {
+            PAUSE_MAX
+        } else {
+            self.pause_max
+        };
+        Instant::now() + Duration::from_millis(self.random.u64(20..pause_max))
+    }
+
+    fn is_settled(&self) -> bool {
+        let is_answered = self.unanswered.is_empty() && self.released.is_empty() && self.subscribing.is_none();
+        self.devices.is_calm() && is_answered
+    }
+
+    /// Does what chance wants, and says whether the connection is to go on.
+    fn act(&mut self, silence: Duration) -> bool {
+        if silence > PING_AFTER {
+            self.out.push(Packet::PingReq);
+        }
+        if self.devices.is_calm() {
+            return true;
+        }
+        if self.unanswered.len() < UNANSWERED_MAX {
+            self.burst();
+        }
+        if self.subscribing.is_none() && self.random.u8(..4) == 0 {
+            self.subscribing = self.filters.pop();
+            self.subscribe();
+        }
+        self.random.u8(..10) > 0
+    }
+
+    /// Publishes a few messages, mostly with one QoS. A counter is a retained topic that always has the same QoS.
+    fn burst(&mut self) {
+        let usual = self.random.u8(..3);
+        for _ in 0..self.random.u8(1..=5) {
+            let qos = if self.random.u8(..4) == 0 {
+                self.random.u8(..3)
+            } else {
+                usual
+            };
+            let retain = self.random.bool();
+            let topic = match retain {
+                true => format!("counter/{}/{qos}", self.name),
+                false => format!("plant/{}/{}", self.name, self.random.u8(..4)),
+            };
+            self.published += 1;
+            let message = MqttMessage {
+                number: self.published.into(),
+                topic,
+                qos,
+                retain,
+            };
+            if qos > 0 {
+                self.unanswered.insert(self.published, message.clone());
+            }
+            self.publish(self.published, message, false);
+        }
+    }
+
+    fn connect(&self) -> Packet {
+        Packet::Connect(Box::new(Connect {
+            client_id: self.name.as_str().into(),
+            username: Some(self.account.as_str().into()),
+            password: Some(PASSWORD.into()),
+            properties: [Property::SessionExpiry(u32::MAX)].into_iter().collect(),
+            ..Connect::default()
+        }))
+    }
+
+    fn publish(&mut self, id: u16, message: MqttMessage, dup: bool) {
+        self.out.push(Packet::Publish(Publish {
+            dup,
+            qos: QoS::new(message.qos).expect("a QoS"),
+            retain: message.retain,
+            topic: message.topic.as_str().into(),
+            id,
+            payload: message.number.to_string().into(),
+            ..Publish::default()
+        }));
+        self.record(What::MqttSent(message));
+    }
+
+    fn subscribe(&mut self) {
+        let Some(filter) = &self.subscribing else { return };
+        let options = SubscriptionOptions {
+            qos: QoS::ExactlyOnce,
+            ..SubscriptionOptions::default()
+        };
+        self.out.push(Packet::Subscribe(Subscribe {
+            id: SUBSCRIBE_ID,
+            filters: vec![(filter.as_str().into(), options)],
+            ..Subscribe::default()
+        }));
+    }
+
+    /// Repeats all that has no answer, in its order (MQTT 5 §4.4, §4.6).
+    fn resume(&mut self) {
+        self.record(What::MqttConnected);
+        let releases = self.released.iter().map(|id| Packet::PubRel(Ack::new(*id)));
+        self.out.extend(releases);
+        for (id, message) in self.unanswered.clone() {
+            self.publish(id, message, true);
+        }
+        self.subscribe();
+    }
+
+    fn answer(&mut self, packet: Packet) {
+        match packet {
+            Packet::ConnAck(_) => self.resume(),
+            Packet::SubAck(ack) => {
+                let filter = self.subscribing.take().expect("a SUBSCRIBE");
+                match ack.reasons[0].is_error() {
+                    true => self.filters.push(filter),
+                    false => self.record(What::MqttSubscribed { filter }),
+                }
+            }
+            Packet::PubAck(ack) | Packet::PubRec(ack) => self.answered(&ack),
+            Packet::PubComp(ack) => assert!(self.released.remove(&ack.id), "{ack:?} answers no PUBREL"),
+            Packet::Publish(publish) => self.receive(&publish),
+            Packet::PubRel(ack) => {
+                self.received.remove(&ack.id);
+                self.out.push(Packet::PubComp(Ack::new(ack.id)));
+            }
+            Packet::PingResp | Packet::Disconnect(_) => {}
+            other => panic!("{} has received {other:?}", self.name),
+        }
+    }
+
+    fn answered(&mut self, ack: &Ack) {
+        let message = self.unanswered.remove(&ack.id).expect("a message is answered once");
+        if ack.reason.is_error() {
+            return;
+        }
+        self.record(What::MqttAcknowledged { number: message.number });
+        if message.qos == 2 {
+            self.released.insert(ack.id);
+            self.out.push(Packet::PubRel(Ack::new(ack.id)));
+        }
+    }
+
+    fn receive(&mut self, publish: &Publish) {
+        match publish.qos {
+            QoS::AtMostOnce => {}
+            QoS::AtLeastOnce => self.out.push(Packet::PubAck(Ack::new(publish.id))),
+            QoS::ExactlyOnce => self.out.push(Packet::PubRec(Ack::new(publish.id))),
+        }
+        if publish.qos == QoS::ExactlyOnce && !self.received.insert(publish.id) {
+            return;
+        }
+        let topic = publish.topic.as_str();
+        self.record(What::MqttReceived {
+            from: topic.split('/').nth(1).expect("a name").to_owned(),
+            message: MqttMessage {
+                number: String::from_utf8_lossy(&publish.payload).parse().expect("a number"),
+                topic: topic.to_owned(),
+                qos: publish.qos as u8,
+                retain: publish.retain,
+            },
+        });
+    }
+
+    fn record(&self, what: What) {
+        self.devices.record(&self.name, what);
+    }
+}
