@@ -129,3 +129,5 @@ pub const SEQUENCER: u32 = 11;
 pub const POLICIES: u32 = 11;
 /// The states of members of shared subscriptions, and messages that one hands on to another.
 pub const HANDING_ON: u32 = 11;
+/// MQTT sessions outside the shard of their account.
+pub const FLEETS: u32 = 11;

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use super::account::avatar::Image;
 use super::account::uses::Uses;
 use super::endings::Ending;
-use super::{Engine, Findings, Inspect, Io, Log, Service, SessionIndex, SessionInfo, Transaction};
+use super::session::Receipt;
+use super::{Engine, Findings, Inspect, Io, Log, Loss, Service, SessionIndex, SessionInfo, Transaction};
 use crate::extensions::{ServiceCollector, ServiceTask};
 use crate::feature::Consequence;
 use crate::link::address::NodeAddress;
@@ -167,7 +168,14 @@ pub(crate) trait Clients {
     /// Gives a message to the clients of its recipient that have subscribed to messages. Returns whether one took it.
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool;
 
-    /// Closes the connections of an account's clients; `reason` is for metrics.
+    /// Passes on a message that a client in another shard sends in the name of an account of this one.
+    fn relay(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>);
+
+    /// Takes counts of lost messages whose addresses belong to other shards.
+    fn lost_elsewhere(&mut self, losses: Vec<(Box<str>, Loss, u64)>, io: &mut Io<'_>);
+
+    /// Closes the connections of an account's clients, after the transaction has written its new credentials; `reason`
+    /// is for metrics.
     fn expel(&mut self, transaction: &mut Transaction, account: &BareJid, reason: &'static str, io: &mut Io<'_>);
 
     /// Ends the sessions of the clients at a bare or full address. Returns whether one was connected.
@@ -197,10 +205,16 @@ pub(crate) trait ClientIndex {
     /// Whether a client of the account may have subscribed to messages.
     fn may_take_messages(&self, account: &str) -> bool;
 
+    /// Whether the account may have clients in other shards. Durable effects end those.
+    fn is_fleet(&self, account: &str) -> bool;
+
+    /// Whether clients are being ended on a durable effect of that shard, which is not acknowledged until then.
+    fn is_revoking_for(&self, shard: ShardId) -> bool;
+
     /// A presence from each connected client at a bare or full address.
     fn presences(&self, address: &str, type_: PresenceType) -> Vec<Arc<Stanza>>;
 
-    /// The account of each connected client.
+    /// The account of each connected client, which may be of another shard.
     fn connected_accounts(&self) -> impl Iterator<Item = &str>;
 
     /// The connections of the clients at a bare or full address, each with the client's full address.

@@ -29,6 +29,10 @@ impl<H: Hooks> Router<'_, H> {
         if self.shed(receipt, &forward, io) {
             return;
         }
+        if from != self.engine.id && self.engine.is_of_own_client(&forward) {
+            self.clients().relay(receipt, forward, io);
+            return self.perform_ready(io);
+        }
         let Some(to) = forward.stanza.to.clone() else { return };
         if extensions::is_service(&self.engine.config, &to) {
             return self.services().forwarded(receipt, forward, io);
@@ -344,6 +348,12 @@ impl Engine {
     pub(super) fn is_also_for_sessions(&self, to: &Jid, disposition: &Disposition<SessionIndex>) -> bool {
         let is_bound = |resource| self.sessions.of_resource(to.bare_str(), resource).is_some();
         matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
+    }
+
+    /// Whether an MQTT client of an account of this shard has sent the stanza. XMPP sessions count from 1.
+    fn is_of_own_client(&self, forward: &Forward) -> bool {
+        let is_here = |from: &Jid| self.config.is_account(from) && self.config.shard_of(from.bare_str()) == self.id;
+        forward.session.counter == 0 && forward.stanza.from.as_ref().is_some_and(is_here)
     }
 
     /// The disposition of a message: that of [`Self::dispose`], corrected by whether the message is worth storing.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::hooks::Clients;
+use super::hooks::{ClientIndex, Clients};
 use super::{Administered, Effect, Hooks, Io, Lane, Router, Transaction};
 use heronry_xmpp::jid::FullJid;
 
@@ -80,6 +80,9 @@ pub struct Findings {
     /// Where the next page begins, if there is one.
     #[prost(uint32, optional, tag = "9")]
     pub next: Option<u32>,
+    /// Whether the account may have MQTT sessions in other shards: each in the shard of its full JID.
+    #[prost(bool, tag = "30")]
+    pub is_fleet: bool,
 }
 
 /// An MQTT subscription.
@@ -133,7 +136,10 @@ impl<H: Hooks> Router<'_, H> {
                 }
             }
 
-            Inspect::Account(account) => findings.lost_by_account = self.engine.losses_of(&account, io),
+            Inspect::Account(account) => {
+                findings.lost_by_account = self.engine.losses_of(&account, io);
+                findings.is_fleet = self.hooks.client_index().is_fleet(&account);
+            }
             Inspect::Client(_) | Inspect::Subscribers(_) => findings = self.clients().inspect(&question, io),
             Inspect::Backlog(()) => findings.lanes = self.backlog(io),
             Inspect::KeepUnconfirmed(from) => findings.next = self.keep_unconfirmed(from, io),

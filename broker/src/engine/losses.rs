@@ -174,6 +174,12 @@ impl Engine {
             let jid = address;
             tracing::warn!(target: "loss", parent: None, cause, jid, messages, bound, "acknowledged messages are lost");
         }
+        self.note_loss(loss, address, messages);
+    }
+
+    /// Adds lost messages to the count of their session or account alone.
+    pub(crate) fn note_loss(&mut self, loss: Loss, address: &str, messages: u64) {
+        let losses = &mut self.losses;
         let owner = if loss.is_of_session() {
             address
         } else {
@@ -233,17 +239,20 @@ impl Engine {
         }
     }
 
-    /// Adds some counts to their rows.
-    pub(super) fn write_losses(&mut self, io: &mut Io<'_>) {
+    /// Adds some counts to their rows. Returns those of addresses in other shards.
+    pub(super) fn write_losses(&mut self, io: &mut Io<'_>) -> Vec<(Box<str>, Loss, u64)> {
+        let mut elsewhere = Vec::new();
         if self.losses.unwritten.is_empty() || self.feature_level < crate::levels::LOSSES {
-            return;
+            return elsewhere;
         }
         let mut rows: BTreeMap<Box<str>, LossesRow> = BTreeMap::new();
         for _ in 0..WRITTEN {
             let Some(((address, loss), messages)) = self.losses.unwritten.pop_first() else {
                 break;
             };
-            if BareJid::parse(split(&address).0).is_ok_and(|account| self.account_exists(&account, io)) {
+            if self.config.shard_of(split(&address).0) != self.id {
+                elsewhere.push((address, loss, messages));
+            } else if BareJid::parse(split(&address).0).is_ok_and(|account| self.account_exists(&account, io)) {
                 let row = rows
                     .entry(address)
                     .or_insert_with_key(|address| self.losses_row(address, io).unwrap_or_default());
@@ -255,6 +264,7 @@ impl Engine {
             transaction.put(key(&address), &row);
         }
         self.finish(transaction, io);
+        elsewhere
     }
 
     fn losses_row(&self, address: &str, io: &Io<'_>) -> Option<LossesRow> {

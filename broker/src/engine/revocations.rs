@@ -2,15 +2,19 @@
 //!
 //! Access that a node grants by its owner's roster lasts until a durable effect revokes it. The node's shard may be
 //! behind, and a client may publish there as soon as it learns that a contact has lost access. So the answer is held
-//! until the node has the revocation.
+//! until the node has the revocation. Likewise, a new password or a removal is answered when all shards have ended the
+//! MQTT clients of the account.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::session::Receipt;
 use super::transaction::Effect;
 use super::{Engine, Hooks, Io, RefusalReason, Router, Transaction};
 use crate::link::ShardId;
 use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 /// The held answers, and the recent relation queries.
 #[derive(Debug, Default)]
@@ -113,6 +117,13 @@ impl Engine {
         let after = shards.map(|shard| (shard, self.last_durable(shard, io))).collect();
         transaction.cause(Effect::AfterEffects(after, Box::new((answer, late))));
     }
+}
+
+/// The answer to a request that has ended the clients of a fleet, when some shard has not confirmed that in time.
+pub(super) fn fleet_timed_out(receipt: Receipt, request: &Stanza) -> Effect {
+    let text = "it is done, but not all shards have ended the account's MQTT clients yet";
+    let error = request.error(&StanzaError::recipient_unavailable().with_text(text));
+    Effect::Answer(receipt, error.map(Arc::new).into_iter().collect())
 }
 
 impl<H: Hooks> Router<'_, H> {

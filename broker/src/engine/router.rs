@@ -351,7 +351,9 @@ impl<H: Hooks> Router<'_, H> {
                 self.tick_endings(io);
                 self.administration().tick_commands(io);
                 self.expire_held_answers(io);
-                self.engine.write_losses(io);
+                let losses = self.engine.write_losses(io);
+                self.clients().lost_elsewhere(losses, io);
+                self.perform_ready(io);
                 self.engine.overload.tick(io.elapsed);
             }
         }

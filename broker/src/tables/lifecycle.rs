@@ -127,6 +127,8 @@ impl Table {
             | Self::PubsubGrant => OnRestore::Belonging,
             Self::MqttSession => OnRestore::BelongingFirst,
             Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRestore::Belonging,
+            Self::MqttFleet => OnRestore::Afterwards(Afterwards::Everywhere),
+            Self::MqttMember => OnRestore::MadeAnew,
             Self::MqttRoute => OnRestore::MadeAnew,
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
             Self::MqttProgress => OnRestore::BeginsAnew,
@@ -216,6 +218,7 @@ impl Table {
             Self::ArchivePreferences | Self::PushRegistrations => OnRemoval::Deleted,
             // Its sessions end, and the nodes that it alone owns are deleted.
             Self::MqttSession | Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRemoval::Forgotten,
+            Self::MqttFleet | Self::MqttMember => OnRemoval::Forgotten,
             Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,
             Self::MqttProgress => OnRemoval::Stay,
             // At their deadline.

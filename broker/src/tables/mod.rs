@@ -194,6 +194,11 @@ pub enum Table {
     MqttProgress = 116,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
+    /// (account): an account of any shard whose MQTT sessions are spread over all. Written by the shard.
+    MqttFleet = 124,
+    /// (client, nothing or filter): a session in another shard, and its subscriptions to messages from JIDs. Written by
+    /// the account.
+    MqttMember = 125,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.

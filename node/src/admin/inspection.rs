@@ -118,9 +118,18 @@ impl<B: Broker> AdminService<B> {
         } else {
             Inspect::Session(name)
         };
-        let Some(found) = self.inspect_account(info.full.bare_str(), question).await? else {
+        let Some(mut found) = self.inspect_account(info.full.bare_str(), question.clone()).await? else {
             return Ok(session);
         };
+        if found.is_fleet && found.expiry.is_none() {
+            // The account's shard has only the losses of a session that is in another one.
+            let host = self.shard_of(jid::slot(info.full.as_str()))?;
+            found = Findings {
+                lost: found.lost,
+                lost_by_account: found.lost_by_account,
+                ..self.inspect(host, question).await?
+            };
+        }
         let mut details = SessionDetails {
             lost: found.lost,
             lost_by_account: found.lost_by_account,

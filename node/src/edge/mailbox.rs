@@ -45,7 +45,7 @@ pub(crate) enum ToConnection {
     /// Its shard begins a new term: attach.
     Lead(Arc<Attaching>),
     /// Its shard's new term has caught up.
-    Leading(Term),
+    Leading(ShardId, Term),
     /// Nobody has led its shard for so long, which is too long.
     Orphaned(Duration),
     /// There is room in its shard's inbox again.

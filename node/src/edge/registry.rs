@@ -357,7 +357,7 @@ impl ConnectionRegistry {
         if leads {
             return self
                 .connections
-                .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Leading(term)));
+                .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Leading(shard, term)));
         }
         let attaching = Arc::new(Attaching::new(shard, term, Arc::clone(self)));
         self.connections

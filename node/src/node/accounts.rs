@@ -144,6 +144,16 @@ impl Accounts {
         self.map.shard_of(jid::slot(account.as_str()))
     }
 
+    /// Whether an account may have MQTT sessions in all shards.
+    pub(super) async fn is_fleet(&self, account: &jid::BareJid) -> Result<bool, BrokerError> {
+        if self.router.feature_level() < levels::FLEETS {
+            return Ok(false);
+        }
+        let question = Administer::Inspect(heronry_broker::shard::Inspect::Account(account.to_string()));
+        let answer = self.administer(self.shard_of(account), question).await?;
+        Ok(matches!(answer, Administered::Findings(found) if found.is_fleet))
+    }
+
     /// One page of accounts, slot by slot; of each shard as its leader has them.
     pub(super) async fn list(
         &self,

@@ -358,16 +358,22 @@ impl Broker for LocalBroker {
         account: Option<BareJid>,
         after: Option<SessionCursor>,
     ) -> Result<(Vec<SessionInfo>, Option<SessionCursor>), BrokerError> {
-        let of_account = account.as_ref().map(|account| self.accounts.shard_of(account));
-        let SessionCursor { shard, from } = after.unwrap_or_default();
-        let shard = of_account.unwrap_or(ShardId(shard));
-        let is_last = of_account.is_some() || shard.0 + 1 >= self.accounts.map.shards();
+        let first = account
+            .as_ref()
+            .map_or(ShardId(0), |account| self.accounts.shard_of(account));
+        let (shard, from) = after.map_or((first, 0), |after| (ShardId(after.shard), after.from));
+        let following = (shard.0 + 1) % self.accounts.map.shards();
+        let is_last = match &account {
+            _ if following == first.0 => true,
+            Some(account) if shard == first => !self.accounts.is_fleet(account).await?,
+            _ => false,
+        };
         let request = Administer::Sessions { account, from };
         match self.accounts.administer(shard, request).await? {
             Administered::Sessions { sessions, next } => {
                 let next = next.map(|from| SessionCursor { shard: shard.0, from });
                 let next_shard = || SessionCursor {
-                    shard: shard.0 + 1,
+                    shard: following,
                     from: 0,
                 };
                 Ok((sessions, next.or_else(|| (!is_last).then(next_shard))))

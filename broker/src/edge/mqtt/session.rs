@@ -219,6 +219,7 @@ impl Session {
                 .transition
                 .iter_mut()
                 .for_each(|transition| transition.is_in_use = true),
+            Notice::Elsewhere(shard) => self.move_to(shard, cx),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),
             Notice::Flush(()) if cx.io.bytes.is_empty() => self.tell(Action::Flushed(()), cx),
@@ -227,6 +228,16 @@ impl Session {
             Notice::Closed(_) => {}
         }
         Ok(())
+    }
+
+    /// Asks another shard for the session. A connection that has ended stays with the shard that is to confirm that.
+    fn move_to(&mut self, shard: u32, cx: &mut Context<'_, '_>) {
+        if let (Ok(shard), Some(terms), None) = (shard.try_into(), self.unconfirmed_terms(), self.pending_disconnect())
+        {
+            let connect = terms.action(true, cx.io.elapsed);
+            self.shard = ShardId(shard);
+            self.tell(connect, cx);
+        }
     }
 
     fn connected(&mut self, granted: Connected, cx: &mut Context<'_, '_>) {

@@ -11,7 +11,7 @@ use crate::engine::account::delivery::Disposition;
 use crate::engine::account::stored::is_storable;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::foreign::Outgoing;
-use crate::engine::hooks::{Archives, Nodes};
+use crate::engine::hooks::{Archives, ClientIndex, Nodes};
 use crate::engine::{Engine, Hooks, Router, Service};
 use crate::extensions;
 use crate::link::{Durable, ShardId, ToPeer};
@@ -178,7 +178,9 @@ impl<H: Hooks> Router<'_, H> {
         }
         let behind = self.nodes().log().map_or(Duration::ZERO, |log| log.delay(io.now));
         for (to, number) in std::mem::take(&mut self.engine.peers.unreported) {
-            if to == self.engine.id {
+            if self.hooks.client_index().is_revoking_for(to) {
+                self.engine.note_done(to, number);
+            } else if to == self.engine.id {
                 self.durables_done(to, number, behind, io);
             } else {
                 self.to_peer(to, ToPeer::Done { number, behind }, io);

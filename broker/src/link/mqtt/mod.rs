@@ -1,4 +1,4 @@
-//! MQTT's part of the link protocol: the messages between an edge and the shard of a client's account. Not below
+//! MQTT's part of the link protocol: the messages between an edge and the shard of a client's session. Not below
 //! feature level 8.
 //!
 //! The edge has authenticated the client and validated every topic, filter and property. When the shard gets a new
@@ -7,6 +7,7 @@
 //! Publishes with QoS 0 that are not retained are never repeated.
 
 mod convert;
+pub(crate) mod fleet;
 
 pub(crate) use convert::reason_of;
 
@@ -68,8 +69,8 @@ pub const RECEIVE_MAX: u16 = u16::MAX;
 /// An action of a client or of its edge.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Action {
-    /// Answered by [`Notice::Connected`], [`Notice::InUse`] or [`Notice::Closed`]; nothing but [`Disconnect`] is sent
-    /// until then.
+    /// Answered by [`Notice::Connected`], [`Notice::InUse`], [`Notice::Elsewhere`] or [`Notice::Closed`]; nothing but
+    /// [`Disconnect`] is sent until then. The shard of the account gets it first.
     #[prost(message, tag = "4")]
     Connect(Box<Connect>),
     /// The connection is still there, and this is the highest [`Delivery::seq`] that it has had.
@@ -243,13 +244,17 @@ pub enum Notice {
     /// socket holds. Not below feature level 10.
     #[prost(message, tag = "8")]
     Check(()),
+    /// Answers a [`Connect`]: the session belongs into this shard. The edge sends it there, as all that follows. Not
+    /// below feature level 11.
+    #[prost(uint32, tag = "30")]
+    Elsewhere(u32),
 }
 
 /// A [`Notice`] as a message of its own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Envelope {
     /// `None` if it is of a newer program.
-    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30")]
     pub notice: Option<Notice>,
 }
 

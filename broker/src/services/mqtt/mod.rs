@@ -5,6 +5,8 @@
 //!        shard of its account      shard of the node         shards of their accounts
 //! ```
 //!
+//! The sessions of an account that has many are in all shards (`session::fleet`).
+//!
 //! - `service`: the handler; `calls`: queries that wait for another shard; `rows`, `recovery`: what is stored, and how
 //!   it is loaded;
 //! - `session`: connections, subscriptions, queues and wills of clients;
@@ -59,4 +61,8 @@ pub(crate) enum Task {
     End(std::sync::Arc<str>, Cause),
     /// Another shard has installed routes that a call waited for.
     RoutesInstalled,
+    /// The clients of a fleet that this row ends have ended.
+    Revoked(Box<str>, link::fleet::FleetRow),
+    /// Those ends are committed; the fleet's account is in this shard.
+    RevocationCommitted(crate::link::ShardId),
 }

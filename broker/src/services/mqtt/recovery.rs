@@ -21,11 +21,15 @@ impl MqttService<'_> {
     /// Reads the routes, and the sessions in these slots, at the start of a term.
     pub(crate) fn load_mqtt(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
         self.topics().load_routes(io)?;
+        self.load_fleets(io.rows)?;
         slots.iter().try_for_each(|slot| self.load_sessions(*slot, io.rows))
     }
 
     fn load_sessions(&mut self, slot: u16, rows: &dyn Rows) -> Result<(), RowsError> {
         let prefix = |table: Table| Key::from([&slot.to_be_bytes()[..], &[table as u8]].concat());
+        for_each_row(rows, &prefix(Table::MqttMember), |key, value| {
+            self.load_member(key, value)
+        })?;
         let sessions = for_each_row(rows, &prefix(Table::MqttSession), |key, value| {
             let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
             self.mqtt.sessions.load(name, &row);
@@ -65,9 +69,11 @@ impl MqttService<'_> {
     /// its will, and its expiry begins anew; other sessions are left out. `None`: the row is damaged.
     pub(crate) fn restore_mqtt_session(&mut self, key: &Key, value: &Value, io: &mut Io<'_>) -> Option<()> {
         let (name, rest) = split_key(key)?;
-        let mut transaction = Transaction::of_shard();
-        match (Table::of_key(key)?, self.mqtt.sessions.contains(name)) {
-            (Table::MqttSession, false) => {
+        let (table, mut transaction) = (Table::of_key(key)?, Transaction::of_shard());
+        // The slot of a hosted session may now be in the shard of its account.
+        let key = &client_key(self.engine, table, name, rest);
+        match (table, self.mqtt.sessions.contains(name)) {
+            (Table::MqttSession, false) if !self.is_member(name) => {
                 let (row, now) = (SessionRow::decode(value.clone()).ok()?, self.engine.stamp(io).0);
                 if row.expiry > 0 {
                     let sent = if row.left_at == 0 { now } else { row.sent };
@@ -79,6 +85,7 @@ impl MqttService<'_> {
                     };
                     self.mqtt.sessions.load(name, &row);
                     transaction.put(key.clone(), &row);
+                    self.report_member(&mut transaction, name, io);
                 }
             }
             (Table::MqttSession, true) | (_, false) => {}

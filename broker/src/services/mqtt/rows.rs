@@ -1,4 +1,5 @@
-//! The rows of MQTT and their keys. Those of a session begin with the client's full JID, in the slot of its account.
+//! The rows of MQTT and their keys. Those of a session begin with the client's full JID, in the slot of its account,
+//! or in the slot of that JID if the account is in another shard.
 
 use crate::engine::Engine;
 use crate::link::mqtt::{Message, Options, SECOND};
@@ -139,8 +140,12 @@ pub(super) struct ProgressRow {
     pub(super) rows: u64,
 }
 
-pub(super) fn client_key(_engine: &Engine, table: Table, client: &str, rest: &[u8]) -> Key {
-    named_key(jid::slot(account_of(client)), table, client, rest)
+pub(super) fn client_key(engine: &Engine, table: Table, client: &str, rest: &[u8]) -> Key {
+    let slot = match jid::slot(account_of(client)) {
+        slot if engine.config().map.shard_of(slot) == engine.id() => slot,
+        _ => jid::slot(client),
+    };
+    named_key(slot, table, client, rest)
 }
 
 /// The client of a [`client_key`], and the rest.

@@ -11,9 +11,10 @@ use crate::link::{Conn, Durable, EdgeId, ShardId};
 use crate::pubsub::topic::peer::EffectBody;
 use crate::pubsub::{Pubsub, PubsubService};
 use crate::services::ServiceTask;
+use crate::tables::Table;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 /// The MQTT sessions of a shard, during one of its steps. Their topics are pubsub nodes.
 pub(crate) struct MqttService<'a> {
@@ -58,6 +59,8 @@ impl Service for MqttService<'_> {
                 self.disconnect_clients(&account.into(), why, io);
             }
             Task::End(client, cause) => self.end_client(&client, cause, io),
+            Task::Revoked(account, row) => self.end_revocation(&account, row, io),
+            Task::RevocationCommitted(home) => self.revocation_committed(home),
             Task::RoutesInstalled => self.release_calls(),
         }
     }
@@ -73,6 +76,7 @@ impl Service for MqttService<'_> {
             return Some(effect);
         };
         match effect.body? {
+            EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
             EffectBody::Route(route) => self.topics().set_route(transaction, route),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, &publish, io),
             EffectBody::Deliver(deliver) => self.durable_delivery_arrives(transaction, source, deliver, io),
@@ -82,7 +86,17 @@ impl Service for MqttService<'_> {
 
     fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
 
-    /// Clients are in the shard of their account, which has [removed](crate::engine::hooks::Clients::remove) them.
+    fn removing_account(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        io: &mut Io<'_>,
+    ) -> Result<(), StanzaError> {
+        self.disband_fleet(transaction, account.as_str(), io);
+        Ok(())
+    }
+
+    /// The account's shard has [removed](crate::engine::hooks::Clients::remove) its clients.
     fn account_removed(&mut self, _: &BareJid, _: &mut usize, _: &mut Io<'_>) -> bool {
         true
     }
@@ -93,6 +107,9 @@ impl Service for MqttService<'_> {
         rows: &mut Vec<&(Key, Value)>,
         io: &mut Io<'_>,
     ) -> Result<(), NotRestored> {
+        for (key, value) in rows.extract_if(.., |(key, _)| Table::of_key(key) == Some(Table::MqttFleet)) {
+            self.restore_fleet(key, value, io).ok_or(NotRestored::Damaged)?;
+        }
         for (key, value) in rows.extract_if(.., |(key, _)| is_session_row(key)) {
             self.restore_mqtt_session(key, value, io).ok_or(NotRestored::Damaged)?;
         }

@@ -7,7 +7,7 @@ use crate::testkit::{Fault, Seed};
 
 const TOPICS: usize = 3;
 
-fn take_steps(world: &mut World, draw: &mut Seed, most: usize) {
+pub(super) fn take_steps(world: &mut World, draw: &mut Seed, most: usize) {
     for _ in 0..draw.below(most) {
         world.step();
     }

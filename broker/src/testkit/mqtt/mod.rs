@@ -3,6 +3,7 @@
 
 mod exactly_once;
 mod faults;
+mod fleets;
 mod operators;
 mod policy;
 mod sessions;

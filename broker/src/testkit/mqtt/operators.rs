@@ -10,21 +10,21 @@ const BOB: &str = "bob@example.org";
 
 impl World {
     /// Lets only as much happen as the answer takes.
-    fn answer_to(&mut self, shard: usize, request: Administer) -> Administered {
+    pub(super) fn answer_to(&mut self, shard: usize, request: Administer) -> Administered {
         self.administered.clear();
         self.administer(shard, request);
         assert!(self.until(8, |world| !world.administered.is_empty()));
         self.administered.remove(0)
     }
 
-    fn findings(&mut self, shard: usize, question: Inspect) -> Findings {
+    pub(super) fn findings(&mut self, shard: usize, question: Inspect) -> Findings {
         match self.answer_to(shard, Administer::Inspect(question)) {
             Administered::Findings(found) => *found,
             other => panic!("{other:?}"),
         }
     }
 
-    fn ask_of_bob(&mut self, request: Administer) -> Administered {
+    pub(super) fn ask_of_bob(&mut self, request: Administer) -> Administered {
         self.answer_to(self.shard_of(&desk("bob").bare()), request)
     }
 

@@ -53,11 +53,18 @@ impl Task {
                     leads: false,
                     ..ShardLeadership::default()
                 };
-                self.leadership.set(Some((attaching.shard(), leadership)));
+                // The connection may have gone on to another shard since.
+                if self
+                    .leadership
+                    .get()
+                    .is_none_or(|(shard, _)| shard == attaching.shard())
+                {
+                    self.leadership.set(Some((attaching.shard(), leadership)));
+                }
                 attaching.add(self.connection.attach(attaching.shard()));
             }
-            ToConnection::Leading(term) => {
-                let Some((shard, known)) = self.leadership.get() else {
+            ToConnection::Leading(shard, term) => {
+                let Some((_, known)) = self.leadership.get().filter(|(of, _)| *of == shard) else {
                     return;
                 };
                 let leads = self.edge.registry.leadership(shard);

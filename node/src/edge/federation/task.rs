@@ -304,7 +304,7 @@ impl Task {
                 authenticated.term = None;
                 attaching.add(self.stream.attach());
             }
-            (ToConnection::Leading(term), Some(authenticated)) if authenticated.term != Some(term) => {
+            (ToConnection::Leading(_, term), Some(authenticated)) if authenticated.term != Some(term) => {
                 authenticated.term = Some(term);
                 self.step(ServerStream::leading);
             }

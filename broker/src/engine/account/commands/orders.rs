@@ -19,6 +19,7 @@ use crate::engine::account::roster::long::RosterListing;
 use crate::engine::account::roster::row::{RosterRow, roster_key};
 use crate::engine::endings::Ending;
 use crate::engine::hooks::{Cause, ClientIndex, Clients};
+use crate::engine::revocations::fleet_timed_out;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
 use crate::engine::{
@@ -198,6 +199,7 @@ impl<H: Hooks> Administration<'_, H> {
         // The order's changes are in separate batches of the accounts that it concerns.
         let mut transaction = Transaction::of_shard();
         let task = task_of(&forward.stanza);
+        let ends_fleet = task.is_some_and(|task| self.ends_fleet(task, &forward.stanza));
         let replies = match self.engine.executed_part(forward, io) {
             Some(replies) => replies,
             None => match self.outcome(task, forward, io) {
@@ -222,7 +224,11 @@ impl<H: Hooks> Administration<'_, H> {
                 Err(error) => forward.stanza.error(&error).map(Arc::new).into_iter().collect(),
             },
         };
-        if task == Some(Task::DeleteUser) {
+        if ends_fleet {
+            let late = fleet_timed_out(receipt, &forward.stanza);
+            self.engine
+                .answer_after_all_effects(&mut transaction, Effect::Answer(receipt, replies), late, io);
+        } else if task == Some(Task::DeleteUser) {
             // The answer waits until no pubsub node grants access through the account's roster any more.
             let answer = || Effect::Answer(receipt, replies.clone());
             self.engine
@@ -231,6 +237,16 @@ impl<H: Hooks> Administration<'_, H> {
             transaction.answer(receipt, replies);
         }
         self.router().finish(transaction, io);
+    }
+
+    /// Whether an order ends clients that an account of this shard has in other shards.
+    fn ends_fleet(&self, task: Task, stanza: &Stanza) -> bool {
+        let config = &self.engine.config;
+        let command = ends_clients(task).and_then(|_| stanza.payload_element().ok());
+        let order = command.and_then(|command| Order::parse(task, &command, config).ok());
+        let mut accounts = order.iter().flat_map(|order| &order.subjects).map(Jid::bare_str);
+        accounts
+            .any(|account| config.shard_of(account) == self.engine.id && self.hooks.client_index().is_fleet(account))
     }
 
     fn outcome(&mut self, task: Option<Task>, forward: &Forward, io: &mut Io<'_>) -> Result<Part, StanzaError> {
@@ -416,7 +432,8 @@ impl<H: Hooks> Administration<'_, H> {
         let all = || self.engine.sessions.iter().map(|(_, session)| session);
         let sessions = || all().filter(|session| !session.is_domain());
         let online = || sessions().map(|session| session.full.bare_str());
-        let clients = || self.hooks.client_index().connected_accounts();
+        let is_here = |account: &&str| self.engine.config.shard_of(account) == self.engine.id;
+        let clients = || self.hooks.client_index().connected_accounts().filter(is_here);
         let available = || sessions().filter(|session| session.presence.is_some());
         let active = || available().map(|session| session.full.bare_str()).chain(clients());
         match users {

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use super::row::{AccountRow, key};
 use super::{Account, Administered};
-use crate::engine::{Effect, Hooks, Io, Router, Transaction};
+use crate::engine::hooks::ClientIndex;
+use crate::engine::{Hooks, Io, Router, Transaction};
 use heronry_rows::RowsError;
 use heronry_xmpp::stream::StreamError;
 
@@ -55,13 +56,14 @@ impl<H: Hooks> Router<'_, H> {
             }
         };
         let wrote = !transaction.writes.is_empty();
-        transaction.cause(Effect::Administered(ticket, result));
+        let is_fleet = |account: &Account| self.hooks.client_index().is_fleet(account.jid.as_str());
+        let ends_fleet = existing == Existing::Replace && accounts.iter().any(is_fleet);
         if wrote {
             for account in accounts {
                 self.engine.pipeline.will_write(account.jid.as_str());
             }
         }
-        self.finish(transaction, io);
+        self.answer_operator(transaction, ticket, result, ends_fleet, io);
     }
 
     fn import_one(

@@ -13,12 +13,12 @@ use prost::Message;
 use self::row::disabled_key;
 use crate::engine::account::registration::keys::{KeyCommand, RegistrationKey};
 use crate::engine::endings::Ending;
-use crate::engine::hooks::{Cause, Clients};
+use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::{
     Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
 };
 use crate::policy::PolicyRequest;
-use heronry_rows::{Rows, RowsError, Timestamp, Value};
+use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::ScramKeys;
 use heronry_xmpp::stanza::Stanza;
@@ -258,19 +258,43 @@ impl<H: Hooks> Router<'_, H> {
             Administer::EndSession { account, resource } => {
                 let mut transaction = Transaction::of(&account);
                 let result = self.end_session(&mut transaction, &account, &resource, io);
-                transaction.cause(Effect::Administered(ticket, result));
-                self.finish(transaction, io);
+                let is_fleet = self.hooks.client_index().is_fleet(account.as_str());
+                self.answer_operator(transaction, ticket, result, is_fleet, io);
             }
             Administer::Import { accounts, existing } => self.import(ticket, &accounts, existing, io),
             request => {
                 let mut transaction = request.account().map_or_else(Transaction::of_shard, Transaction::of);
+                let ended = request.ends_clients();
+                let is_fleet = ended.is_some_and(|(account, _)| self.hooks.client_index().is_fleet(account.as_str()));
                 let result = self.administer_account(&mut transaction, request, io);
+                if is_fleet {
+                    return self.answer_operator(transaction, ticket, result, true, io);
+                }
                 let late = Effect::Administered(ticket, Administered::Unavailable);
                 self.engine
                     .answer_after_revocation(&mut transaction, Effect::Administered(ticket, result), late);
                 self.finish(transaction, io);
             }
         }
+    }
+
+    /// Ends a transaction with its answer. If it `ends_fleet`, that waits until all shards have ended their clients.
+    fn answer_operator(
+        &mut self,
+        mut transaction: Transaction,
+        ticket: u64,
+        result: Administered,
+        ends_fleet: bool,
+        io: &mut Io<'_>,
+    ) {
+        let answer = Effect::Administered(ticket, result);
+        if ends_fleet {
+            let late = Effect::Administered(ticket, Administered::Unavailable);
+            self.engine.answer_after_all_effects(&mut transaction, answer, late, io);
+        } else {
+            transaction.cause(answer);
+        }
+        self.finish(transaction, io);
     }
 
     /// Applies a request to the account that the transaction belongs to.
@@ -367,6 +391,14 @@ impl<H: Hooks> Router<'_, H> {
         for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
             self.engine.expel(transaction, index, error.clone(), reason, io);
         }
+    }
+}
+
+/// The version of the credentials that a transaction gives an account, if it writes its row.
+pub(crate) fn version_written(transaction: &mut Transaction, account: &BareJid) -> Option<u64> {
+    match transaction.written(&key(account))? {
+        Write::Put(_, row) => AccountRow::decode(&row[..]).ok().map(|row| row.version),
+        _ => None,
     }
 }
 

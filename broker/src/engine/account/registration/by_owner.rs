@@ -6,9 +6,11 @@ use std::sync::Arc;
 use super::Registrar;
 use crate::engine::account::management::{AccountRow, key};
 use crate::engine::account::registration;
-use crate::engine::hooks::Clients;
+use crate::engine::hooks::{ClientIndex, Clients};
+use crate::engine::revocations::fleet_timed_out;
+use crate::engine::session::Receipt;
 use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction};
-use crate::link::{Conn, EdgeId, ToEdge};
+use crate::link::{Conn, EdgeId, SessionId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
@@ -88,6 +90,10 @@ impl<H: Hooks> Registrar<'_, H> {
         };
         let repeat = repeat || session.inbound.is_repeat(frame);
         let (id, account) = (session.frame_id(frame), session.full.bare());
+        let is_fleet = self.hooks.client_index().is_fleet(account.as_str());
+        if is_fleet && repeat && self.engine.executed(&account, id.session, frame, io).is_some() {
+            return self.answer_after_fleet(Transaction::of(&account), id.session, frame, stanza, io);
+        }
         if repeat && self.engine.answer_again(index, frame, &account, io) {
             return;
         }
@@ -116,9 +122,29 @@ impl<H: Hooks> Registrar<'_, H> {
         let reply = Arc::new(stanza.result(None));
         let replies = std::slice::from_ref(&reply);
         self.engine.note_executed(&mut transaction, &account, id, replies, io);
+        io.out.push(Output::Count(Event::Account("password-changed")));
+        if is_fleet {
+            return self.answer_after_fleet(transaction, id.session, frame, stanza, io);
+        }
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
         transaction.cause(Effect::Done(id.session, frame));
-        io.out.push(Output::Count(Event::Account("password-changed")));
+        self.router().finish(transaction, io);
+    }
+
+    /// Ends a transaction, and answers its request when all shards have ended the account's MQTT clients.
+    fn answer_after_fleet(
+        &mut self,
+        mut transaction: Transaction,
+        session: SessionId,
+        frame: u64,
+        request: &Stanza,
+        io: &mut Io<'_>,
+    ) {
+        let shard = self.engine.id;
+        let receipt = Receipt { shard, session, frame };
+        let answer = Effect::Answer(receipt, vec![Arc::new(request.result(None))]);
+        self.engine
+            .answer_after_all_effects(&mut transaction, answer, fleet_timed_out(receipt, request), io);
         self.router().finish(transaction, io);
     }
 
@@ -132,11 +158,20 @@ impl<H: Hooks> Registrar<'_, H> {
                 .engine
                 .bounce(index, frame, request, StanzaError::bad_request(), io);
         }
+        let is_fleet = self.hooks.client_index().is_fleet(account.as_str());
         let mut transaction = Transaction::of(&account);
         let reply = Arc::new(request.result(None));
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
         if self.router().remove(&mut transaction, &account, io) == Administered::Done {
             io.out.push(Output::Count(Event::Account("removed")));
+        }
+        // The answer and the end of the stream wait until all shards have ended the account's MQTT clients.
+        let is_held = |effect: &mut Effect| is_fleet && matches!(effect, Effect::Edge(..));
+        for effect in transaction.effects.extract_if(.., is_held).collect::<Vec<_>>() {
+            if let Effect::Edge(edge, message) = &effect {
+                let late = Effect::Edge(*edge, message.clone());
+                self.engine.answer_after_all_effects(&mut transaction, effect, late, io);
+            }
         }
         self.router().finish(transaction, io);
     }

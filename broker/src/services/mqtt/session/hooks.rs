@@ -2,11 +2,12 @@
 
 use crate::engine::endings::Ending;
 use crate::engine::hooks::{Cause, Clients};
-use crate::engine::{Findings, Inspect, Io, Transaction};
+use crate::engine::session::Receipt;
+use crate::engine::{Findings, Inspect, Io, Loss, Transaction};
 use crate::link::mqtt::Request;
-use crate::link::{Conn, EdgeId, ShardId, ToPeer};
+use crate::link::{Conn, EdgeId, Forward, ShardId, ToPeer};
 use crate::mqtt::{MqttService, Task};
-use crate::pubsub::topic::peer::PeerBody;
+use crate::pubsub::topic::peer::{PeerBody, account_of};
 use heronry_rows::RowsError;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
@@ -53,6 +54,14 @@ impl Clients for MqttService<'_> {
         self.message_for_clients(transaction, stanza, io)
     }
 
+    fn relay(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        self.relay_message(receipt, forward, io);
+    }
+
+    fn lost_elsewhere(&mut self, losses: Vec<(Box<str>, Loss, u64)>, io: &mut Io<'_>) {
+        self.report_losses(losses, io);
+    }
+
     fn expel(&mut self, transaction: &mut Transaction, account: &BareJid, reason: &'static str, io: &mut Io<'_>) {
         self.expel_clients(transaction, account, reason, io);
     }
@@ -84,7 +93,12 @@ impl Clients for MqttService<'_> {
 
     fn inspect(&self, question: &Inspect, io: &Io<'_>) -> Findings {
         match question {
-            Inspect::Client(name) => self.inspect_client(name, io).unwrap_or_default(),
+            Inspect::Client(name) => Findings {
+                lost: self.engine.losses_of(name, io),
+                lost_by_account: self.engine.losses_of(account_of(name), io),
+                is_fleet: self.mqtt.sessions.fleets.contains(account_of(name)),
+                ..self.inspect_client(name, io).unwrap_or_default()
+            },
             Inspect::Subscribers(page) => self.inspect_subscribers(page),
             _ => Findings::default(),
         }

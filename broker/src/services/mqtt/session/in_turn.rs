@@ -43,9 +43,12 @@ impl MqttService<'_> {
 
     fn clients_to_end<'s>(&'s self, account: &str, cause: Cause) -> impl Iterator<Item = &'s str> + use<'s> {
         let clients = self.mqtt.sessions.of_account(account);
-        let ended = clients
-            .filter(move |(_, client)| client.has_connection() || matches!(cause, Cause::Ended(_) | Cause::Removed));
-        ended.map(|(name, _)| name)
+        let ends_sessions = matches!(cause, Cause::Ended(_) | Cause::Removed);
+        let ended = clients.filter(move |(_, client)| client.has_connection() || ends_sessions);
+        // Hosts close the connections of members by themselves.
+        let members = self.mqtt.sessions.fleets.directory.at(account);
+        let members = members.take_while(move |_| ends_sessions).map(|(name, _)| name);
+        ended.map(|(name, _)| name).chain(members)
     }
 
     pub(in crate::services::mqtt) fn end_client(&mut self, name: &str, cause: Cause, io: &mut Io<'_>) {

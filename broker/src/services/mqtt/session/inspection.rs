@@ -5,7 +5,6 @@ use crate::engine::{Engine, Findings, Io, Loss, SubscribersOf, Subscription, Tra
 use crate::mqtt::MqttService;
 use crate::mqtt::rows::{Position, SessionRow, client_key, session_key};
 use crate::pubsub::topic::index::unqualified;
-use crate::pubsub::topic::peer::account_of;
 use crate::tables::Table;
 use heronry_rows::{Key, Rows, Value};
 
@@ -19,7 +18,7 @@ const IDS: u64 = u16::MAX as u64;
 const DISTINCT_BYTES: u64 = IDS * size_of::<Position>() as u64;
 
 impl MqttService<'_> {
-    /// `None` if there is no such session.
+    /// All but the losses, which the shard of the account has; `None` if there is no such session.
     pub(crate) fn inspect_client(&self, name: &str, io: &Io<'_>) -> Option<Findings> {
         let client = self.mqtt.sessions.clients.get(name)?;
         let row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
@@ -31,8 +30,6 @@ impl MqttService<'_> {
         });
         Some(Findings {
             conn: client.has_connection().then_some(client.conn.0),
-            lost: self.engine.losses_of(name, io),
-            lost_by_account: self.engine.losses_of(account_of(name), io),
             subscriptions: subscriptions.collect(),
             will: row.will.map(|will| Will {
                 topic: will.topic,

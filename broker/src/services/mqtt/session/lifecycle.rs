@@ -6,6 +6,7 @@ use super::publishing::target_of;
 use super::resources::is_client_barred;
 use super::{FrameRef, State, notice_to, transaction_of};
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::engine::hooks::Cause;
 use crate::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
 use crate::link::mqtt::{Connect, Connected, Disconnect, Notice};
 use crate::link::{Conn, EdgeId};
@@ -57,12 +58,21 @@ impl MqttService<'_> {
                 .engine
                 .row_or_log(&session_key(self.engine, name), io)
                 .ok_or(Reason::SERVER_UNAVAILABLE),
-            false => self.admit_client(name, &connect, io).map(|account| {
-                let row = self.open_session(edge, conn, name, connect, io);
-                transaction.put(session_key(self.engine, name), &row);
-                transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
-                row
-            }),
+            false => match self.admit_client(name, &connect, io) {
+                Ok(account) => {
+                    let former = self.close_former(name, &connect, io);
+                    if let Some(host) = self.referred_to(name) {
+                        return self.refer((edge, conn), name, connect.version, host, io);
+                    }
+                    let row = self.open_session(edge, conn, former.as_ref(), connect, io);
+                    transaction.put(session_key(self.engine, name), &row);
+                    if self.home_of(name).is_none() {
+                        transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
+                    }
+                    Ok(row)
+                }
+                Err(reason) => Err(reason),
+            },
         };
         let row: SessionRow = match row {
             Ok(row) => row,
@@ -82,6 +92,7 @@ impl MqttService<'_> {
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
+        self.report_member(&mut transaction, name, io);
         self.engine.finish(transaction, io);
     }
 
@@ -95,11 +106,14 @@ impl MqttService<'_> {
         let account = FullJid::parse(name)
             .map_err(|_| Reason::CLIENT_IDENTIFIER_NOT_VALID)?
             .bare();
-        let row = self
-            .engine
-            .account(&account, io)
-            .map_err(|_| Reason::SERVER_UNAVAILABLE)?;
-        if row.is_none_or(|row| row.version != connect.version) {
+        let is_valid = if self.home_of(name).is_some() {
+            self.hosts(account.as_str(), connect.version)
+        } else {
+            let row = self.engine.account(&account, io);
+            let row = row.map_err(|_| Reason::SERVER_UNAVAILABLE)?;
+            row.is_some_and(|row| row.version == connect.version)
+        };
+        if !is_valid {
             return Err(Reason::NOT_AUTHORIZED);
         }
         if is_client_barred(self.engine.config(), name) {
@@ -109,8 +123,9 @@ impl MqttService<'_> {
             target_of(self.engine, name, will)?;
         }
         let sessions = &self.mqtt.sessions;
-        if !sessions.contains(name)
-            && sessions.count_of(account.as_str()) >= self.engine.config().limits.mqtt.sessions_per_account_max
+        if !(sessions.contains(name) || self.is_member(name))
+            && sessions.count_of(account.as_str()) + sessions.fleets.directory.count_of(account.as_str())
+                >= self.engine.config().limits.mqtt.sessions_per_account_max
         {
             io.count_refusal(RefusalReason::SessionsPerAccount);
             return Err(Reason::QUOTA_EXCEEDED);
@@ -118,8 +133,8 @@ impl MqttService<'_> {
         Ok(account)
     }
 
-    /// Ends the former connection, and the former session unless it continues. Returns the row for the new connection.
-    fn open_session(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) -> SessionRow {
+    /// Ends the former connection, and the former session unless it continues. Returns its row if it does.
+    fn close_former(&mut self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Option<SessionRow> {
         let is_silent = self.mqtt.sessions.is(name, |client| client.is_silent);
         let ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
         self.disconnect_client(name, ending.in_outage(is_silent), io);
@@ -132,6 +147,18 @@ impl MqttService<'_> {
             self.settle_session(name, SessionRow { expiry, ..row }, transaction_of(name), io);
             former = self.take_disconnected(name, io);
         }
+        former
+    }
+
+    /// The row for a new connection.
+    fn open_session(
+        &mut self,
+        edge: EdgeId,
+        conn: Conn,
+        former: Option<&SessionRow>,
+        connect: Connect,
+        io: &mut Io<'_>,
+    ) -> SessionRow {
         let connection = self.engine.stamp(io).0;
         let limits = &self.engine.config().limits.mqtt;
         let in_flight_max = u32::from(limits.in_flight_max.max(1));
@@ -148,7 +175,7 @@ impl MqttService<'_> {
             },
             will: connect.will,
             will_delay: connect.will_delay,
-            sent: former.as_ref().map_or(0, |row| row.sent),
+            sent: former.map_or(0, |row| row.sent),
             was_present: former.is_some(),
             will_grace: 0,
             asked_at: io.now.0.saturating_sub(connect.age),
@@ -256,6 +283,7 @@ impl MqttService<'_> {
         }
         if has_expired && let Some(client) = self.mqtt.sessions.remove(name) {
             row.expiry = 0;
+            self.note_left(name);
             transaction.delete(session_key(self.engine, name));
             let tables = [
                 client.queue.map(|_| Table::MqttQueue),
@@ -278,12 +306,14 @@ impl MqttService<'_> {
             transaction.put(session_key(self.engine, name), &row);
             self.mqtt.sessions.update(name, &row, State::Disconnected);
         }
+        self.report_member(&mut transaction, name, io);
         self.engine.finish(transaction, io);
     }
 
     pub(in crate::services::mqtt) fn expire_clients(&mut self, io: &mut Io<'_>) {
         self.expire_checks(io);
         self.tick_wills(io);
+        self.tick_fleets(io);
         if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
             self.lose_clients(|client| client.state == State::Inherited);
         }
@@ -302,6 +332,7 @@ impl MqttService<'_> {
         self.begin_term_of_wills(io);
         self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
         self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)));
+        self.resume_revocations();
     }
 
     /// The clients of a bare JID, or the one of a full JID.
@@ -335,7 +366,7 @@ impl MqttService<'_> {
                 self.settle_session(&name, row, transaction_of(&name), io);
             }
         }
-        is_any
+        self.end_members(jid, Cause::Ended(why), io) || is_any
     }
 
     /// Ends an account's connections before a transaction is answered.
@@ -346,16 +377,14 @@ impl MqttService<'_> {
         why: &'static str,
         io: &mut Io<'_>,
     ) {
-        if self.mqtt.sessions.count_of(account.as_str()) == 0 {
-            return;
-        }
         let is_durable = |effect: &Effect| matches!(effect, Effect::Durable { .. });
-        if transaction.effects.iter().any(is_durable) {
+        if self.mqtt.sessions.count_of(account.as_str()) > 0 && transaction.effects.iter().any(is_durable) {
             // Durable effects are committed in the order of their numbers, so no other batch may come before this one.
             transaction.cause(Task::Expel(account.clone(), why));
         } else {
             self.disconnect_clients(&account.into(), why, io);
         }
+        self.revoke_fleet(transaction, account, why, io);
     }
 
     /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not
@@ -369,5 +398,6 @@ impl MqttService<'_> {
                 self.settle_session(&name, SessionRow::default(), transaction_of(&name), io);
             }
         }
+        self.end_members(jid, Cause::Removed, io);
     }
 }

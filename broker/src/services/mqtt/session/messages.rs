@@ -7,6 +7,8 @@ use prost::Message as _;
 
 use super::FrameRef;
 use super::delivering::{BATCH_BYTES, Recipient, merged};
+use crate::engine::hooks::ClientIndex;
+use crate::engine::session::Receipt;
 use crate::engine::{Collector, Effect, Gathering, Io, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
 use crate::link::{Forward, FrameId, ShardId};
@@ -46,8 +48,8 @@ fn message_of(stanza: &Stanza, sender: &str) -> Option<Message> {
 }
 
 impl MqttService<'_> {
-    /// A message for a JID, with the shard of that address. As returned, it belongs to no frame: its answer is ignored,
-    /// and it is not repeated to a new leader of this shard.
+    /// A message for a JID, with the shard of that address, or that of the account if the client is hosted. As
+    /// returned, it belongs to no frame: its answer is ignored, and it is not repeated to a new leader of this shard.
     pub(super) fn message_to_jid(
         &mut self,
         client: &str,
@@ -70,7 +72,10 @@ impl MqttService<'_> {
             ..message.to_payload()
         };
         let body = payload.text().map(|text| Element::new("body", CLIENT).with_text(text));
-        let (shard, stamp) = (self.engine.config().shard_of_jid(&to), self.engine.stamp(io).0);
+        let shard = self
+            .home_of(client)
+            .unwrap_or_else(|| self.engine.config().shard_of_jid(&to));
+        let stamp = self.engine.stamp(io).0;
         let (element, limits) = (payload.to_element(), &self.engine.config().limits);
         let bytes_max = limits.pubsub.payload_bound(self.engine.feature_level()).bytes;
         let mut stanza = Stanza::message(MessageType::Chat, body.iter().chain([&element]));
@@ -108,7 +113,7 @@ impl MqttService<'_> {
             let gathering = Gathering {
                 kind: "mqtt",
                 account,
-                collector: Sent { frame_ref, id }.into(),
+                collector: Sent::Frame(frame_ref, id).into(),
             };
             self.engine
                 .await_answers((forward.session, forward.frame), gathering, 1);
@@ -118,12 +123,11 @@ impl MqttService<'_> {
     }
 
     /// Takes the answer to a client's message to a JID, which the client's frame waits for.
-    pub(crate) fn mqtt_message_answered(
-        &mut self,
-        Sent { frame_ref, id }: Sent,
-        replies: &[Arc<Stanza>],
-        io: &mut Io<'_>,
-    ) {
+    pub(crate) fn mqtt_message_answered(&mut self, sent: Sent, replies: &[Arc<Stanza>], io: &mut Io<'_>) {
+        let (frame_ref, id) = match sent {
+            Sent::Frame(frame_ref, id) => (frame_ref, id),
+            Sent::Relayed(receipt) => return self.engine.defer(Effect::Answer(receipt, replies.to_vec())),
+        };
         match (replies.iter().find_map(|reply| reply.stanza_error()), id) {
             (None, Some(id)) => self.accept_exactly_once(frame_ref, id, None, io),
             (error, _) => self
@@ -140,18 +144,35 @@ impl MqttService<'_> {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) -> bool {
-        if self.mqtt.sessions.subscriptions.is_empty() || stanza.kind.is_error() {
-            return false;
-        }
         let addresses = stanza.from.as_ref().zip(stanza.to.as_ref());
-        let Some((from, to)) = addresses.filter(|(_, to)| self.mqtt.sessions.count_of(to.bare_str()) > 0) else {
+        let addresses = addresses.filter(|_| !stanza.kind.is_error());
+        let Some((from, to)) = addresses.filter(|(_, to)| self.mqtt.sessions.may_take_messages(to.bare_str())) else {
             return false;
         };
         let sender = escaped(from);
-        let recipients = self.clients_subscribed(to, &[FROM_JID, &sender].concat(), io);
-        let Some(message) = recipients.first().and_then(|_| message_of(stanza, &sender)) else {
+        let topic = [FROM_JID, &sender].concat();
+        let (recipients, members) = (
+            self.clients_subscribed(to, &topic, io),
+            self.members_subscribed(to, &topic, io),
+        );
+        if recipients.is_empty() && members.is_empty() {
+            return false;
+        }
+        let Some(message) = message_of(stanza, &sender) else {
             return false;
         };
+        let is_taken = self.give_to_clients(transaction, recipients, &message, io);
+        self.message_for_members(transaction, to, &members, &message, io) || is_taken
+    }
+
+    /// Delivers a message to these clients of this shard. Returns whether any has taken it.
+    pub(super) fn give_to_clients(
+        &mut self,
+        transaction: &mut Transaction,
+        recipients: Vec<(String, Recipient)>,
+        message: &Message,
+        io: &mut Io<'_>,
+    ) -> bool {
         // A fleet that shares an account needs more than one batch; a failover between them repeats the message for
         // some.
         let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
@@ -160,7 +181,7 @@ impl MqttService<'_> {
                 self.engine.finish(part, io);
                 (part, bytes) = (Transaction::of_shard(), 0);
             }
-            let row = recipient.gets(&message);
+            let row = recipient.gets(message);
             bytes += name.len() + row.encoded_len();
             is_taken |= self.deliver_to_client(&mut part, &name, row, io);
         }
@@ -169,7 +190,7 @@ impl MqttService<'_> {
         is_taken
     }
 
-    fn clients_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
+    pub(super) fn clients_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
         let recipients = if to.is_bare() {
             merged(self.subscribers(&format!("{to}/{name}")))
         } else {
@@ -189,10 +210,11 @@ impl MqttService<'_> {
 
 /// A message to an XMPP address that waits for the answer of the recipient's account.
 #[derive(Debug)]
-pub(crate) struct Sent {
-    frame_ref: FrameRef,
-    /// The packet identifier, with QoS 2.
-    id: Option<u32>,
+pub(crate) enum Sent {
+    /// By a client of this shard, with its packet identifier if it has QoS 2.
+    Frame(FrameRef, Option<u32>),
+    /// By a member of a fleet, whose host waits for the answer.
+    Relayed(Receipt),
 }
 
 impl From<Sent> for Collector {

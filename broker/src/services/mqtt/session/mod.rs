@@ -1,5 +1,5 @@
-//! Sessions: the side of MQTT in the shard of a client's account. A session is named by the client's full JID,
-//! `account/client identifier`.
+//! Sessions: the side of MQTT in the shard of a client. A session is named by the client's full JID,
+//! `account/client identifier`. It is in the shard of its account, unless that is a `fleet`.
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
 //! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
@@ -8,6 +8,7 @@
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 
 mod delivering;
+mod fleet;
 mod frames;
 mod hooks;
 mod in_turn;
@@ -59,6 +60,7 @@ pub(crate) struct Sessions {
     /// Connections that are being checked for others that want their session.
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,
+    fleets: fleet::Fleets,
 }
 
 /// A session in memory. An idle one has none of the boxes; its will is only in its row.

@@ -6,7 +6,7 @@ use super::{Client, Sessions};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::{Config, Io, SessionInfo, Transaction};
 use crate::link::mqtt::SECOND;
-use crate::link::{Conn, EdgeId};
+use crate::link::{Conn, EdgeId, ShardId};
 use crate::mqtt::MqttService;
 use crate::pubsub::topic::peer::{account_of, session_id};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
@@ -33,7 +33,10 @@ impl ClientIndex for Sessions {
         let one = self.clients.get(address).map(|client| (address, &**client));
         let all = self.of_account(address).take_while(|_| account_of(address) == address);
         let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
-        let senders = connected.filter_map(|(name, _)| Jid::parse(name).ok()).take(SHOWN_MAX);
+        let members = self.fleets.directory.at(address);
+        let members = members.filter_map(|(name, is_connected)| is_connected.then_some(name));
+        let names = connected.map(|(name, _)| name).chain(members);
+        let senders = names.filter_map(|name| Jid::parse(name).ok()).take(SHOWN_MAX);
         senders
             .map(|from| Arc::new(Stanza::presence(type_, []).with_from(from)))
             .collect()
@@ -41,7 +44,8 @@ impl ClientIndex for Sessions {
 
     fn connected_accounts(&self) -> impl Iterator<Item = &str> {
         let connected = self.clients.iter().filter(|(_, client)| client.has_connection());
-        connected.map(|(name, _)| account_of(name))
+        let accounts = connected.map(|(name, _)| account_of(name));
+        accounts.chain(self.fleets.directory.connected_accounts())
     }
 
     fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {
@@ -58,7 +62,15 @@ impl ClientIndex for Sessions {
     }
 
     fn may_take_messages(&self, account: &str) -> bool {
-        !self.subscriptions.is_empty() && self.count_of(account) > 0
+        (!self.subscriptions.is_empty() && self.count_of(account) > 0) || self.fleets.directory.may_listen(account)
+    }
+
+    fn is_fleet(&self, account: &str) -> bool {
+        self.fleets.contains(account)
+    }
+
+    fn is_revoking_for(&self, shard: ShardId) -> bool {
+        self.fleets.is_revoking_for(shard)
     }
 }
 
@@ -79,7 +91,7 @@ fn info(name: &str, client: &Client) -> Option<SessionInfo> {
 
 impl MqttService<'_> {
     /// Broadcasts to the account's presence subscribers that a client is available, or that the connection `ended` is
-    /// over.
+    /// over. A host leaves that to the shard of the account.
     pub(super) fn announce_client(
         &mut self,
         transaction: &mut Transaction,
@@ -87,7 +99,9 @@ impl MqttService<'_> {
         ended: Option<u64>,
         io: &mut Io<'_>,
     ) {
-        if let Ok(full) = FullJid::parse(name) {
+        if self.home_of(name).is_none()
+            && let Ok(full) = FullJid::parse(name)
+        {
             let ended = ended.map(|connection| session_id(self.engine.id(), connection));
             self.engine.announce_resource(transaction, &full, ended, io);
         }

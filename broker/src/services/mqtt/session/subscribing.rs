@@ -15,7 +15,7 @@ use crate::link::mqtt::{Filter, Options};
 use crate::mqtt::MqttService;
 use crate::mqtt::calls::Call;
 use crate::mqtt::rows::{SubscriptionRow, split_key, subscription_key};
-use crate::pubsub::topic::index::{is_private, is_system, is_wild};
+use crate::pubsub::topic::index::{is_private, is_system, is_wild, unqualified};
 use crate::pubsub::topic::peer::{EffectBody, PeerBody, Read, Route, account_of};
 use crate::pubsub::topic::rows::RouteRow;
 use heronry_mqtt::{Reason, topic};
@@ -135,7 +135,11 @@ impl MqttService<'_> {
         for to in scope.shards() {
             self.call_topic_after_routes(Call::new(to, query.cloned(), frame_ref.clone(), part as u32), io);
         }
-        scope.shards.len()
+        let relay = self.relay_for(&frame_ref.client, unqualified(&scope.filter));
+        if let Some(to) = relay {
+            self.call_topic_after_routes(Call::new(to, None, frame_ref.clone(), part as u32), io);
+        }
+        scope.shards.len() + usize::from(relay.is_some())
     }
 
     /// The SUBACK has left: subscriptions that topics have refused are removed, and retained values follow.
@@ -224,6 +228,7 @@ impl MqttService<'_> {
             if self.index_subscription(name, &scope, options) || (is_system(filter) && row.is_some()) {
                 self.send_routes(&mut transaction, name, &scope, options, connected, io);
             }
+            self.report_subscription(&mut transaction, name, filter, options, io);
         }
         self.engine.finish(transaction, io);
         existed

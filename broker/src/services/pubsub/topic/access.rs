@@ -1,16 +1,19 @@
 //! Rights at a topic, in a form that a shard can apply without the node's rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+use super::rows::fleet_key;
 use crate::engine::{Config, Creators};
 use crate::link::ShardId;
+use crate::link::mqtt::fleet::FleetRow;
 use crate::pubsub::config::PublishModel;
 use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
 use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node};
+use crate::tables::{Table, shard_key};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 
@@ -35,9 +38,12 @@ impl Accounts {
     }
 
     pub(crate) fn contains(&self, account: &str, config: &Config) -> bool {
+        self.lists(account) == self.only || Jid::parse(account).is_ok_and(|account| config.is_admin(&account))
+    }
+
+    fn lists(&self, account: &str) -> bool {
         let (digests, _) = self.listed.as_chunks::<DIGEST_BYTES>();
-        let is_listed = !digests.is_empty() && digests.binary_search(&digest(account)).is_ok();
-        is_listed == self.only || Jid::parse(account).is_ok_and(|account| config.is_admin(&account))
+        !digests.is_empty() && digests.binary_search(&digest(account)).is_ok()
     }
 }
 
@@ -50,7 +56,7 @@ fn digest(account: &str) -> [u8; DIGEST_BYTES] {
 pub(crate) struct Access {
     /// Others may be allowed by `pubsub#publish_model` *subscribers*, which the node itself decides.
     pub(super) publishers: Accounts,
-    /// Readers in the shards that have listed ones, and in the others.
+    /// Readers in the shards that have listed ones, and in the others. A fleet is listed for all.
     readers: (BTreeMap<ShardId, Accounts>, Accounts),
     /// The largest message with QoS 0 that needs no evaluation; `None` if the node checks payloads or has XMPP
     /// subscribers or collections.
@@ -62,9 +68,14 @@ impl Access {
         self.readers.0.get(&shard).unwrap_or(&self.readers.1)
     }
 
+    /// Whether the readers in a shard differ for this account from those for any other.
+    pub(super) fn lists_reader(&self, account: &str, shard: ShardId) -> bool {
+        self.readers_in(shard).lists(account)
+    }
+
     /// Bytes of its lists.
     pub(super) fn size(&self) -> usize {
-        let sets = self.readers.0.values().chain([&self.publishers]);
+        let sets = self.readers.0.values().chain([&self.readers.1, &self.publishers]);
         sets.map(|accounts| accounts.listed.len()).sum()
     }
 }
@@ -98,8 +109,10 @@ impl Evaluation<'_> {
             affiliated.iter().filter(differs).map(|(account, _)| account.as_str())
         };
         let mut by_shard: BTreeMap<ShardId, Vec<&str>> = BTreeMap::new();
-        for account in exceptions(reads) {
-            by_shard.entry(self.config.shard_of(account)).or_default().push(account);
+        let fleets = self.fleets_among(exceptions(reads))?;
+        for account in exceptions(reads).filter(|account| !fleets.contains(account)) {
+            let listed = by_shard.entry(self.config.shard_of(account));
+            listed.or_insert_with(|| fleets.iter().copied().collect()).push(account);
         }
         let only = !reads(node, Affiliation::None);
         let listed = by_shard
@@ -113,7 +126,7 @@ impl Evaluation<'_> {
         let is_observed = !node.state.followers.is_empty() || !node.row.parents.is_empty();
         Ok(Access {
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
-            readers: (listed.collect(), Accounts::new(only, [])),
+            readers: (listed.collect(), Accounts::new(only, fleets)),
             volatile_bytes_max: (is_plain && !is_observed)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })
@@ -128,6 +141,21 @@ impl Evaluation<'_> {
             access.readers.0.clear();
         }
         Ok(access)
+    }
+
+    /// Those of these accounts that have clients in all shards.
+    fn fleets_among<'a>(&self, accounts: impl Iterator<Item = &'a str>) -> Result<BTreeSet<&'a str>, StanzaError> {
+        let (shard, mut accounts) = (self.config.map.shard_of(self.address.slot()), accounts.peekable());
+        let (all, mut fleets) = (shard_key(Table::MqttFleet, shard.0, &[]), BTreeSet::new());
+        if accounts.peek().is_none() || self.rows.scan(&all, &all, 1)?.is_empty() {
+            return Ok(fleets);
+        }
+        for account in accounts {
+            if self.rows.read::<FleetRow>(&fleet_key(shard, account))?.is_some() {
+                fleets.insert(account);
+            }
+        }
+        Ok(fleets)
     }
 
     fn all_affiliated(&self, node: &Node) -> Result<Vec<(String, Affiliation)>, StanzaError> {

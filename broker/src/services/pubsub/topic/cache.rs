@@ -56,6 +56,12 @@ impl Cache {
         self.bytes -= self.entries.remove(topic).map_or(0, |entry| entry.size(topic));
     }
 
+    /// Removes the topics whose rights pass the test.
+    pub(super) fn remove_if(&mut self, test: impl Fn(&Access) -> bool) {
+        let removed = self.entries.extract_if(.., |_, entry| test(&entry.access));
+        self.bytes -= removed.map(|(topic, entry)| entry.size(&topic)).sum::<usize>();
+    }
+
     pub(super) fn set_unstored(&mut self, publish: Publish, at: Timestamp, bytes_max: usize) {
         self.make_room(&publish.topic, bytes_max);
         if let Some(entry) = self.entries.get_mut(&*publish.topic) {

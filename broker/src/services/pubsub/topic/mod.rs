@@ -33,3 +33,10 @@ pub(crate) struct Topics {
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,
 }
+
+impl Topics {
+    /// An account of the shard `home` has become a fleet: rights that name it for that shard alone are read again.
+    pub(crate) fn spread_reader(&mut self, account: &str, home: ShardId) {
+        self.cache.remove_if(|access| access.lists_reader(account, home));
+    }
+}

@@ -6,6 +6,7 @@ use prost::Message as _;
 
 use super::Accounts;
 use crate::engine::{Effect, Io, Transaction};
+use crate::link::mqtt::fleet::FleetEffect;
 use crate::link::mqtt::{Message, Options, SECOND};
 use crate::link::{Durable, SessionId, ShardId, ToPeer};
 use crate::pubsub::topic::rows::RouteRow;
@@ -201,7 +202,7 @@ pub(crate) struct Route {
 /// A durable effect: done exactly once, in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MqttEffect {
-    #[prost(oneof = "EffectBody", tags = "1, 2, 3")]
+    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 30")]
     pub(crate) body: Option<EffectBody>,
 }
 
@@ -217,6 +218,8 @@ pub(crate) enum EffectBody {
     /// Messages with QoS 1 or 2.
     #[prost(message, tag = "3")]
     Deliver(Deliver),
+    #[prost(message, tag = "30")]
+    Fleet(FleetEffect),
 }
 
 impl From<EffectBody> for Durable {
@@ -231,6 +234,8 @@ impl MqttEffect {
         match &self.body {
             Some(EffectBody::Deliver(deliver)) => deliver.transaction(),
             Some(EffectBody::Publish(publish)) => transaction_of_topic(&publish.topic),
+            Some(EffectBody::Fleet(fleet)) => BareJid::parse(account_of(&fleet.name))
+                .map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account)),
             Some(EffectBody::Route(_)) | None => Transaction::of_shard(),
         }
     }
@@ -240,7 +245,7 @@ impl MqttEffect {
         match self.body.as_ref()? {
             EffectBody::Publish(publish) => Some(publish.carried()),
             EffectBody::Deliver(deliver) => deliver.carried(),
-            EffectBody::Route(_) => None,
+            EffectBody::Route(_) | EffectBody::Fleet(_) => None,
         }
     }
 
@@ -248,7 +253,7 @@ impl MqttEffect {
     pub(crate) fn event_of(row: &Bytes) -> Option<u64> {
         match Durable::mqtt_in(row)?.body? {
             EffectBody::Deliver(deliver) => deliver.event,
-            EffectBody::Route(_) | EffectBody::Publish(_) => None,
+            EffectBody::Route(_) | EffectBody::Publish(_) | EffectBody::Fleet(_) => None,
         }
     }
 }

@@ -40,3 +40,8 @@ pub(crate) fn retained_key(shard: ShardId, topic: &str) -> Key {
 pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(3..)?).ok()
 }
+
+/// The key of a shard's row for an account whose MQTT sessions are spread over all shards.
+pub(crate) fn fleet_key(shard: ShardId, account: &str) -> Key {
+    shard_key(Table::MqttFleet, shard.0, &[account.as_bytes(), &[0]].concat())
+}
