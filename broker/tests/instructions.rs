@@ -17,7 +17,10 @@ use std::{env, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use heronry_broker::{link::Conn, shard::Account, testkit::Lone};
+use heronry_broker::policy::{PolicyRequest, PolicyRow};
+use heronry_broker::shard::{Account, Administer};
+use heronry_broker::{link::Conn, testkit::Lone};
+use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Version};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Mechanism, Password, ScramHash, ScramKeys};
 
@@ -25,7 +28,7 @@ const TEST: &str = "instructions_per_operation_do_not_grow";
 const BASELINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions.txt");
 
 /// In the order of [`workload`].
-const OPERATIONS: [&str; 2] = ["message", "publish"];
+const OPERATIONS: [&str; 5] = ["message", "publish", "mqtt-qos0", "mqtt-qos1", "mqtt-qos1-keep-0"];
 const REPETITIONS: u32 = 200;
 
 /// A count may be 5 % above its baseline. Far below it, the baseline would guard nothing.
@@ -112,16 +115,89 @@ fn workload() {
         "<publish node='n'><item><e xmlns='urn:example'>{text}</e></item></publish>"
     ));
     for stanza in [message, publish] {
-        counted(&mut broker, juliet, &stanza);
+        counted(&mut || drop(broker.say(juliet, &stanza)));
         assert_eq!(broker.heard(romeo).matches(&text).count(), REPETITIONS as usize);
     }
+    let clients = ["juliet", "romeo"].map(|name| connect_mqtt(&mut broker, name));
+    count_mqtt(&mut broker, clients, "plant/0", QoS::AtMostOnce, &text);
+    count_mqtt(&mut broker, clients, "plant/1", QoS::AtLeastOnce, &text);
+    broker.administer(Administer::Policy(PolicyRequest {
+        domain: "example.org".into(),
+        policy: Some(PolicyRow::parse("[[topics]]\nfilter = '#'\nkeep = 0", 0).expect("a policy")),
+        ..PolicyRequest::default()
+    }));
+    count_mqtt(&mut broker, clients, "plant/2", QoS::AtLeastOnce, &text);
 }
 
 #[inline(never)]
-fn counted(broker: &mut Lone, sender: Conn, stanza: &str) {
+fn counted(operation: &mut dyn FnMut()) {
     for _ in 0..REPETITIONS {
-        broker.say(sender, stanza);
+        operation();
     }
+}
+
+/// Counts a message to a persistent session, with both acknowledgements if it has QoS 1.
+fn count_mqtt(broker: &mut Lone, [publisher, subscriber]: [Conn; 2], topic: &str, qos: QoS, text: &str) {
+    let options = SubscriptionOptions {
+        qos,
+        ..SubscriptionOptions::default()
+    };
+    let subscribe = Subscribe {
+        id: 1,
+        filters: vec![(topic.into(), options)],
+        ..Subscribe::default()
+    };
+    broker.write(subscriber, &encoded(&Packet::Subscribe(subscribe)));
+    assert!(matches!(packet(broker, subscriber), Packet::SubAck(_)));
+    let publish = encoded(&Packet::Publish(Publish {
+        qos,
+        id: 1,
+        topic: topic.into(),
+        payload: text.to_owned().into(),
+        ..Publish::default()
+    }));
+    let mut operation = || {
+        broker.write(publisher, &publish);
+        let Packet::Publish(message) = packet(broker, subscriber) else {
+            panic!("no message");
+        };
+        if qos == QoS::AtLeastOnce {
+            broker.write(subscriber, &encoded(&Packet::PubAck(Ack::new(message.id))));
+            assert_eq!(packet(broker, publisher), Packet::PubAck(Ack::new(1)));
+        }
+    };
+    // The first message makes the topic.
+    operation();
+    counted(&mut operation);
+}
+
+fn connect_mqtt(broker: &mut Lone, name: &str) -> Conn {
+    let connect = Connect {
+        version: Version::V3_1_1,
+        client_id: "mqtt".into(),
+        username: Some(name.into()),
+        password: Some("secret".into()),
+        ..Connect::default()
+    };
+    let conn = broker.connect_mqtt();
+    broker.write(conn, &encoded(&Packet::Connect(Box::new(connect))));
+    assert!(matches!(packet(broker, conn), Packet::ConnAck(ack) if !ack.reason.is_error()));
+    conn
+}
+
+fn encoded(packet: &Packet) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    packet.encode(Version::V3_1_1, &mut bytes);
+    bytes
+}
+
+/// The one packet that a client has got.
+fn packet(broker: &mut Lone, conn: Conn) -> Packet {
+    let bytes = broker.read(conn);
+    let mut input = &bytes[..];
+    let frame = Framer::default().next(&mut input, bytes.len()).expect("a frame");
+    assert!(input.is_empty(), "more than one packet");
+    Packet::decode(frame.expect("a packet"), Version::V3_1_1).expect("a proper packet")
 }
 
 fn pubsub(request: &str) -> String {

@@ -1,12 +1,13 @@
-//! A broker of one edge and one shard that strangers talk to in XML: what is said, and what is heard.
+//! A broker of one edge and one shard that strangers talk to in XML or MQTT: what is said, and what is heard.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::disk::Disk;
 use super::{Seed, step};
-use crate::edge::{self, Attach, Connection, Shards};
+use crate::edge::{self, Attach, Connection, Shards, mqtt};
 use crate::federation::{Pair, Report};
 use crate::link::{Conn, EdgeId, ShardId, Term, ToEdge, ToShard};
 use crate::shard::{self, Account, Administer, BatchNo, Config, Event, Output, Read, Scan, Shard};
@@ -88,7 +89,7 @@ struct Stranger {
     connection: Connection,
     framer: Framer,
     input: VecDeque<u8>,
-    heard: String,
+    heard: Vec<u8>,
     taken: u64,
     /// What its socket has not taken.
     unsent: Vec<u8>,
@@ -184,12 +185,31 @@ impl Lone {
 
     /// Somebody connects and says this.
     pub fn connect(&mut self, xml: &str) -> (Conn, String) {
+        let (config, channel) = (Arc::clone(&self.edge_config), self.channel.clone());
+        let conn = self.accept(|conn| Connection::new(conn, config, channel));
+        let heard = self.say(conn, xml);
+        (conn, heard)
+    }
+
+    /// An MQTT client opens a socket. The edge is at the highest feature level from now on.
+    pub fn connect_mqtt(&mut self) -> Conn {
+        let level = &self.edge_config.responder.feature_level;
+        level.store(crate::levels::HIGHEST, Ordering::Relaxed);
+        let config = Arc::new(mqtt::Config {
+            edge: Arc::clone(&self.edge_config),
+            limits: mqtt::Limits::default(),
+        });
+        let (channel, now) = (self.channel.clone(), self.elapsed);
+        self.accept(|conn| Connection::mqtt(conn, config, channel, now))
+    }
+
+    fn accept(&mut self, connection: impl FnOnce(Conn) -> Connection) -> Conn {
         let conn = Conn(self.strangers.len() as u64 + 1);
         let stranger = Stranger {
-            connection: Connection::new(conn, Arc::clone(&self.edge_config), self.channel.clone()),
+            connection: connection(conn),
             framer: Framer::new(),
             input: VecDeque::new(),
-            heard: String::new(),
+            heard: Vec::new(),
             taken: 0,
             unsent: Vec::new(),
             stalled: false,
@@ -197,23 +217,32 @@ impl Lone {
             ended: false,
         };
         self.strangers.insert(conn, stranger);
-        let heard = self.say(conn, xml);
-        (conn, heard)
+        conn
     }
 
     /// Somebody says this; what does it hear?
     pub fn say(&mut self, conn: Conn, xml: &str) -> String {
+        self.write(conn, xml.as_bytes());
+        self.heard(conn)
+    }
+
+    /// A client writes these bytes.
+    pub fn write(&mut self, conn: Conn, bytes: &[u8]) {
         if let Some(stranger) = self.strangers.get_mut(&conn) {
-            stranger.input.extend(xml.as_bytes());
+            stranger.input.extend(bytes);
             stranger.connection.record_activity(self.elapsed);
         }
         self.feed(conn);
         self.run();
-        self.heard(conn)
     }
 
     /// What somebody has heard since.
     pub fn heard(&mut self, conn: Conn) -> String {
+        String::from_utf8_lossy(&self.read(conn)).into_owned()
+    }
+
+    /// The same as bytes.
+    pub fn read(&mut self, conn: Conn) -> Vec<u8> {
         let stranger = self.strangers.get_mut(&conn);
         stranger
             .map(|stranger| std::mem::take(&mut stranger.heard))
@@ -527,6 +556,10 @@ impl Lone {
             if !stranger.connection.wants_frames() || stranger.input.is_empty() {
                 return;
             }
+            if stranger.connection.is_mqtt() {
+                self.feed_packet(conn);
+                continue;
+            }
             let length = stranger.input.len();
             let mut input: &[u8] = stranger.input.make_contiguous();
             let frame = stranger.framer.next(&mut input, &stranger.connection.limits());
@@ -537,6 +570,22 @@ impl Lone {
                 Ok(None) => return,
                 Err(error) => self.with_connection(conn, |connection, io| connection.malformed(error, io)),
             }
+        }
+    }
+
+    /// Gives an MQTT connection its input up to the end of one packet.
+    fn feed_packet(&mut self, conn: Conn) {
+        let input = self.strangers.get_mut(&conn).map(|stranger| &mut stranger.input);
+        let mut input = input.map(std::mem::take).unwrap_or_default();
+        let length = input.len();
+        let mut rest: &[u8] = input.make_contiguous();
+        self.with_connection(conn, |connection, io| {
+            connection.mqtt_input(&mut rest, io);
+        });
+        let used = length - rest.len();
+        input.drain(..used);
+        if let Some(stranger) = self.strangers.get_mut(&conn) {
+            stranger.input = input;
         }
     }
 
@@ -558,9 +607,8 @@ impl Lone {
         let total = io.taken + io.bytes.len() as u64;
         if stranger.open && !stranger.stalled {
             stranger.connection.written(total, &mut io);
-            stranger.unsent.append(&mut bytes);
-            stranger.heard.push_str(&String::from_utf8_lossy(&stranger.unsent));
-            stranger.unsent.clear();
+            stranger.heard.append(&mut stranger.unsent);
+            stranger.heard.append(&mut bytes);
         } else {
             stranger.unsent.append(&mut bytes);
         }
