@@ -208,7 +208,10 @@ impl Config {
 
 /// Slot to shard: a table, so that slots can move.
 #[derive(Clone, Debug)]
-pub struct ShardMap(Arc<[ShardId]>);
+pub struct ShardMap {
+    by_slot: Arc<[ShardId]>,
+    shards: u16,
+}
 
 impl ShardMap {
     /// Equal runs of slots for each of `shards` shards; at least one shard, at most one per slot.
@@ -217,21 +220,20 @@ impl ShardMap {
         let shards = u32::from(shards.clamp(1, slots));
         // At most the number of shards, which is a u16.
         let shard = |slot: u16| ShardId((u32::from(slot) * shards / u32::from(slots)) as u16);
-        Self((0..slots).map(shard).collect())
+        Self {
+            by_slot: (0..slots).map(shard).collect(),
+            shards: shards as u16,
+        }
     }
 
     /// The shard of a slot.
     pub fn shard_of(&self, slot: u16) -> ShardId {
-        self.0.get(usize::from(slot)).copied().unwrap_or(ShardId(0))
+        self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId(0))
     }
 
     /// One more than the highest number of a shard.
     pub fn shards(&self) -> u16 {
-        self.0
-            .iter()
-            .map(|shard| shard.0)
-            .max()
-            .map_or(0, |last| last.saturating_add(1))
+        self.shards
     }
 
     /// The slots of a shard that have a row, found by one scan each.
@@ -248,7 +250,7 @@ impl ShardMap {
 
     /// The slots of a shard.
     pub fn slots_of(&self, shard: ShardId) -> impl Iterator<Item = u16> + '_ {
-        self.0
+        self.by_slot
             .iter()
             .zip(0..)
             .filter(move |(owner, _)| **owner == shard)

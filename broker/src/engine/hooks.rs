@@ -162,6 +162,13 @@ pub(crate) trait Clients {
     /// A shard has carried out durable effects of this one.
     fn effects_done(&mut self);
 
+    /// Queues the delivery of a durable effect without a row, if all its clients are connected and have no backlog.
+    /// Returns those that have yet to [confirm](super::Effect::Confirmed) it.
+    fn deliver_at_once(&mut self, source: (ShardId, u64), effect: &Durable, io: &mut Io<'_>) -> Option<Vec<Box<str>>>;
+
+    /// Writes the rows of all deliveries that these clients have without one.
+    fn keep_unconfirmed(&mut self, clients: &[Box<str>], io: &mut Io<'_>);
+
     /// An edge is gone with its sockets. The ends of its clients are queued.
     fn edge_died(&mut self, edge: EdgeId);
 

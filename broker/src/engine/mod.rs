@@ -97,7 +97,7 @@ use heronry_rows::{Key, Rows, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;
 use overload::Overload;
 use peers::Peers;
-use pipeline::Pipeline;
+
 use revocations::Revocations;
 use scans::Scans;
 use session::Session;
@@ -127,6 +127,7 @@ pub use trace::TraceStep;
 pub(crate) use gathering::{Collector, Gathering, Next};
 pub(crate) use hooks::Hooks;
 pub(crate) use peers::Pressure;
+pub(crate) use pipeline::Pipeline;
 pub(crate) use restore::restored_account;
 pub(crate) use router::Router;
 pub(crate) use service::{Departure, Log, Service};

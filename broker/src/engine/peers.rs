@@ -19,6 +19,8 @@ pub(crate) struct Peers {
     pub(super) known: HashMap<ShardId, Peer, BuildHasherDefault<ShardHasher>>,
     /// For each shard, the number up to which its durable effects are done here, if that is not reported yet.
     pub(super) unreported: BTreeMap<ShardId, u64>,
+    /// When the rows of this shard's durable effects that are done were last removed.
+    pub(super) removed_at: Duration,
 }
 
 /// Fibonacci hashing of shard numbers. No client chooses them, and a fixed order keeps simulations repeatable.

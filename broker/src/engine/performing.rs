@@ -140,6 +140,7 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Done(session, frame) => self.engine.frame_done(session, frame),
             Effect::Durable { to, number, effect } => self.send_durable(to, number, effect, io),
             Effect::ReportDone(to, number) => self.engine.note_done(to, number),
+            Effect::Confirmed(from, number) => self.confirmed(from, number, io),
             Effect::Scan(asked) => self.engine.scan_begins(*asked, io),
             Effect::Service(task) => self.services().perform(task, io),
             Effect::Departed(report) => self.finish(*report, io),

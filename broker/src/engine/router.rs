@@ -334,7 +334,9 @@ impl<H: Hooks> Router<'_, H> {
                 self.expire_forwards(io);
                 self.engine.tick_federation(io);
                 self.commit_overdue_notifications(io);
-                self.engine.forget_done_effects(io);
+                if self.engine.peers.should_remove_done(io.elapsed) {
+                    self.engine.forget_done_effects(io);
+                }
                 self.engine.forget_executed(io);
 
                 self.engine.pushes().tick_push(io);

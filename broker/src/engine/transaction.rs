@@ -87,6 +87,9 @@ pub(crate) enum Effect {
     Durable { to: ShardId, number: u64, effect: Durable },
     /// The durable effects of another shard, or of this one, are committed here up to this number.
     ReportDone(ShardId, u64),
+    /// The durable effect of that shard with this number is safe with one more of the clients that have it without a
+    /// row.
+    Confirmed(ShardId, u64),
     /// A scan may begin.
     Scan(Box<super::scans::Asked>),
     /// A service continues.

@@ -131,7 +131,9 @@ impl Table {
             Self::MqttMember => OnRestore::MadeAnew,
             Self::MqttRoute => OnRestore::MadeAnew,
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
-            Self::MqttProgress => OnRestore::BeginsAnew,
+            Self::MqttProgress | Self::MqttWill => OnRestore::BeginsAnew,
+            Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
+            Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::Room => OnRestore::BelongingFirst,
             Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
             Self::RoomDirectory | Self::RoomOfUser => OnRestore::MadeAnew,
@@ -220,7 +222,8 @@ impl Table {
             Self::MqttSession | Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRemoval::Forgotten,
             Self::MqttFleet | Self::MqttMember => OnRemoval::Forgotten,
             Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,
-            Self::MqttProgress => OnRemoval::Stay,
+            Self::MqttSequenced | Self::MqttPayload => OnRemoval::Forgotten,
+            Self::MqttProgress | Self::MqttWill => OnRemoval::Stay,
             // At their deadline.
             Self::PushPending | Self::PushDeadline => OnRemoval::Forgotten,
             // Its rows as a thing, and its relations to other things.

@@ -192,6 +192,12 @@ pub enum Table {
     MqttRetained = 115,
     /// (source shard): how far a delivery is that takes several batches. Written by the shard.
     MqttProgress = 116,
+    /// (client): the last frame of its connection that is published, and those that were refused. Written by the shard.
+    MqttSequenced = 117,
+    /// (client): its will has not returned from its topic. Written by the shard.
+    MqttWill = 118,
+    /// A payload that several queues hold, its holders, and when they are looked at. Written by the shard.
+    MqttPayload = 119,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
     /// (account): an account of any shard whose MQTT sessions are spread over all. Written by the shard.

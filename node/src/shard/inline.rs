@@ -13,8 +13,9 @@ use tokio::sync::Notify;
 use super::{Inboxes, evaluator::Evaluator, inbox::Inbox};
 use crate::{clock::Clock, edge::ConnectionMailbox, links::flush_now};
 
-/// Shards that a message visits: the sender's, the recipient's, and the sender's again with the answer.
-const HOPS: usize = 3;
+/// Shards that a message visits: the sender's, the recipient's, and the sender's again with the answer. An
+/// MQTT message visits its publisher's, its topic's, its publisher's again and a subscriber's.
+const HOPS: usize = 4;
 
 /// Shards that have been offered for inline evaluation. Each is listed once.
 #[derive(Debug, Default)]

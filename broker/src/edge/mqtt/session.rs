@@ -11,7 +11,7 @@ use super::{Context, Event, UNREACHABLE};
 use crate::edge::EdgeLimits;
 use crate::link::mqtt::{Acknowledged, Action, Connected, Delivery, Disconnect, Done, Filters, Notice, Request};
 use crate::link::{ShardId, ToShard, mqtt as link};
-use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason};
+use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason, Version};
 use heronry_xmpp::jid::{BareJid, FullJid};
 
 /// Bytes above the backlog limit and the room for retained messages, for packets that cannot be dropped. More: the
@@ -172,8 +172,17 @@ impl Session {
             QoS::ExactlyOnce => Reply::PubRec(id),
         };
         cx.count(Event::Received(qos));
-        let id = id.into();
-        self.request(Action::Publish(link::Publish { id, message, is_first }), reply, cx);
+        let (id, is_strict) = (id.into(), qos != QoS::AtMostOnce && cx.writer.version != Version::V5);
+        self.request(
+            Action::Publish(link::Publish {
+                id,
+                message,
+                is_first,
+                is_strict,
+            }),
+            reply,
+            cx,
+        );
         Ok(())
     }
 
@@ -286,26 +295,22 @@ impl Session {
     }
 
     fn deliver(&mut self, delivery: Delivery, cx: &mut Context<'_, '_>) {
-        let (seq, id) = (delivery.seq, delivery.id as u16);
-        let (awaits, publish) = match translate::outgoing(delivery, cx.writer.version) {
-            Some(publish) => match publish.qos {
-                QoS::AtMostOnce => return self.deliver_or_drop(publish, cx),
-                QoS::AtLeastOnce => (Awaits::PubAck, Some(publish)),
-                QoS::ExactlyOnce => (Awaits::PubRec, Some(publish)),
-            },
-            None => (Awaits::PubComp, None),
+        let (seq, id, awaits) = (delivery.seq, delivery.id as u16, Awaits::after(&delivery));
+        let publish = match self.deliveries.offer(delivery) {
+            Verdict::Write(delivery) => translate::outgoing(delivery, cx.writer.version),
+            Verdict::RepeatReceived => return self.tell(Action::Received(seq), cx),
+            Verdict::Nothing => return,
         };
-        match (self.deliveries.offer(seq, id, awaits), publish) {
-            (Verdict::Write, Some(publish)) => {
+        match (publish, awaits) {
+            (None, _) => cx.write(&Packet::PubRel(Ack::new(id))),
+            (Some(publish), None) => self.deliver_or_drop(publish, cx),
+            (Some(publish), Some(awaits)) => {
                 if !self.write_publish(publish, cx) {
                     self.deliveries.complete(id, awaits);
                     let (seqs, too_large) = (self.deliveries.take_completed().unwrap_or_default(), 1);
                     self.tell(Action::Acknowledged(Acknowledged { seqs, too_large }), cx);
                 }
             }
-            (Verdict::Write, None) => cx.write(&Packet::PubRel(Ack::new(id))),
-            (Verdict::RepeatReceived, _) => self.tell(Action::Received(seq), cx),
-            (Verdict::Nothing, _) => {}
         }
     }
 
@@ -340,6 +345,11 @@ impl Session {
     }
 
     pub(super) fn flush(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Error> {
+        if cx.writer.is_connected() {
+            for delivery in self.deliveries.take_held() {
+                self.deliver(delivery, cx);
+            }
+        }
         self.tell_completed(cx);
         if !cx.writer.is_closed() {
             self.answer_for_takeover(cx)?;
@@ -375,6 +385,7 @@ impl Session {
         self.transition
             .iter_mut()
             .for_each(|transition| transition.is_in_use = false);
+        self.deliveries.leader_changed();
         match self.unconfirmed_terms() {
             Some(terms) => self.send(0, true, terms.action(true, cx.io.elapsed), cx),
             None => self.tell(Action::Resume(self.deliveries.last_seq), cx),

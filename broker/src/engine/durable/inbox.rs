@@ -11,7 +11,7 @@ use crate::engine::account::delivery::Disposition;
 use crate::engine::account::stored::is_storable;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::foreign::Outgoing;
-use crate::engine::hooks::{Archives, ClientIndex, Nodes};
+use crate::engine::hooks::{Archives, ClientIndex, Clients, Nodes};
 use crate::engine::{Engine, Hooks, Router, Service};
 use crate::extensions;
 use crate::link::{Durable, ShardId, ToPeer};
@@ -28,7 +28,7 @@ pub(in super::super) struct Inbox {
     /// On a single node: effects that were done without a row and that their shard may resend. Kept when this shard
     /// starts over.
     at_once: VecDeque<u64>,
-    /// In a cluster: effects without a row that edges have yet to confirm, in order. At most the window of their shard.
+    /// Effects without a row that edges or clients have yet to confirm, in order. At most the window of their shard.
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
 }
 
@@ -76,6 +76,10 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Does the next effect of a shard, and notes that in the same batch, if it needs one.
     fn do_next(&mut self, from: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
+        let clients = self.clients().deliver_at_once((from, number), &effect, io);
+        if let Some(clients) = clients {
+            return self.await_clients(from, number, clients, io);
+        }
         let notified = self.nodes().deliver_at_once(&effect, io);
         if let Some(notified) = notified {
             if !self.engine.alone {

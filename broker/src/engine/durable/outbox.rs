@@ -9,6 +9,7 @@ use super::super::{Effect, Io, Lane, Transaction};
 use super::{LastRow, last_number};
 use crate::component::relay;
 use crate::engine::hooks::Clients;
+use crate::engine::peers::Peers;
 use crate::engine::{Engine, Hooks, Pressure, Router, Service};
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::tables::{Table, shard_key};
@@ -30,6 +31,13 @@ const RESENT_BYTES: usize = 2 << 20;
 /// Rows of each outbox that are removed in one tick.
 const REMOVED: u64 = 1024;
 
+/// The rows of MQTT deliveries that are done are removed in the batch of a later one: when its outbox has so many, or
+/// this time after the last removal.
+const RIDING: (u64, Duration) = (64, Duration::from_millis(250));
+
+/// How long they wait for that. Then they get a batch of their own, which costs a quiet shard a log entry.
+const RIDE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The state of the effects for one target shard, which may be this one.
 #[derive(Debug, Default)]
 pub(in super::super) struct Outbox {
@@ -49,6 +57,8 @@ pub(in super::super) struct Outbox {
     behind: (Duration, Duration),
     /// Rows up to this number are removed.
     removed: u64,
+    /// All effects from this number on are deliveries of MQTT.
+    deliveries_from: Option<u64>,
 }
 
 impl Outbox {
@@ -109,9 +119,17 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         let number = self.last_durable(to, io) + 1;
-        self.peers.entry(to).outbox.last = Some(number);
+        let is_delivery = matches!(&effect, Durable::Mqtt(effect) if effect.delivery().is_some());
+        let outbox = &mut self.peers.entry(to).outbox;
+        outbox.last = Some(number);
+        outbox.deliveries_from = is_delivery.then(|| outbox.deliveries_from.unwrap_or(number));
+        let has_many = outbox.done >= outbox.removed + RIDING.0;
+        if is_delivery && (has_many || io.elapsed >= self.peers.removed_at + RIDING.1) {
+            self.peers
+                .remove_done(transaction, self.id, self.feature_level, io.elapsed);
+        }
         if self.feature_level < levels::UNNOTED_ENDS {
-            transaction.put(self.outbox_last_key(to), &LastRow { number });
+            transaction.put(outbox_last_key(self.id, to), &LastRow { number });
         }
         transaction.put_bytes(outbox_key(self.id, to, number), row);
         transaction.cause(Effect::Durable { to, number, effect });
@@ -153,27 +171,14 @@ impl Engine {
         let newest = newest.ok().and_then(|rows| rows.first().map(|(key, _)| number_of(key)));
         newest
             .unwrap_or_default()
-            .max(self.last_number(&self.outbox_last_key(to), io))
+            .max(self.last_number(&outbox_last_key(self.id, to), io))
     }
 
     /// Removes the rows of durable effects that are done.
     pub(in super::super) fn forget_done_effects(&mut self, io: &mut Io<'_>) {
-        let peers = self.peers.known.iter();
-        let with_done_rows = peers.filter(|(_, peer)| peer.outbox.done > peer.outbox.removed);
-        let mut shards: Vec<ShardId> = with_done_rows.map(|(id, _)| *id).collect();
-        shards.sort_unstable();
         let mut transaction = Transaction::of_shard();
-        for shard in shards {
-            let outbox = &mut self.peers.entry(shard).outbox;
-            let through = outbox.done.min(outbox.removed + REMOVED);
-            let numbers = outbox.removed + 1..=through;
-            outbox.removed = through;
-            numbers.for_each(|number| transaction.delete(outbox_key(self.id, shard, number)));
-            if self.feature_level >= levels::UNNOTED_ENDS {
-                // The newest of them may have been the last one.
-                transaction.put(self.outbox_last_key(shard), &LastRow { number: through });
-            }
-        }
+        self.peers
+            .remove_done(&mut transaction, self.id, self.feature_level, io.elapsed);
         if !transaction.writes.is_empty() {
             self.finish(transaction, io);
         }
@@ -191,9 +196,32 @@ impl Engine {
         };
         (0..self.config.map.shards()).map(page).collect()
     }
+}
 
-    fn outbox_last_key(&self, to: ShardId) -> Key {
-        shard_key(Table::OutboxLast, self.id.0, &to.0.to_be_bytes())
+impl Peers {
+    /// Whether rows of effects that are done should be removed now, in a batch of their own.
+    pub(in super::super) fn should_remove_done(&self, elapsed: Duration) -> bool {
+        let may_ride = |outbox: &Outbox| outbox.deliveries_from.is_some_and(|first| first <= outbox.removed + 1);
+        let outboxes = self.known.values().map(|peer| &peer.outbox);
+        let mut with_done_rows = outboxes.filter(|outbox| outbox.done > outbox.removed);
+        with_done_rows.any(|outbox| !may_ride(outbox) || elapsed >= self.removed_at + RIDE_TIMEOUT)
+    }
+
+    /// Removes the rows of the durable effects that are done, from the outboxes of the shard `from`.
+    fn remove_done(&mut self, transaction: &mut Transaction, from: ShardId, feature_level: u32, elapsed: Duration) {
+        self.removed_at = elapsed;
+        let outboxes = self.known.iter_mut().map(|(to, peer)| (*to, &mut peer.outbox));
+        let mut outboxes: Vec<_> = outboxes.filter(|(_, outbox)| outbox.done > outbox.removed).collect();
+        outboxes.sort_unstable_by_key(|(to, _)| *to);
+        for (to, outbox) in outboxes {
+            let through = outbox.done.min(outbox.removed + REMOVED);
+            (outbox.removed + 1..=through).for_each(|number| transaction.delete(outbox_key(from, to, number)));
+            outbox.removed = through;
+            if feature_level >= levels::UNNOTED_ENDS {
+                // The newest of them may have been the last one.
+                transaction.put(outbox_last_key(from, to), &LastRow { number: through });
+            }
+        }
     }
 }
 
@@ -258,7 +286,7 @@ impl<H: Hooks> Router<'_, H> {
             let first = io.rows.scan(&prefix, &prefix, 1).unwrap_or_default().pop();
             let done = match first {
                 Some((key, _)) => number_of(&key).saturating_sub(1),
-                None => last_number(io.rows, &self.engine.outbox_last_key(shard)),
+                None => last_number(io.rows, &outbox_last_key(self.engine.id, shard)),
             };
             let peer = self.engine.peers.entry(shard);
             (peer.outbox.done, peer.outbox.removed) = (done, done);
@@ -329,6 +357,10 @@ impl<H: Hooks> Router<'_, H> {
 /// The number of a durable effect, from the key of its row.
 fn number_of(key: &Key) -> u64 {
     key.last_chunk::<8>().map_or(0, |number| u64::from_be_bytes(*number))
+}
+
+fn outbox_last_key(from: ShardId, to: ShardId) -> Key {
+    shard_key(Table::OutboxLast, from.0, &to.0.to_be_bytes())
 }
 
 fn outbox_prefix(from: ShardId, to: ShardId) -> Key {

@@ -1,5 +1,5 @@
-//! Notifications that were delivered without a row in a cluster, until their edges confirm them
-//! (docs/decisions/0030-stanza-path.md).
+//! Effects that were delivered without a row: notifications in a cluster, until their edges confirm them
+//! (docs/decisions/0030-stanza-path.md), and MQTT messages, until their clients do.
 //!
 //! Until then they are not acknowledged to the sending shard, which would resend them to the next leader. When waiting
 //! would hold up other effects, they get their rows after all.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::super::{Io, Transaction};
 use super::LastRow;
-use crate::engine::hooks::{Nodes, Notified};
+use crate::engine::hooks::{Clients, Nodes, Notified};
 use crate::engine::session::Receipt;
 use crate::engine::{Hooks, Router};
 use crate::link::{Durable, SessionId, ShardId};
@@ -24,15 +24,22 @@ pub(in super::super) const SESSION: SessionId = SessionId {
 /// How long an edge may take to confirm. The next tick after that writes the rows.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A notification that is on its way to edges.
+/// An effect that is on its way to edges or clients.
 #[derive(Debug)]
 pub(super) struct Unconfirmed {
     number: u64,
-    stamp: u64,
-    notification: Durable,
-    /// Sessions whose edges have not confirmed it.
+    delivered: Delivered,
+    /// Sessions that have not confirmed it.
     sessions: usize,
     since: Duration,
+}
+
+#[derive(Debug)]
+enum Delivered {
+    /// A notification of XMPP sessions, under this stamp.
+    Notification(u64, Durable),
+    /// A message for these MQTT clients.
+    Message(Vec<Box<str>>),
 }
 
 impl<H: Hooks> Router<'_, H> {
@@ -58,11 +65,26 @@ impl<H: Hooks> Router<'_, H> {
         let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
         inbox.unconfirmed.push_back(Unconfirmed {
             number,
-            stamp,
-            notification,
+            delivered: Delivered::Notification(stamp, notification),
             sessions: sessions.len(),
             since: io.elapsed,
         });
+        self.retire_confirmed(from, io);
+    }
+
+    /// The effect `number` of a shard is done when each of these clients has acknowledged it, or has it in a row.
+    pub(super) fn await_clients(&mut self, from: ShardId, number: u64, clients: Vec<Box<str>>, io: &mut Io<'_>) {
+        let unconfirmed = &mut self.engine.peers.known.entry(from).or_default().inbox.unconfirmed;
+        unconfirmed.push_back(Unconfirmed {
+            number,
+            sessions: clients.len(),
+            delivered: Delivered::Message(clients),
+            since: io.elapsed,
+        });
+        // A slow client must not shut that shard's window.
+        if unconfirmed.len() as u64 > self.engine.config.limits.durables_under_way_max / 8 * 7 {
+            self.commit_unconfirmed(from, io);
+        }
         self.retire_confirmed(from, io);
     }
 
@@ -86,7 +108,9 @@ impl<H: Hooks> Router<'_, H> {
         let unconfirmed = &mut self.engine.peers.known.entry(from).or_default().inbox.unconfirmed;
         let count = unconfirmed.iter().take_while(|waiting| waiting.sessions == 0).count();
         for confirmed in unconfirmed.drain(..count).collect::<Vec<_>>() {
-            self.nodes().confirmed(&confirmed.notification, io);
+            if let Delivered::Notification(_, notification) = confirmed.delivered {
+                self.nodes().confirmed(&notification, io);
+            }
         }
         if count > 0 {
             self.done_up_to_unconfirmed(from, io);
@@ -95,21 +119,21 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Writes the rows of a shard's unconfirmed notifications, and stops waiting for their edges.
     pub(super) fn commit_unconfirmed(&mut self, from: ShardId, io: &mut Io<'_>) {
-        while let Some(waiting) = self
-            .engine
-            .peers
-            .known
-            .entry(from)
-            .or_default()
-            .inbox
-            .unconfirmed
-            .pop_front()
-        {
+        let mut unconfirmed = std::mem::take(&mut self.engine.peers.entry(from).inbox.unconfirmed);
+        while let Some(waiting) = unconfirmed.pop_front() {
             let mut transaction = Transaction::of_shard();
-            self.nodes()
-                .keep_unconfirmed(&mut transaction, waiting.stamp, &waiting.notification, io);
-            transaction.put(self.engine.inbox_last_key(from), &LastRow { number: waiting.number });
-            self.finish(transaction, io);
+            match waiting.delivered {
+                Delivered::Notification(stamp, notification) => {
+                    self.nodes()
+                        .keep_unconfirmed(&mut transaction, stamp, &notification, io);
+                }
+                Delivered::Message(_) if waiting.sessions == 0 => {}
+                Delivered::Message(clients) => self.clients().keep_unconfirmed(&clients, io),
+            }
+            if !transaction.writes.is_empty() || !transaction.effects.is_empty() || unconfirmed.is_empty() {
+                transaction.put(self.engine.inbox_last_key(from), &LastRow { number: waiting.number });
+                self.engine.finish(transaction, io);
+            }
         }
     }
 

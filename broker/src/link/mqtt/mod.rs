@@ -149,6 +149,10 @@ pub struct Publish {
     /// It has QoS 2 and no DUP flag (§3.3.1.1). Older programs neither set nor read it.
     #[prost(bool, tag = "60")]
     pub is_first: bool,
+    /// Its refusal ends the connection, and the client repeats it, so no later publish may pass it. Older programs
+    /// neither set nor read it.
+    #[prost(bool, tag = "61")]
+    pub is_strict: bool,
 }
 
 /// The filters of a SUBSCRIBE or UNSUBSCRIBE.
@@ -301,6 +305,23 @@ pub struct Delivery {
     /// The identifiers of the matching subscriptions.
     #[prost(uint32, repeated, tag = "5")]
     pub identifiers: Vec<u32>,
+    /// The durable effect that has brought it, by which the edge recognizes a repeat. Not below feature level 11.
+    #[prost(message, optional, tag = "6")]
+    pub origin: Option<Origin>,
+    /// It is queued only in the leader's memory. The next leader gets its effect again, and gives it another `seq`.
+    #[prost(bool, tag = "7")]
+    pub has_no_row: bool,
+}
+
+/// A durable effect for a client's shard. The client gets those of one shard in the order of their numbers.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Origin {
+    /// The shard in whose outbox it is.
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// Its number there.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
 }
 
 /// One delivery with QoS 0 for many connections of an edge.

@@ -1,16 +1,16 @@
-//! Calls: queries of sessions that wait for the shard of a topic. They are repeated to its next leader, and fail after
+//! Calls: queries of sessions that wait for another shard. They are repeated to its next leader, and fail after
 //! `forward_timeout`.
 //!
 //! Their number is bounded by the frames that each connection may have open.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::MqttService;
 use super::session::FrameRef;
 use crate::engine::{Io, RefusalReason};
 use crate::link::ShardId;
-use crate::pubsub::topic::peer::{PeerBody, Reply};
+use crate::pubsub::topic::peer::{PeerBody, Publish, Reply};
 use heronry_mqtt::Reason;
 
 #[derive(Debug, Default)]
@@ -20,6 +20,8 @@ pub(super) struct Calls {
     open: BTreeMap<u64, Pending>,
     /// Calls that are held until a shard has done the durable effects up to a number: that number, and the call's.
     held: BTreeMap<ShardId, VecDeque<(u64, u64)>>,
+    /// Shards that have let a publish time out, and have not replied since.
+    silent: BTreeSet<ShardId>,
 }
 
 #[derive(Debug)]
@@ -31,16 +33,26 @@ struct Pending {
 
 #[derive(Debug)]
 pub(super) struct Call {
-    pub(super) to: ShardId,
-    /// `None` only waits for routes.
-    pub(super) query: Option<PeerBody>,
-    pub(super) frame_ref: FrameRef,
-    /// Which filter of the frame it is about, or the packet identifier of a publish.
-    pub(super) part: u32,
+    to: ShardId,
+    query: Query,
+    frame_ref: FrameRef,
+    /// Which filter of the frame it is about, or which page of retained values.
+    part: u32,
+}
+
+#[derive(Debug)]
+enum Query {
+    /// The call only waits.
+    Nothing,
+    /// The message is among the frames of its client.
+    Publish,
+    Other(Box<PeerBody>),
 }
 
 impl Call {
+    /// A call without a query only waits for routes.
     pub(super) fn new(to: ShardId, query: Option<PeerBody>, frame_ref: FrameRef, part: u32) -> Self {
+        let query = query.map_or(Query::Nothing, |query| Query::Other(Box::new(query)));
         Self {
             to,
             query,
@@ -56,12 +68,24 @@ impl Calls {
         !self.held.is_empty()
     }
 
-    /// The client whose message with QoS 0 this call publishes.
-    pub(super) fn volatile_publisher(&self, number: u64) -> Option<&str> {
-        match &self.open.get(&number)?.call.query {
-            Some(PeerBody::Publish(publish)) if publish.message.is_volatile() => Some(&publish.publisher),
-            _ => None,
-        }
+    /// No call so far has a higher number.
+    pub(super) fn last(&self) -> u64 {
+        self.last.unwrap_or_default()
+    }
+
+    pub(super) fn is_silent(&self, shard: ShardId) -> bool {
+        self.silent.contains(&shard)
+    }
+
+    /// The client whose message this call publishes.
+    pub(super) fn publisher(&self, number: u64) -> Option<&str> {
+        let Call { query, frame_ref, .. } = &self.open.get(&number)?.call;
+        matches!(query, Query::Publish).then(|| frame_ref.client())
+    }
+
+    /// Adds a call that is not sent, and returns its number. It ends by [`MqttService::call_answered`] or in time.
+    pub(super) fn hold(&mut self, call: Call, io: &mut Io<'_>) -> u64 {
+        self.add(call, true, io)
     }
 
     fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
@@ -93,19 +117,50 @@ impl MqttService<'_> {
         self.mqtt.calls.held.entry(to).or_default().push_back((after, number));
     }
 
+    /// Asks a topic's shard about a message, and returns the number of the call.
+    pub(super) fn ask_topic(&mut self, to: ShardId, publish: &Publish, frame_ref: FrameRef, io: &mut Io<'_>) -> u64 {
+        let (query, part) = (Query::Publish, 0);
+        let number = self.mqtt.calls.add(
+            Call {
+                to,
+                query,
+                frame_ref,
+                part,
+            },
+            false,
+            io,
+        );
+        self.send_query(to, number, PeerBody::Publish(publish.clone()));
+        number
+    }
+
+    fn send_query(&mut self, to: ShardId, number: u64, query: PeerBody) {
+        if to == self.engine.id() || self.engine.peers().is_led(to) {
+            self.engine.defer(query.to(to, number));
+        }
+    }
+
+    /// Sends a call that was held, or sends one again.
     fn send_call(&mut self, number: u64) {
         let Some(Pending { call, is_held, .. }) = self.mqtt.calls.open.get_mut(&number) else {
             return;
         };
         *is_held = false;
-        let effect = match &call.query {
-            None => PeerBody::Reply(Reply::default()).to(self.engine.id(), number),
-            Some(query) if call.to == self.engine.id() || self.engine.peers().is_led(call.to) => {
-                query.clone().to(call.to, number)
-            }
-            Some(_) => return,
+        let query = match &call.query {
+            Query::Nothing => None,
+            Query::Publish => self
+                .mqtt
+                .sessions
+                .to_repeat(&call.frame_ref, number)
+                .map(PeerBody::Publish),
+            Query::Other(query) => Some(PeerBody::clone(query)),
         };
-        self.engine.defer(effect);
+        match (call.to, query) {
+            (to, Some(query)) => self.send_query(to, number, query),
+            (_, None) => self
+                .engine
+                .defer(PeerBody::Reply(Reply::default()).to(self.engine.id(), number)),
+        }
     }
 
     /// Sends the calls whose routes are installed, and forgets those that have timed out.
@@ -122,27 +177,12 @@ impl MqttService<'_> {
         self.mqtt.calls.held = held;
     }
 
-    /// A shard has a new leader: unanswered calls are sent again, except messages with QoS 0, and those of connections
-    /// that have ended, which would follow their will.
+    /// A shard has a new leader: unanswered calls are sent again.
     pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId) {
         self.pubsub.topics.credits.remove(&to);
-        let mut repeated = Vec::new();
-        for (number, Pending { call, is_held, .. }) in &mut self.mqtt.calls.open {
-            if call.to != to || *is_held {
-                continue;
-            }
-            match &mut call.query {
-                Some(PeerBody::Publish(publish))
-                    if publish.message.is_volatile() || self.mqtt.sessions.holder(&call.frame_ref).is_none() =>
-                {
-                    call.query = None;
-                }
-                Some(PeerBody::Publish(publish)) => publish.repeat = true,
-                _ => {}
-            }
-            repeated.push(*number);
-        }
-        for number in repeated {
+        let open = self.mqtt.calls.open.iter();
+        let repeated = open.filter(|(_, pending)| pending.call.to == to && !pending.is_held);
+        for number in Vec::from_iter(repeated.map(|(number, _)| *number)) {
             self.send_call(number);
         }
     }
@@ -151,28 +191,41 @@ impl MqttService<'_> {
         let Some(Pending { call, .. }) = self.mqtt.calls.open.remove(&number) else {
             return;
         };
-        match call.query {
-            Some(PeerBody::Publish(publish)) if publish.message.qos == 2 && !reply.reason().is_error() => {
-                self.accept_exactly_once(call.frame_ref, call.part, Some(publish), io);
+        let Call {
+            to,
+            query,
+            frame_ref,
+            part,
+        } = call;
+        match query {
+            Query::Publish => {
+                self.mqtt.calls.silent.remove(&to);
+                self.topic_answered(&frame_ref, number, reply, io);
             }
-            Some(PeerBody::Publish(_)) => self.frame_step(&call.frame_ref, 0, reply.reason(), io),
-            Some(PeerBody::Retained(read)) => self.retained_page_arrives(&call.frame_ref, call.to, read, reply, io),
-            _ => self.frame_step(&call.frame_ref, call.part as usize, reply.reason(), io),
+            Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
+            Query::Other(query) => match *query {
+                PeerBody::Retained(read) => self.retained_page_arrives(frame_ref, to, read, reply, io),
+                PeerBody::Flush(_) => self.sequencer_flushed(&frame_ref, part, io),
+                _ => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
+            },
         }
     }
 
     pub(super) fn expire_calls(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
-        while let Some((&number, pending)) = self.mqtt.calls.open.first_key_value()
-            && pending.since < oldest
+        while let Some((&number, Pending { call, since, .. })) = self.mqtt.calls.open.first_key_value()
+            && *since < oldest
         {
             io.count_refusal(RefusalReason::ForwardTimeout);
-            let reason = match pending.call.query {
-                Some(PeerBody::Publish(_) | PeerBody::Retained(_)) => Reason::UNSPECIFIED_ERROR,
+            let silent = matches!(call.query, Query::Publish).then_some(call.to);
+            let reason = match &call.query {
+                Query::Publish => Reason::UNSPECIFIED_ERROR,
+                Query::Other(query) if matches!(**query, PeerBody::Retained(_)) => Reason::UNSPECIFIED_ERROR,
                 // The subscription holds: its route is in the outbox, and rights are checked for each message.
                 _ => Reason::SUCCESS,
             };
             self.call_answered(number, Reply::of(reason), io);
+            self.mqtt.calls.silent.extend(silent);
         }
         self.release_calls();
     }

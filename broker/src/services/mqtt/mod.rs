@@ -1,8 +1,10 @@
-//! MQTT in the shards (`docs/decisions/0027-mqtt.md`). Sections cited are those of MQTT 5.0.
+//! MQTT in the shards (`docs/decisions/0027-mqtt.md` and `0034-path-of-a-publish.md`). Sections cited are those of MQTT
+//! 5.0.
 //!
 //! ```text
-//! edge ► the publisher's session ► the topic's pubsub node ► the subscribers' sessions ► edges
-//!        shard of its account      shard of the node         shards of their accounts
+//! edge ► the publisher's session ► the subscribers' sessions ► edges
+//!           ▼ asks    ▲ routes
+//!        the topic's pubsub node
 //! ```
 //!
 //! The sessions of an account that has many are in all shards (`session::fleet`).
@@ -33,7 +35,7 @@ use crate::engine::hooks::Cause;
 use crate::pubsub::topic::peer::Deliver;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::BareJid;
-use session::{FrameRef, Queued};
+use session::{FrameRef, Page, Queued};
 
 /// A leader's state of MQTT. The next leader reads sessions from rows, and edges repeat their open requests.
 #[derive(Debug, Default)]
@@ -49,18 +51,24 @@ pub(crate) enum Task {
     Connected(FrameRef, link::Connected),
     /// A step that a frame waits for has ended, with this reason code.
     Step(FrameRef, Reason),
+    /// A connection's messages with QoS 0 that waited for a commit have left.
+    Sent(String),
+    /// This client's will, in the durable effect with this number, is on its way to subscribers.
+    WillReturned(String, u64),
+    /// No message that is older than the values of this page can follow them.
+    Page(Box<Page>),
     /// A row of a session's queue is committed.
     Queued(Box<Queued>),
     /// Sending from this client's queue continues.
     SendQueue(String),
     /// A publication is delivered to the subscribers that get it with QoS 0.
-    DeliverOnce(Box<Deliver>),
+    DeliverOnce(Box<Deliver>, Option<link::Origin>),
     /// The connections of an account end; the text is for metrics.
     Expel(BareJid, &'static str),
     /// The queued ending of this client is carried out.
     End(std::sync::Arc<str>, Cause),
-    /// Another shard has installed routes that a call waited for.
-    RoutesInstalled,
+    /// Another shard has done durable effects that calls or publishes may wait for.
+    EffectsDone,
     /// The clients of a fleet that this row ends have ended.
     Revoked(Box<str>, link::fleet::FleetRow),
     /// Those ends are committed; the fleet's account is in this shard.

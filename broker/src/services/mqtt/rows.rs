@@ -2,8 +2,8 @@
 //! or in the slot of that JID if the account is in another shard.
 
 use crate::engine::Engine;
-use crate::link::mqtt::{Message, Options, SECOND};
-use crate::pubsub::topic::peer::account_of;
+use crate::link::mqtt::{Message, Options, Origin, SECOND};
+use crate::pubsub::topic::peer::{Share, account_of};
 use crate::tables::{Table, named_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid;
@@ -93,6 +93,36 @@ pub(super) struct QueueRow {
     pub(super) message: Option<Message>,
     #[prost(uint32, repeated, tag = "2")]
     pub(super) identifiers: Vec<u32>,
+    /// This and the following are not set below feature level 11.
+    #[prost(message, optional, tag = "3")]
+    pub(super) origin: Option<Origin>,
+    /// The shared subscription by which it has come.
+    #[prost(message, optional, tag = "4")]
+    pub(super) share: Option<Share>,
+    /// The id of the row that has the message's payload for several queues.
+    #[prost(uint64, optional, tag = "5")]
+    pub(super) payload: Option<u64>,
+}
+
+/// Frames of a connection that a next leader must not publish again. A session has one such row for the last frame that
+/// is published, and one for those that were refused.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct SequencedRow {
+    #[prost(uint64, tag = "1")]
+    pub(super) connection: u64,
+    /// The reason code of each frame.
+    #[prost(btree_map = "uint64, uint32", tag = "2")]
+    pub(super) frames: std::collections::BTreeMap<u64, u32>,
+}
+
+/// A will on its way to its topic and back.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct WillRow {
+    #[prost(uint32, tag = "1")]
+    pub(super) shard: u32,
+    /// The number of its durable effect for that shard.
+    #[prost(uint64, tag = "2")]
+    pub(super) number: u64,
 }
 
 /// Where a row is in a session's queue: the end of its key.
@@ -170,4 +200,9 @@ pub(super) fn subscription_key(engine: &Engine, client: &str, filter: &str) -> K
 /// The key of a QoS 2 packet identifier that is not released. Its row holds whether it has come from a backup.
 pub(super) fn received_key(engine: &Engine, client: &str, id: u32) -> Key {
     client_key(engine, Table::MqttReceived, client, &id.to_be_bytes())
+}
+
+/// The key of a [`SequencedRow`].
+pub(super) fn sequenced_key(engine: &Engine, client: &str, of_refusals: bool) -> Key {
+    client_key(engine, Table::MqttSequenced, client, &[of_refusals.into()])
 }

@@ -46,6 +46,10 @@ impl Service for MqttService<'_> {
     fn tick(&mut self, io: &mut Io<'_>) {
         self.expire_calls(io);
         self.expire_clients(io);
+        self.tick_sequencer(io);
+        self.tick_retrievals(io);
+        self.watch_members(io);
+        self.sweep_payloads(io);
     }
 
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
@@ -54,14 +58,20 @@ impl Service for MqttService<'_> {
             Task::Step(frame_ref, reason) => self.frame_step(&frame_ref, 0, reason, io),
             Task::Queued(queued) => self.queue_row_committed(*queued, io),
             Task::SendQueue(client) => self.send_queue(&client, io),
-            Task::DeliverOnce(deliver) => self.deliver_at_most_once(&deliver, io),
+            Task::DeliverOnce(deliver, origin) => self.deliver_after_waiting(&deliver, origin, io),
+            Task::Sent(client) => self.advance_frames(&client, io),
+            Task::WillReturned(client, number) => self.will_is_published(&client, number, io),
+            Task::Page(page) => self.deliver_page(*page, io),
             Task::Expel(account, why) => {
                 self.disconnect_clients(&account.into(), why, io);
             }
             Task::End(client, cause) => self.end_client(&client, cause, io),
             Task::Revoked(account, row) => self.end_revocation(&account, row, io),
             Task::RevocationCommitted(home) => self.revocation_committed(home),
-            Task::RoutesInstalled => self.release_calls(),
+            Task::EffectsDone => {
+                self.release_calls();
+                self.relieve_strained(io);
+            }
         }
     }
 
@@ -78,7 +88,9 @@ impl Service for MqttService<'_> {
         match effect.body? {
             EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
             EffectBody::Route(route) => self.topics().set_route(transaction, route),
-            EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, &publish, io),
+            EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, source.0, publish, io),
+            EffectBody::Returned(returned) => self.will_returns(transaction, returned, io),
+            EffectBody::HandOn(given) => self.topics().hand_on(transaction, given, io),
             EffectBody::Deliver(deliver) => self.durable_delivery_arrives(transaction, source, deliver, io),
         }
         None
@@ -112,6 +124,9 @@ impl Service for MqttService<'_> {
         }
         for (key, value) in rows.extract_if(.., |(key, _)| is_session_row(key)) {
             self.restore_mqtt_session(key, value, io).ok_or(NotRestored::Damaged)?;
+        }
+        for (key, value) in rows.extract_if(.., |(key, _)| Table::of_key(key) == Some(Table::MqttPayload)) {
+            self.restore_payload(key, value, io).ok_or(NotRestored::Damaged)?;
         }
         Ok(())
     }

@@ -137,7 +137,7 @@ impl Evaluation<'_> {
     }
 
     /// The node, created if it does not exist (§7.1.4, §7.1.5), and the publisher's affiliation.
-    fn node_to_publish_to(
+    pub(super) fn node_to_publish_to(
         &mut self,
         items: &[NewItem],
         preconditions: Option<&Form>,

@@ -26,7 +26,7 @@ use heronry_xmpp::xml::{Element, Limits, StreamPrefixes};
 const USERS: [&str; 6] = ["ann", "bob", "cy", "dan", "eve", "fay"];
 
 /// The tables that these tests back up and restore.
-pub(super) const TABLES: [Table; 7] = [
+pub(super) const TABLES: [Table; 8] = [
     Table::MqttSession,
     Table::MqttSubscription,
     Table::MqttQueue,
@@ -34,6 +34,7 @@ pub(super) const TABLES: [Table; 7] = [
     Table::MqttRoute,
     Table::MqttRetained,
     Table::MqttProgress,
+    Table::MqttPayload,
 ];
 
 const NOTHING: [&str; 0] = [];

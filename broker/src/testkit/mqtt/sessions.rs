@@ -166,7 +166,7 @@ fn a_new_password_ends_connections_and_a_removed_account_leaves_nothing() {
     assert_eq!((world.rows_in(Table::MqttQueue), world.sessions()), (2, 3));
     administer(&mut world, "bob", Administer::Delete(jid));
     assert_eq!(world.reason(third), Reason::NOT_AUTHORIZED);
-    assert_eq!(TABLES.map(|table| world.rows_in(table)), [0; 7]);
+    assert_eq!(TABLES.map(|table| world.rows_in(table)), [0; TABLES.len()]);
     assert_eq!((world.rows_in(Table::PubsubNode), world.sessions()), (0, 0));
 }
 

@@ -1,23 +1,18 @@
 //! Delivery: a publication reaches the subscribers of a shard, with QoS 0 at once, otherwise through their queues.
 
-use std::collections::BTreeMap;
-
 use prost::Message as _;
 
+use super::payloads::{Batch, is_worth_sharing};
 use super::resources::is_client_barred;
-use super::{State, notice_to};
-use crate::engine::{Effect, Io, RefusalReason, Transaction};
-use crate::link::mqtt::{Delivery, Fanout, Message, Notice, Options};
+use super::{Client, Sessions, State, notice_to};
+use crate::engine::{Effect, Engine, Io, RefusalReason, Transaction};
+use crate::link::mqtt::{Delivery, Fanout, Message, Notice, Options, Origin};
 use crate::link::{Conn, EdgeId, ShardId, ToEdge};
 use crate::mqtt::rows::{ProgressRow, QueueRow};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::credit::DELIVERY_BYTES;
-use crate::pubsub::topic::peer::{Deliver, account_of};
+use crate::pubsub::topic::peer::{Deliver, Publication, Share, account_of};
 use crate::tables::{Table, shard_key};
-use heronry_rows::Value;
-
-/// Bytes of queue rows in one batch, one row more or less.
-pub(super) const BATCH_BYTES: usize = 128 << 10;
 
 /// Connections in one message to an edge.
 const FANOUT_MAX: usize = 4096;
@@ -25,9 +20,10 @@ const FANOUT_MAX: usize = 4096;
 /// How a client gets a message: what its matching subscriptions ask for together (§3.3.4).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Recipient {
-    qos: u32,
+    pub(super) qos: u32,
     retain_as_published: bool,
     identifiers: Vec<u32>,
+    share: Option<Share>,
 }
 
 impl Recipient {
@@ -36,6 +32,7 @@ impl Recipient {
             qos: options.qos,
             retain_as_published: options.retain_as_published,
             identifiers: Some(options.identifier).filter(|id| *id != 0).into_iter().collect(),
+            share: None,
         }
     }
 
@@ -47,18 +44,48 @@ impl Recipient {
                 ..message.clone()
             }),
             identifiers: self.identifiers.clone(),
+            share: self.share.clone(),
+            ..QueueRow::default()
+        }
+    }
+}
+
+impl QueueRow {
+    /// As [`Delivery::from`], for a row that others need too.
+    pub(super) fn delivery(&self) -> Delivery {
+        Delivery {
+            message: self.message.clone(),
+            identifiers: self.identifiers.clone(),
+            origin: self.origin,
+            ..Delivery::default()
         }
     }
 }
 
 impl From<QueueRow> for Delivery {
-    fn from(QueueRow { message, identifiers }: QueueRow) -> Self {
+    fn from(row: QueueRow) -> Self {
         Self {
-            message,
-            identifiers,
+            message: row.message,
+            identifiers: row.identifiers,
+            origin: row.origin,
             ..Self::default()
         }
     }
+}
+
+impl Client {
+    /// Notes that it is given a publication, which an older retained value must not follow.
+    pub(super) fn note_live(&mut self, publication: &Publication) {
+        if let Some(retrieval) = &mut self.retrieval {
+            retrieval.note_live(publication);
+        }
+    }
+}
+
+/// The origin of the deliveries of a durable effect; `None` below feature level 11.
+pub(super) fn origin_of(engine: &Engine, (from, number): (ShardId, u64)) -> Option<Origin> {
+    let shard = from.0.into();
+    (engine.feature_level() >= crate::levels::SEQUENCER).then_some(Origin { shard, number })
 }
 
 /// One recipient for each client among matching subscriptions, in the order of clients.
@@ -85,41 +112,92 @@ impl MqttService<'_> {
         matching.filter_map(|(key, options)| Some((key.split_once('\0')?.1, *options)))
     }
 
-    fn recipients_of<'s>(&'s self, deliver: &'s Deliver) -> Vec<(&'s str, Recipient)> {
-        let publication = &deliver.publication;
-        let mut recipients = merged(self.subscribers(&publication.topic).filter(|(client, options)| {
-            !(options.no_local && *client == publication.publisher)
-                && deliver.readers.contains(account_of(client), self.engine.config())
+    /// The clients that get a publication, in their order. A member of a group may be there more than once.
+    pub(super) fn recipients_of<'s>(&'s self, deliver: &'s Deliver) -> Vec<(&'s str, Recipient)> {
+        let (publication, sessions) = (&deliver.publication, &self.mqtt.sessions);
+        let may_open = sessions.opening.is_empty() || publication.messages.iter().any(|message| message.retain);
+        let matching = (!deliver.is_for_members).then(|| sessions.subscriptions.matching(&publication.topic));
+        let subscriptions = matching.into_iter().flatten().filter_map(|(key, options)| {
+            let client = key.split_once('\0')?.1;
+            let is_left_out = (options.no_local && client == publication.publisher)
+                || (!may_open && sessions.opening.contains_key(key))
+                || !deliver.readers.contains(account_of(client), self.engine.config());
+            (!is_left_out).then_some((client, *options))
+        });
+        let mut recipients = merged(subscriptions);
+        recipients.extend(deliver.members.iter().map(|member| {
+            let share = member.share.clone();
+            (
+                &*member.client,
+                Recipient {
+                    share,
+                    ..Recipient::of(member.options)
+                },
+            )
         }));
-        let members = deliver.members.iter();
-        recipients.extend(members.map(|member| (&*member.client, Recipient::of(member.options))));
         recipients.retain(|(client, _)| !is_client_barred(self.engine.config(), client));
+        recipients.sort_by_key(|(client, _)| *client);
         recipients
     }
 
-    /// A message with QoS 0 does not overtake those whose rows are being committed.
-    pub(in crate::services::mqtt) fn volatile_delivery_arrives(&mut self, deliver: Deliver, io: &mut Io<'_>) {
-        if self.engine.is_settled(deliver.service()) {
-            return self.deliver_at_most_once(&deliver, io);
+    /// A message with QoS 0 does not overtake those whose rows are being committed. It has an origin if it is of a durable
+    /// effect that a next leader may get again.
+    pub(in crate::services::mqtt) fn volatile_delivery_arrives(
+        &mut self,
+        deliver: Deliver,
+        origin: Option<Origin>,
+        io: &mut Io<'_>,
+    ) {
+        if self.mqtt.sessions.delayed == 0 && self.engine.is_settled(deliver.service()) {
+            return self.deliver_at_most_once(&deliver, origin, io);
         }
         let mut transaction = deliver.transaction();
-        transaction.cause(Task::DeliverOnce(Box::new(deliver)));
+        self.deliver_when_committed(&mut transaction, deliver, origin);
         self.engine.finish(transaction, io);
     }
 
+    fn deliver_when_committed(&mut self, transaction: &mut Transaction, deliver: Deliver, origin: Option<Origin>) {
+        self.mqtt.sessions.delayed += 1;
+        transaction.cause(Task::DeliverOnce(Box::new(deliver), origin));
+    }
+
+    pub(in crate::services::mqtt) fn deliver_after_waiting(
+        &mut self,
+        deliver: &Deliver,
+        origin: Option<Origin>,
+        io: &mut Io<'_>,
+    ) {
+        self.mqtt.sessions.delayed -= 1;
+        self.deliver_at_most_once(deliver, origin, io);
+    }
+
     /// Delivers to the connected subscribers that get QoS 0. Subscribers at one edge with equal options share one
-    /// message.
-    pub(in crate::services::mqtt) fn deliver_at_most_once(&mut self, deliver: &Deliver, io: &mut Io<'_>) {
+    /// message. One with an origin is the only one of its effect for each client.
+    fn deliver_at_most_once(&mut self, deliver: &Deliver, origin: Option<Origin>, io: &mut Io<'_>) {
         let messages = &deliver.publication.messages;
         let qos = messages.first().map_or(0, |message| message.qos);
-        let mut conns: Vec<((EdgeId, Recipient), Conn)> = Vec::new();
+        let (mut conns, mut retrieving): (Vec<((EdgeId, Recipient), Conn)>, _) = (Vec::new(), Vec::new());
         for (name, recipient) in self.recipients_of(deliver) {
             if qos.min(recipient.qos) == 0
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
                 && client.state == State::Connected
             {
-                conns.push(((client.edge, Recipient { qos: 0, ..recipient }), client.conn));
+                conns.push((
+                    (
+                        client.edge,
+                        Recipient {
+                            qos: 0,
+                            share: None,
+                            ..recipient
+                        },
+                    ),
+                    client.conn,
+                ));
+                retrieving.extend(client.retrieval.is_some().then(|| name.to_owned()));
             }
+        }
+        for name in retrieving {
+            self.mqtt.sessions.note_live(&name, &deliver.publication);
         }
         conns.sort_by(|one, other| one.0.cmp(&other.0));
         for alike in conns
@@ -130,7 +208,10 @@ impl MqttService<'_> {
                 continue;
             };
             for message in messages {
-                let delivery = recipient.gets(message).into();
+                let delivery = Delivery {
+                    origin,
+                    ..recipient.gets(message).into()
+                };
                 let conns = alike.iter().map(|(_, conn)| conn.0).collect();
                 self.fan_out_to_edge(*edge, Fanout { delivery, conns }, io);
             }
@@ -170,69 +251,95 @@ impl MqttService<'_> {
             .engine
             .row_or_log::<ProgressRow>(&progress_key, io)
             .filter(|done| done.number == number);
-        let (rows_by_client, has_volatile) = self.queue_rows_for(&deliver);
-        let (mut part, mut bytes, mut is_split) = (Transaction::of_shard(), 0, done.is_some());
-        for (client, values) in rows_by_client {
-            for (rows, value) in (1..).zip(values) {
-                if matches!(&done, Some(done) if (&client, rows) <= (&done.client, done.rows)) {
+        let (recipients, messages) = (self.recipients_of(&deliver), &deliver.publication.messages);
+        let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);
+        let recipients = recipients.into_iter().filter(|(_, recipient)| recipient.qos > 0);
+        let mut recipients: Vec<_> = recipients
+            .map(|(name, recipient)| (name.to_owned(), recipient))
+            .collect();
+        let is_gone = |(name, recipient): &mut (String, Recipient)| {
+            recipient.share.is_some() && !self.mqtt.sessions.contains(name)
+        };
+        let gone: Vec<_> = recipients.extract_if(.., is_gone).collect();
+        self.make_way_for_rows(recipients.iter().map(|(name, _)| &**name), io);
+        let origin = origin_of(self.engine, (from, number));
+        let (mut batch, mut is_split) = (Batch::new(), done.is_some());
+        for of_client in recipients.chunk_by(|one, other| one.0 == other.0) {
+            let client = &of_client[0].0;
+            self.mqtt.sessions.note_live(client, &deliver.publication);
+            let deliveries = of_client
+                .iter()
+                .flat_map(|(_, recipient)| messages.iter().map(move |message| (recipient, message)));
+            for (rows, (recipient, message)) in (1..).zip(deliveries) {
+                if matches!(&done, Some(done) if (client, rows) <= (&done.client, done.rows)) {
                     continue;
                 }
-                bytes += self.queue_for_client(&mut part, &client, value, io);
-                if bytes >= BATCH_BYTES {
+                // An edge takes one delivery for each origin.
+                let row = QueueRow {
+                    origin: origin.filter(|_| rows == 1),
+                    ..recipient.gets(message)
+                };
+                let for_many = origin.is_some() && is_worth_sharing(message, recipients.len());
+                self.queue_for_client(&mut batch, client, row, for_many, io);
+                if batch.is_full() {
                     let client = client.clone();
-                    part.put(progress_key.clone(), &ProgressRow { number, client, rows });
-                    self.engine.finish(part, io);
-                    (part, bytes, is_split) = (Transaction::of_shard(), 0, true);
+                    batch
+                        .transaction
+                        .put(progress_key.clone(), &ProgressRow { number, client, rows });
+                    self.finish_batch(&mut batch, io);
+                    is_split = true;
                 }
             }
         }
-        transaction.writes.extend(part.writes);
-        transaction.effects.extend(part.effects);
+        self.merge_batch(batch, transaction, io);
         if is_split {
             transaction.delete(progress_key);
         }
+        for ((name, recipient), message) in gone
+            .iter()
+            .flat_map(|gone| messages.iter().map(move |message| (gone, message)))
+        {
+            self.hand_on(transaction, name, recipient.gets(message), io);
+        }
         if has_volatile {
-            transaction.cause(Task::DeliverOnce(Box::new(deliver)));
+            let origin = origin.filter(|_| messages.len() == 1 && deliver.members.is_empty());
+            self.deliver_when_committed(transaction, deliver, origin);
         }
     }
 
-    /// The rows for each client's queue, and whether any client has subscribed with QoS 0. Equal rows share their
-    /// memory.
-    fn queue_rows_for(&self, deliver: &Deliver) -> (BTreeMap<String, Vec<Value>>, bool) {
-        let mut by_client: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-        let (mut encoded, mut has_volatile) = (BTreeMap::new(), false);
-        for (client, recipient) in self.recipients_of(deliver) {
-            if recipient.qos == 0 {
-                has_volatile = true;
-                continue;
-            }
-            let rows: &Vec<Value> = encoded.entry(recipient).or_insert_with_key(|recipient| {
-                let messages = deliver.publication.messages.iter();
-                messages
-                    .map(|message| recipient.gets(message).encode_to_vec().into())
-                    .collect()
-            });
-            by_client.entry(client.to_owned()).or_default().extend_from_slice(rows);
-        }
-        (by_client, has_volatile)
-    }
-
-    /// Delivers one message to one client, and returns whether the client could take it. With QoS 0 delivery does not
-    /// wait for the transaction.
-    pub(super) fn deliver_to_client(
+    /// Delivers messages outside of a durable effect, each to one client, and returns whether any could be taken. Rows that
+    /// do not fit into the transaction go into batches before it. With QoS 0 delivery waits for no commit.
+    pub(super) fn deliver_to_clients(
         &mut self,
         transaction: &mut Transaction,
-        name: &str,
-        row: QueueRow,
+        deliveries: Vec<(&str, QueueRow)>,
         io: &mut Io<'_>,
     ) -> bool {
-        if row.message.as_ref().is_some_and(|message| message.qos > 0) {
-            return self.queue_for_client(transaction, name, row.encode_to_vec().into(), io) > 0;
+        self.make_way_for_rows(deliveries.iter().map(|(name, _)| *name), io);
+        let clients = deliveries.chunk_by(|one, other| one.0 == other.0).count();
+        let may_share = self.engine.feature_level() >= crate::levels::SEQUENCER;
+        let (mut batch, mut is_taken) = (Batch::new(), false);
+        for (name, row) in deliveries {
+            if batch.is_full() {
+                self.finish_batch(&mut batch, io);
+            }
+            if let Some(message) = row.message.as_ref().filter(|message| message.qos > 0) {
+                let for_many = may_share && is_worth_sharing(message, clients);
+                is_taken |= self.queue_for_client(&mut batch, name, row, for_many, io);
+            } else if let Some(client) = self.mqtt.sessions.connected(name) {
+                self.engine.defer(client.notice(Notice::Deliver(row.into())));
+                is_taken = true;
+            }
         }
-        let Some(client) = self.mqtt.sessions.connected(name) else {
-            return false;
-        };
-        self.engine.defer(client.notice(Notice::Deliver(row.into())));
-        true
+        self.merge_batch(batch, transaction, io);
+        is_taken
+    }
+}
+
+impl Sessions {
+    fn note_live(&mut self, name: &str, publication: &Publication) {
+        if let Some(client) = self.clients.get_mut(name) {
+            client.note_live(publication);
+        }
     }
 }

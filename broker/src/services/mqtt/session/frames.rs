@@ -4,13 +4,13 @@
 use std::collections::VecDeque;
 
 use super::lifecycle::Ending;
+use super::sequencing::Turns;
 use super::subscribing::Granted;
-use super::{Client, FrameRef, notice_to, transaction_of};
+use super::{Client, FrameRef, Sessions, notice_to, transaction_of};
 use crate::engine::Io;
 use crate::link::mqtt::{Action, Disconnect, Done, FRAMES_MAX, Notice, Request};
-use crate::link::{Conn, EdgeId, ShardId};
+use crate::link::{Conn, EdgeId};
 use crate::mqtt::MqttService;
-use crate::mqtt::calls::Call;
 use heronry_mqtt::Reason;
 
 /// Open requests of one connection, those without a number included. An edge stops reading long before. Beyond: the
@@ -22,6 +22,8 @@ const WAITING_MAX: usize = 64 * FRAMES_MAX;
 pub(super) struct Frames {
     running: VecDeque<(u64, Lane, Running)>,
     waiting: VecDeque<Waiting>,
+    /// Publishes that have begun and are not sent on, also those without a number.
+    pub(super) turns: Turns,
 }
 
 #[derive(Debug)]
@@ -44,7 +46,7 @@ pub(super) struct Running {
 /// The path that a request takes. A request begins when all running ones are direct or in its own lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lane {
-    /// Straight to its topic: nothing that begins later gets there first.
+    /// Straight to its topic: nothing that begins later gets there first, and no later publish is sent on before it.
     Direct,
     ExactlyOnce,
     Subscribe,
@@ -66,11 +68,10 @@ impl Lane {
 }
 
 impl Running {
-    /// Waits for one step, unless it is refused.
-    fn of(begun: Result<(), Reason>) -> Self {
+    fn new(steps: usize) -> Self {
         Self {
-            steps: usize::from(begun.is_ok()),
-            reasons: vec![begun.err().unwrap_or(Reason::SUCCESS).0],
+            steps,
+            reasons: vec![Reason::SUCCESS.0],
             granted: Vec::new(),
         }
     }
@@ -90,12 +91,42 @@ impl Frames {
         self.waiting.is_empty() && self.running.back().is_none_or(|(_, lane, _)| *lane == Lane::Direct)
     }
 
+    /// A step of a frame has ended. A reason other than success is the answer for that `part`.
+    pub(super) fn step(&mut self, frame: u64, part: usize, reason: Reason) {
+        let mut running = self.running.iter_mut();
+        if let Some((.., running)) = running.find(|(of, _, running)| *of == frame && running.steps > 0) {
+            running.steps -= 1;
+            if let Some(answer) = running.reasons.get_mut(part).filter(|_| reason != Reason::SUCCESS) {
+                *answer = reason.0;
+            }
+        }
+    }
+
+    /// How many have begun and are not answered.
+    pub(super) fn running(&self) -> usize {
+        self.running.len()
+    }
+
+    /// Puts a finished SUBSCRIBE back, until [`MqttService::answer_first_frame`].
+    pub(super) fn postpone(&mut self, frame: u64, done: Running) {
+        self.running
+            .push_front((frame, Lane::Subscribe, Running { steps: 1, ..done }));
+    }
+
     fn next_to_begin(&mut self) -> Option<Waiting> {
         let lane = Lane::of(&self.waiting.front()?.action);
         // Only frames of its own lane follow one that is not direct, so the last one decides.
         let may_follow = |last: Lane| lane != Lane::Last && (last == Lane::Direct || last == lane);
+        let is_free = self.running.back().is_none_or(|(_, last, _)| may_follow(*last));
         self.waiting
-            .pop_front_if(|_| self.running.back().is_none_or(|(_, last, _)| may_follow(*last)))
+            .pop_front_if(|_| is_free && (lane != Lane::Last || self.turns.is_empty()))
+    }
+}
+
+impl Sessions {
+    /// The frames of a connection that lasts.
+    pub(super) fn frames_of(&mut self, frame_ref: &FrameRef) -> Option<&mut Frames> {
+        self.holder(frame_ref)?.frames.as_deref_mut()
     }
 }
 
@@ -135,10 +166,11 @@ impl MqttService<'_> {
             (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
             (Action::Checked(()), _) => self.end_check(&name, false),
             (Action::Flushed(()), _) => self.retained_flushed(&name, io),
-            (Action::Publish(publish), Some(client)) if frame == 0 && client.frames.is_none() => {
+            (Action::Publish(publish), Some(client))
+                if frame == 0 && client.frames.as_deref().is_none_or(Frames::are_direct) =>
+            {
                 let frame_ref = client.frame_ref(name, 0);
-                // QoS 0 has no answer that could carry a refusal.
-                self.client_publishes(frame_ref, false, publish, io).ok();
+                self.client_publishes(frame_ref, false, publish, io);
             }
             (action, Some(client)) => {
                 let frames = client.frames.get_or_insert_default();
@@ -152,24 +184,16 @@ impl MqttService<'_> {
         }
     }
 
-    /// Lets no request of a connection begin until these shards have done the durable effects that they have been sent.
-    pub(super) fn hold_frames(&mut self, name: &str, shards: Vec<ShardId>, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name).filter(|_| !shards.is_empty()) else {
-            return;
-        };
-        let running = Running {
-            steps: shards.len(),
-            ..Running::of(Ok(()))
-        };
+    /// Lets no request of a connection begin until so many steps of the returned frame have ended.
+    pub(super) fn hold_frames(&mut self, name: &str, steps: usize) -> Option<FrameRef> {
+        let client = self.mqtt.sessions.clients.get_mut(name).filter(|_| steps > 0)?;
+        let running = Running::new(steps);
         let frames = client.frames.get_or_insert_default();
         frames.running.push_back((0, Lane::Last, running));
-        let frame_ref = client.frame_ref(name, 0);
-        for to in shards {
-            self.call_topic_after_routes(Call::new(to, None, frame_ref.clone(), 0), io);
-        }
+        Some(client.frame_ref(name, 0))
     }
 
-    /// A step of a frame has ended. A reason other than success is the answer for that `part`.
+    /// As [`Frames::step`], for a connection that may have ended.
     pub(in crate::services::mqtt) fn frame_step(
         &mut self,
         frame_ref: &FrameRef,
@@ -177,36 +201,53 @@ impl MqttService<'_> {
         reason: Reason,
         io: &mut Io<'_>,
     ) {
-        let client = self.mqtt.sessions.holder(frame_ref);
-        let frames = client.and_then(|client| client.frames.as_mut());
-        let mut running = frames.into_iter().flat_map(|frames| &mut frames.running);
-        let Some((.., running)) = running.find(|(frame, _, running)| *frame == frame_ref.frame && running.steps > 0)
-        else {
-            return;
-        };
-        running.steps -= 1;
-        if let Some(answer) = running.reasons.get_mut(part).filter(|_| reason != Reason::SUCCESS) {
-            *answer = reason.0;
+        if let Some(frames) = self.mqtt.sessions.frames_of(frame_ref) {
+            frames.step(frame_ref.frame, part, reason);
+            self.advance_frames(&frame_ref.client, io);
         }
-        self.advance_frames(&frame_ref.client, io);
     }
 
-    /// Answers finished frames in order, and begins the waiting ones whose lane is free.
-    fn advance_frames(&mut self, name: &str, io: &mut Io<'_>) {
+    /// Sends publishes on and answers finished frames, both in order, and begins the waiting frames whose lane is free.
+    pub(in crate::services::mqtt) fn advance_frames(&mut self, name: &str, io: &mut Io<'_>) {
         while let Some(client) = self.mqtt.sessions.clients.get_mut(name)
             && let Some(frames) = &mut client.frames
         {
-            if let Some((frame, _, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
-                let reasons = done.reasons.clone();
-                let answer = client.notice(Notice::Done(Done { frame, reasons }));
-                self.engine.defer_all((frame != 0).then_some(answer));
-                self.subscriptions_answered(name, done, io);
+            if frames.turns.is_due() {
+                self.take_turns(name, io);
+            } else if let Some((frame, _, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
+                if done.granted.is_empty() {
+                    let answer = client.notice(Notice::Done(Done {
+                        frame,
+                        reasons: done.reasons,
+                    }));
+                    self.engine.defer_all((frame != 0).then_some(answer));
+                } else {
+                    self.subscriptions_routed(name, frame, done, io);
+                }
             } else if let Some(next) = frames.next_to_begin() {
                 let frame_ref = client.frame_ref(name, next.frame);
                 self.begin_frame(name, frame_ref, next, io);
             } else {
-                client.frames.take_if(|frames| frames.running.is_empty());
+                let pipeline = self.engine.pipeline();
+                client
+                    .frames
+                    .take_if(|frames| frames.running.is_empty() && frames.turns.are_over(pipeline));
                 return;
+            }
+        }
+    }
+
+    /// Answers the SUBSCRIBE that was [postponed](Frames::postpone).
+    pub(super) fn answer_first_frame(&mut self, name: &str) {
+        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+            && let Some((frame, _, done)) = client.frames.as_mut().and_then(|frames| frames.running.pop_front())
+        {
+            self.engine.defer(client.notice(Notice::Done(Done {
+                frame,
+                reasons: done.reasons,
+            })));
+            for granted in done.granted {
+                self.mqtt.sessions.opening.remove(&*granted.key);
             }
         }
     }
@@ -215,10 +256,13 @@ impl MqttService<'_> {
         let Waiting { frame, repeat, action } = next;
         let lane = Lane::of(&action);
         let running = match action {
-            Action::Publish(publish) => Running::of(self.client_publishes(frame_ref, repeat, publish, io)),
+            Action::Publish(publish) => {
+                self.client_publishes(frame_ref, repeat, publish, io);
+                Running::new(1)
+            }
             Action::Release(id) => {
                 self.client_releases(frame_ref, repeat, id, io);
-                Running::of(Ok(()))
+                Running::new(1)
             }
             Action::Subscribe(filters) => self.client_subscribes(frame_ref, filters.filters, io),
             Action::Unsubscribe(filters) => self.client_unsubscribes(frame_ref, repeat, &filters.filters, io),

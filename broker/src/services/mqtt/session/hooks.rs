@@ -5,7 +5,7 @@ use crate::engine::hooks::{Cause, Clients};
 use crate::engine::session::Receipt;
 use crate::engine::{Findings, Inspect, Io, Loss, Transaction};
 use crate::link::mqtt::Request;
-use crate::link::{Conn, EdgeId, Forward, ShardId, ToPeer};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{PeerBody, account_of};
 use heronry_rows::RowsError;
@@ -28,7 +28,8 @@ impl Clients for MqttService<'_> {
             Some(PeerBody::MayRead(read)) => self.topics().answer_may_read(from, message.call, &read, io),
             Some(PeerBody::Retained(read)) => self.topics().answer_retained(from, message.call, &read, io),
             Some(PeerBody::Reply(reply)) => self.call_answered(message.call, reply, io),
-            Some(PeerBody::Deliver(deliver)) => self.volatile_delivery_arrives(deliver, io),
+            Some(PeerBody::Deliver(deliver)) => self.volatile_delivery_arrives(deliver, None, io),
+            Some(PeerBody::Flush(client)) => self.flush_asked(from, message.call, &client, io),
             Some(PeerBody::Probe(probe)) => self.engine.defer(PeerBody::Echo(probe).to(from, 0)),
             Some(PeerBody::Echo(probe)) => self.pubsub.topics.credits.entry(from).or_default().echo(probe),
             None => {}
@@ -40,9 +41,18 @@ impl Clients for MqttService<'_> {
     }
 
     fn effects_done(&mut self) {
-        if self.mqtt.calls.holds_any() {
-            self.engine.defer(Task::RoutesInstalled);
+        if self.mqtt.calls.holds_any() || self.mqtt.sessions.sequencer.is_strained() {
+            self.engine.defer(Task::EffectsDone);
         }
+    }
+
+    fn deliver_at_once(&mut self, source: (ShardId, u64), effect: &Durable, io: &mut Io<'_>) -> Option<Vec<Box<str>>> {
+        let Durable::Mqtt(effect) = effect else { return None };
+        self.deliver_without_rows(source, effect.delivery()?, io)
+    }
+
+    fn keep_unconfirmed(&mut self, clients: &[Box<str>], io: &mut Io<'_>) {
+        self.keep_in_rows(clients.iter().map(|client| &**client), io);
     }
 
     fn edge_died(&mut self, edge: EdgeId) {

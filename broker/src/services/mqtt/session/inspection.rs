@@ -55,9 +55,8 @@ impl MqttService<'_> {
         });
         let is_here = self.engine.config().shard_of(&page.topic) == self.engine.id();
         let shared = self.pubsub.topics.routes.members(&page.topic).filter(|_| is_here);
-        let shared = shared.filter_map(|(key, row)| {
-            let (filter, member) = key.split_once('\0')?;
-            let (group, client) = member.split_once('\0')?;
+        let shared = shared.filter_map(|(key, client, row)| {
+            let (filter, group) = key.split_once('\0')?;
             Some((client, Some(group), filter, row.shared?.qos, row.connected))
         });
         let subscription =

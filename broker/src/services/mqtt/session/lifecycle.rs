@@ -10,7 +10,7 @@ use crate::engine::hooks::Cause;
 use crate::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
 use crate::link::mqtt::{Connect, Connected, Disconnect, Notice};
 use crate::link::{Conn, EdgeId};
-use crate::mqtt::rows::{SessionRow, client_key, end_of, session_key};
+use crate::mqtt::rows::{SessionRow, client_key, end_of, sequenced_key, session_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::account_of;
 use crate::tables::Table;
@@ -224,6 +224,8 @@ impl MqttService<'_> {
             client.state = State::Connected;
             client.rewind(received.max(row.map_or(0, |row| row.sent)));
             self.await_will(name, io);
+            // A former leader may have found it busy.
+            self.update_shared_routes(name, true, io);
             self.send_queue(name, io);
             self.restart_retrieval(name, io);
         }
@@ -231,6 +233,7 @@ impl MqttService<'_> {
 
     /// Ends a client's connection, if it has one.
     pub(super) fn disconnect_client(&mut self, name: &str, ending: Ending, io: &mut Io<'_>) {
+        self.keep_in_rows([name], io);
         let now = self.engine.stamp(io).0;
         let client = self.mqtt.sessions.clients.get_mut(name);
         let Some(client) = client.filter(|client| client.has_connection()) else {
@@ -285,6 +288,10 @@ impl MqttService<'_> {
             row.expiry = 0;
             self.note_left(name);
             transaction.delete(session_key(self.engine, name));
+            if client.has_sequenced && self.engine.feature_level() >= crate::levels::SEQUENCER {
+                let keys = [false, true].map(|of_refusals| sequenced_key(self.engine, name, of_refusals));
+                transaction.writes.extend(keys.map(Write::Delete));
+            }
             let tables = [
                 client.queue.map(|_| Table::MqttQueue),
                 client.has_received.then_some(Table::MqttReceived),

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use percent_encoding::percent_decode_str;
-use prost::Message as _;
 
 use super::FrameRef;
-use super::delivering::{BATCH_BYTES, Recipient, merged};
+use super::delivering::{Recipient, merged};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::session::Receipt;
 use crate::engine::{Collector, Effect, Gathering, Io, Transaction};
@@ -129,7 +128,7 @@ impl MqttService<'_> {
             Sent::Relayed(receipt) => return self.engine.defer(Effect::Answer(receipt, replies.to_vec())),
         };
         match (replies.iter().find_map(|reply| reply.stanza_error()), id) {
-            (None, Some(id)) => self.accept_exactly_once(frame_ref, id, None, io),
+            (None, Some(id)) => self.accept_exactly_once(frame_ref, id, io),
             (error, _) => self
                 .engine
                 .defer(Task::Step(frame_ref, error.as_ref().map_or(Reason::SUCCESS, reason_of))),
@@ -175,19 +174,10 @@ impl MqttService<'_> {
     ) -> bool {
         // A fleet that shares an account needs more than one batch; a failover between them repeats the message for
         // some.
-        let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
-        for (name, recipient) in recipients {
-            if bytes >= BATCH_BYTES {
-                self.engine.finish(part, io);
-                (part, bytes) = (Transaction::of_shard(), 0);
-            }
-            let row = recipient.gets(message);
-            bytes += name.len() + row.encoded_len();
-            is_taken |= self.deliver_to_client(&mut part, &name, row, io);
-        }
-        transaction.writes.extend(part.writes);
-        transaction.effects.extend(part.effects);
-        is_taken
+        let deliveries = recipients
+            .iter()
+            .map(|(name, recipient)| (&**name, recipient.gets(message)));
+        self.deliver_to_clients(transaction, deliveries.collect(), io)
     }
 
     pub(super) fn clients_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {

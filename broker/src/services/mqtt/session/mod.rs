@@ -2,9 +2,11 @@
 //! `account/client identifier`. It is in the shard of its account, unless that is a `fleet`.
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
-//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out.
-//! `delivering` finds a message's subscribers, `queue` has their unacknowledged deliveries, `retained` fetches retained
-//! values. `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
+//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out,
+//! and `sequencing` sends its messages on in that order. `delivering` finds a message's subscribers, and `queue` has
+//! their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`. `sharing` hands them on
+//! within a group, and `retained` fetches retained values.
+//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 
 mod delivering;
@@ -15,11 +17,15 @@ mod in_turn;
 mod inspection;
 mod lifecycle;
 mod messages;
+mod payloads;
 mod publishing;
 mod queue;
 mod resources;
 mod retained;
 mod routine;
+mod rowless;
+mod sequencing;
+mod sharing;
 mod subscribing;
 mod takeover;
 mod wills;
@@ -38,6 +44,7 @@ use heronry_xmpp::jid::BareJid;
 
 pub(crate) use messages::Sent;
 pub(crate) use queue::Queued;
+pub(crate) use retained::Page;
 pub(crate) use routine::{is_routine_message, is_routine_request};
 
 /// Deadlines of one kind that are acted on in one tick.
@@ -61,6 +68,16 @@ pub(crate) struct Sessions {
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,
     fleets: fleet::Fleets,
+    sequencer: sequencing::Sequencer,
+    /// New subscriptions before their SUBACK, as keys of `subscriptions`, and since when. They get only messages with
+    /// RETAIN, so that no other comes before the retained value of its topic.
+    opening: BTreeMap<Box<str>, Duration>,
+    /// Deliveries with QoS 0 and pages of retained values that wait for a commit. Later ones wait behind them.
+    delayed: usize,
+    /// Members of shared subscriptions that have a queue or are busy.
+    watched: BTreeMap<Box<str>, sharing::Watch>,
+    /// When shared payloads are looked at.
+    payload_deadlines: crate::rows::Deadlines,
 }
 
 /// A session in memory. An idle one has none of the boxes; its will is only in its row.
@@ -81,6 +98,10 @@ pub(super) struct Client {
     shares: bool,
     /// Whether it may have rows of messages with QoS 2 that it has not released.
     has_received: bool,
+    /// Whether it may have a [`SequencedRow`](super::rows::SequencedRow).
+    has_sequenced: bool,
+    /// The refusal that ends its connection. No later publish is taken.
+    refusal: Option<heronry_mqtt::Reason>,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
     frames: Option<Box<frames::Frames>>,
@@ -105,6 +126,12 @@ pub(crate) struct FrameRef {
     client: String,
     connection: u64,
     frame: u64,
+}
+
+impl FrameRef {
+    pub(super) fn client(&self) -> &str {
+        &self.client
+    }
 }
 
 impl Client {
@@ -160,7 +187,8 @@ impl Sessions {
         } else {
             State::Disconnected
         };
-        self.update(name, row, state).has_received = true;
+        let client = self.update(name, row, state);
+        (client.has_received, client.has_sequenced) = (true, true);
     }
 
     /// Brings a session in line with its row; adds it if it is new.
@@ -179,7 +207,7 @@ impl Sessions {
         (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
         client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
         client.is_persistent = row.expiry > 0;
-        (client.state, client.is_silent) = (state, false);
+        (client.state, client.is_silent, client.refusal) = (state, false, None);
         client
     }
 

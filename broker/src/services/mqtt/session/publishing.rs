@@ -1,8 +1,7 @@
-//! Publishing: a client's messages leave its session.
+//! Publishing: a client's message begins with a question to its topic. The answers are taken in order by `sequencing`.
 //!
-//! With QoS 1 the topic's shard commits the message and replies. With QoS 2 it only replies whether it would; then the
-//! packet identifier and a durable effect are one batch here, so the message is published once however often it is
-//! repeated (§4.3.3).
+//! With QoS 2 the packet identifier is committed together with the message's durable effects, so the message is
+//! published once however often it is repeated (§4.3.3).
 
 use super::messages::TO_JID;
 use super::resources::is_client_barred;
@@ -11,11 +10,9 @@ use crate::engine::{Engine, Io, RefusalReason, Transaction};
 use crate::link::address::ID_BYTES_MAX;
 use crate::link::mqtt as link;
 use crate::link::mqtt::Message;
-use crate::mqtt::calls::Call;
 use crate::mqtt::rows::received_key;
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::index::is_reserved;
-use crate::pubsub::topic::peer::{EffectBody, PeerBody, Publish};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::xml::are_chars;
@@ -28,52 +25,32 @@ pub(super) enum Target {
 }
 
 impl MqttService<'_> {
-    /// PUBLISH. Unless it is refused or has no number, its frame waits for one step.
+    /// PUBLISH. If it has a number, its frame waits for one step.
     pub(super) fn client_publishes(
         &mut self,
         frame_ref: FrameRef,
         repeat: bool,
         publish: link::Publish,
         io: &mut Io<'_>,
-    ) -> Result<(), Reason> {
-        let id = publish.id;
+    ) {
         if publish.is_first {
-            self.release_restored(&frame_ref.client, id, io);
+            self.release_restored(&frame_ref.client, publish.id, io);
         }
-        if publish.message.qos == 2 && self.has_received(&frame_ref.client, id, io) {
-            self.accept_exactly_once(frame_ref, id, None, io);
-            return Ok(());
+        if publish.message.qos == 2 && has_received(self.engine, &frame_ref.client, publish.id, io) {
+            return self.accept_exactly_once(frame_ref, publish.id, io);
         }
-        let target = target_of(self.engine, &frame_ref.client, &publish.message);
-        let topic = match target.inspect_err(|_| io.count_refusal(RefusalReason::MqttPublish))? {
-            Target::Topic(topic) => topic,
-            Target::Jid(to) => return self.client_sends(frame_ref, repeat, to, &publish, io),
+        let refusal = match target_of(self.engine, &frame_ref.client, &publish.message) {
+            Ok(Target::Topic(topic)) => return self.begin_turn(frame_ref, repeat, Ok(topic), publish, io),
+            Ok(Target::Jid(to)) => self.client_sends(frame_ref.clone(), repeat, to, &publish, io).err(),
+            Err(reason) => {
+                io.count_refusal(RefusalReason::MqttPublish);
+                Some(reason)
+            }
         };
-        let to = self.engine.config().shard_of(&topic);
-        if self.would_overtake_will(&frame_ref.client, to) {
-            io.count_refusal(RefusalReason::ForwardTimeout);
-            return Err(Reason::UNSPECIFIED_ERROR);
+        // A message without a number has no answer that could carry a refusal.
+        if let Some(reason) = refusal.filter(|_| frame_ref.frame != 0) {
+            self.begin_turn(frame_ref, false, Err(reason), publish, io);
         }
-        let awaited = (frame_ref.frame != 0).then(|| frame_ref.clone());
-        let query = PeerBody::Publish(Publish {
-            topic,
-            publisher: frame_ref.client,
-            message: publish.message,
-            connection: frame_ref.connection,
-            frame: frame_ref.frame,
-            repeat,
-        });
-        match awaited {
-            Some(frame_ref) => self.call_topic(Call::new(to, Some(query), frame_ref, id), io),
-            None => self.engine.defer(query.to(to, 0)),
-        }
-        Ok(())
-    }
-
-    fn has_received(&self, client: &str, id: u32, io: &Io<'_>) -> bool {
-        self.engine
-            .row_or_log::<()>(&received_key(self.engine, client, id), io)
-            .is_some()
     }
 
     /// Frees a packet identifier that has come from a backup: its client has released it since, and uses it again.
@@ -86,34 +63,21 @@ impl MqttService<'_> {
         }
     }
 
-    /// Notes a packet identifier, and has the message published unless the identifier was known.
-    pub(in crate::services::mqtt) fn accept_exactly_once(
-        &mut self,
-        frame_ref: FrameRef,
-        id: u32,
-        publish: Option<Publish>,
-        io: &mut Io<'_>,
-    ) {
+    /// Notes the packet identifier of a message with QoS 2 that is published, and answers its frame.
+    pub(super) fn accept_exactly_once(&mut self, frame_ref: FrameRef, id: u32, io: &mut Io<'_>) {
         let Some(client) = self.mqtt.sessions.holder(&frame_ref) else {
             return;
         };
         client.has_received = true;
         let mut transaction = transaction_of(&frame_ref.client);
-        if !self.has_received(&frame_ref.client, id, io) {
-            transaction.put(received_key(self.engine, &frame_ref.client, id), &());
-            if let Some(publish) = publish {
-                let to = self.engine.config().shard_of(&publish.topic);
-                self.engine
-                    .enqueue_effect(&mut transaction, to, EffectBody::Publish(publish).into(), io);
-            }
-        }
+        note_received(self.engine, &mut transaction, &frame_ref.client, id, io);
         self.finish_step(transaction, frame_ref, Reason::SUCCESS, io);
     }
 
     /// PUBREL: the packet identifier is free again.
     pub(super) fn client_releases(&mut self, frame_ref: FrameRef, repeat: bool, id: u32, io: &mut Io<'_>) {
         let (mut transaction, mut reason) = (transaction_of(&frame_ref.client), Reason::SUCCESS);
-        if self.has_received(&frame_ref.client, id, io) {
+        if has_received(self.engine, &frame_ref.client, id, io) {
             transaction.delete(received_key(self.engine, &frame_ref.client, id));
         } else if !repeat {
             reason = Reason::PACKET_IDENTIFIER_NOT_FOUND;
@@ -132,6 +96,25 @@ impl MqttService<'_> {
         transaction.cause(Task::Step(frame_ref, reason));
         self.engine.finish(transaction, io);
     }
+}
+
+fn has_received(engine: &Engine, client: &str, id: u32, io: &Io<'_>) -> bool {
+    engine.row_or_log::<()>(&received_key(engine, client, id), io).is_some()
+}
+
+/// Notes the packet identifier of a message with QoS 2, and returns whether it is new.
+pub(super) fn note_received(
+    engine: &Engine,
+    transaction: &mut Transaction,
+    client: &str,
+    id: u32,
+    io: &Io<'_>,
+) -> bool {
+    let is_new = !has_received(engine, client, id, io);
+    if is_new {
+        transaction.put(received_key(engine, client, id), &());
+    }
+    is_new
 }
 
 pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Result<Target, Reason> {

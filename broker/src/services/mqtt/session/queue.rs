@@ -1,17 +1,21 @@
-//! The queue of a session: a delivery with QoS 1 or 2 is a row from before it is sent until it is complete (§4.3,
-//! §4.4).
+//! The queue of a session: its deliveries with QoS 1 and 2 until they are complete (§4.3, §4.4). Each is a row from
+//! before it is sent, unless it is [`Rowless`].
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use prost::Message;
 
-use super::{Client, Sessions, transaction_of};
-use crate::engine::{Io, Loss, RefusalReason, Transaction};
+use super::payloads::{Batch, load_payload};
+use super::rowless::Rowless;
+use super::{Client, Sessions, notice_to, transaction_of};
+use crate::engine::{Engine, Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
 use crate::mqtt::{MqttService, Task};
+use crate::rows::unreadable;
 use crate::tables::Table;
-use heronry_rows::{Value, Write};
+use heronry_rows::{Key, Rows, Value, Write};
 
 /// Bytes in flight to one client, one message more or less.
 const IN_FLIGHT_BYTES_MAX: usize = 512 << 10;
@@ -22,43 +26,68 @@ const ROWS: usize = 32;
 /// A leader's state of a queue that is not empty.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The newest row.
-    last: Position,
+    /// The newest delivery.
+    pub(super) last: Position,
     /// Rows up to this `seq` are committed.
-    committed: u64,
+    pub(super) committed: u64,
     /// Rows up to here have been sent on this connection, or are gone.
-    cursor: Position,
+    pub(super) cursor: Position,
     /// Rows up to this `seq` may have been sent before.
     sent_before: u64,
-    /// Deliveries that have been sent and are not complete, with their bytes.
-    in_flight: VecDeque<(Position, usize)>,
+    /// Deliveries that have been sent and are not complete, and the sum of their bytes.
+    pub(super) in_flight: VecDeque<Open>,
+    in_flight_bytes: usize,
+    /// Deliveries without a row that wait for room in the window. While there are any, no row waits.
+    pub(super) rowless: VecDeque<Open>,
+    /// Whether its client is among the watched members of shared subscriptions.
+    pub(super) is_watched: bool,
+}
+
+/// A delivery in memory.
+#[derive(Debug)]
+pub(super) struct Open {
+    pub(super) position: Position,
+    pub(super) bytes: usize,
+    /// `None` if it has a row.
+    pub(super) rowless: Option<Arc<Rowless>>,
 }
 
 /// A row that has been added to a queue.
 #[derive(Debug)]
 pub(crate) struct Queued {
-    client: String,
-    /// The `seq` of the row before it.
-    after: u64,
-    position: Position,
-    value: Value,
+    pub(super) client: String,
+    pub(super) position: Position,
+    /// The `seq` of the row before it, and its content, if it may be sent without being read.
+    pub(super) next: Option<(u64, QueueRow)>,
 }
 
 impl Queue {
     /// How many more deliveries may be in flight.
-    fn room(&self, window: u16) -> usize {
-        match self.in_flight.iter().map(|(_, bytes)| bytes).sum() {
+    pub(super) fn room(&self, window: u16) -> usize {
+        match self.in_flight_bytes {
             0..IN_FLIGHT_BYTES_MAX => usize::from(window).saturating_sub(self.in_flight.len()),
             _ => 0,
         }
     }
 
-    fn uses(&self, id: u16) -> bool {
-        self.in_flight.iter().any(|(position, _)| position.id == id)
+    fn may_send(&self, position: Position, window: u16) -> bool {
+        self.room(window) > 0 && self.in_flight.iter().all(|open| open.position.id != position.id)
     }
 
-    fn is_empty(&self) -> bool {
+    fn sends(&mut self, open: Open) {
+        (self.cursor, self.in_flight_bytes) = (open.position, self.in_flight_bytes + open.bytes);
+        self.in_flight.push_back(open);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
         self.in_flight.is_empty() && self.cursor.seq >= self.last.seq
+    }
+
+    /// No delivery with a lower `seq` is in it.
+    pub(super) fn first_seq(&self) -> u64 {
+        self.in_flight
+            .front()
+            .map_or(self.cursor.seq + 1, |first| first.position.seq)
     }
 
     /// The unsent rows are those after the first position, up to the second.
@@ -93,9 +122,51 @@ impl Client {
     pub(super) fn rewind(&mut self, sent_before: u64) {
         if let Some(queue) = &mut self.queue {
             queue.sent_before = sent_before;
-            if let Some((first, _)) = std::mem::take(&mut queue.in_flight).front() {
-                queue.cursor = before(*first);
+            queue.in_flight_bytes = 0;
+            if let Some(first) = std::mem::take(&mut queue.in_flight).front() {
+                queue.cursor = before(first.position);
             }
+        }
+    }
+
+    /// Takes the next position in its queue for a delivery of so many bytes. Returns the `seq` before it, too.
+    pub(super) fn append(&mut self, seq: u64, bytes: usize) -> (u64, Position) {
+        // Reads begin here, not among the deleted rows before.
+        let start = before(Position { seq, offset: 0, id: 0 });
+        let queue = self.queue.get_or_insert_with(|| {
+            Box::new(Queue {
+                last: start,
+                cursor: start,
+                ..Queue::default()
+            })
+        });
+        self.last_id = self.last_id.checked_add(1).unwrap_or(1);
+        let position = Position {
+            seq,
+            offset: queue.last.offset + bytes as u64,
+            id: self.last_id,
+        };
+        (std::mem::replace(&mut queue.last, position).seq, position)
+    }
+
+    /// Sends the deliveries without a row that have room in the window.
+    pub(super) fn send_rowless(&mut self, engine: &mut Engine) {
+        let Some(queue) = &mut self.queue else { return };
+        while queue
+            .rowless
+            .front()
+            .is_some_and(|next| queue.may_send(next.position, self.window))
+            && let Some(open) = queue.rowless.pop_front()
+        {
+            let row = open.rowless.as_ref().map(|rowless| &rowless.row);
+            let delivery = Delivery {
+                seq: open.position.seq,
+                id: open.position.id.into(),
+                has_no_row: true,
+                ..row.map(QueueRow::delivery).unwrap_or_default()
+            };
+            engine.defer(notice_to(self.edge, self.conn, Notice::Deliver(delivery)));
+            queue.sends(open);
         }
     }
 }
@@ -109,98 +180,88 @@ impl Sessions {
         let cursor = client.queue.as_ref().map_or(position, |queue| queue.cursor);
         let queue = client.queue.get_or_insert_default();
         (queue.cursor, queue.last) = (cursor.min(before(position)), queue.last.max(position));
-        queue.committed = queue.last.seq;
+        (queue.committed, queue.sent_before) = (queue.last.seq, queue.last.seq);
         client.last_id = queue.last.id;
+        if client.shares {
+            self.watch(name);
+        }
     }
 }
 
+/// Bytes that a delivery takes of a client's queue.
+pub(super) fn bytes_of(row: &QueueRow, name: &str) -> usize {
+    row.encoded_len() + name.len() + size_of::<Position>()
+}
+
 impl MqttService<'_> {
-    /// Adds an encoded [`QueueRow`] to a session's queue. Returns the bytes written: none if there is no session or no
-    /// room.
+    /// Adds a row to a session's queue, whose payload may be one `for_many`. Returns whether there is a session with
+    /// room. The session has no [waiting delivery without a row](Self::make_way_for_rows).
     pub(super) fn queue_for_client(
         &mut self,
-        transaction: &mut Transaction,
+        batch: &mut Batch,
         name: &str,
-        value: Value,
+        row: QueueRow,
+        for_many: bool,
         io: &mut Io<'_>,
-    ) -> usize {
+    ) -> bool {
         let seq = self.engine.stamp(io).0;
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
             // Only the route of a shared subscription names a session that may be over.
             self.engine.count_loss(Loss::MqttSharedMember, name, 1, io);
-            return 0;
+            return false;
         };
-        let queue = client.queue.get_or_insert_with(|| {
-            // Reads begin here, not among the deleted rows before.
-            let start = before(Position { seq, offset: 0, id: 0 });
-            Box::new(Queue {
-                last: start,
-                cursor: start,
-                ..Queue::default()
-            })
-        });
-        if queue.backlog().1 > self.engine.config().limits.mqtt.queue_bytes_max as u64 {
+        let backlog = client.queue.as_ref().map_or(0, |queue| queue.backlog().1);
+        if backlog > self.engine.config().limits.mqtt.queue_bytes_max as u64 {
             io.count_refusal(RefusalReason::MqttQueueFull);
             self.engine.count_loss(Loss::MqttQueueFull, name, 1, io);
-            return 0;
+            return false;
         }
-        client.last_id = client.last_id.checked_add(1).unwrap_or(1);
-        let bytes = value.len() + name.len() + size_of::<Position>();
-        let position = Position {
-            seq,
-            offset: queue.last.offset + bytes as u64,
-            id: client.last_id,
-        };
-        let after = std::mem::replace(&mut queue.last, position).seq;
-        transaction.put_bytes(position.key(self.engine, name), value.clone());
+        let (after, position) = client.append(seq, bytes_of(&row, name));
+        if row.share.is_some() {
+            self.mqtt.sessions.watch(name);
+        }
+        self.put_queue_row(batch, (name, position), &row, for_many, io);
         if self.engine.is_traced() {
-            let message = QueueRow::decode(value.clone()).ok().and_then(|row| row.message);
-            self.engine.trace_client("queued", name, message.as_ref(), io.now);
+            self.engine.trace_client("queued", name, row.message.as_ref(), io.now);
         }
         let queued = Queued {
             client: name.to_owned(),
-            after,
             position,
-            value,
+            next: Some((after, row)),
         };
-        transaction.cause(Task::Queued(Box::new(queued)));
-        bytes
+        batch.transaction.cause(Task::Queued(Box::new(queued)));
+        true
     }
 
     /// The row is sent without being read, if it is the next.
     pub(in crate::services::mqtt) fn queue_row_committed(&mut self, queued: Queued, io: &mut Io<'_>) {
-        let Queued {
-            client,
-            after,
-            position,
-            value,
-        } = queued;
+        let Queued { client, position, next } = queued;
         let receiver = self.mqtt.sessions.clients.get_mut(&*client);
         let Some(queue) = receiver.and_then(|client| client.queue.as_mut()) else {
             return;
         };
         queue.committed = queue.committed.max(position.seq);
-        if !(after..position.seq).contains(&queue.cursor.seq) {
-            return self.send_queue(&client, io);
+        match next.filter(|(after, _)| (*after..position.seq).contains(&queue.cursor.seq)) {
+            Some((_, row)) => drop(self.send_rows(&client, [(position, row)], io)),
+            None => self.send_queue(&client, io),
         }
-        self.send_rows(&client, [(position, value)], io);
     }
 
-    /// Sends waiting rows, as far as the client's window allows.
+    /// Sends waiting deliveries, as far as the client's window allows.
     pub(in crate::services::mqtt) fn send_queue(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(client) = self.mqtt.sessions.connected(name) {
+            client.send_rowless(self.engine);
+        }
         while let Some(client) = self.mqtt.sessions.connected(name)
-            && let Some(queue) = client.queue.as_ref().filter(|queue| queue.cursor.seq < queue.committed)
+            && let Some(queue) = client.queue.as_mut().filter(|queue| queue.cursor.seq < queue.committed)
             && let room @ 1.. = queue.room(client.window)
+            && let Some(rows) = read_queue(self.engine, name, queue.cursor.seq, room.min(ROWS), io)
         {
-            let prefix = client_key(self.engine, Table::MqttQueue, name, &[]);
-            let from = client_key(
-                self.engine,
-                Table::MqttQueue,
-                name,
-                &(queue.cursor.seq + 1).to_be_bytes(),
-            );
-            let rows = self.engine.scan_or_log(&prefix, &from, room.min(ROWS), io).into_iter();
-            let rows = rows.filter_map(|(key, value)| Some((Position::of_key(&key)?, value)));
+            if rows.is_empty() {
+                // The last rows have been handed on.
+                queue.cursor = queue.last;
+                client.queue.take_if(|queue| queue.is_empty());
+            }
             if !self.send_rows(name, rows, io) {
                 return;
             }
@@ -209,7 +270,7 @@ impl MqttService<'_> {
 
     /// Sends the next rows, and returns whether to continue at once. Expired ones are deleted, and sending then
     /// continues after that commit.
-    fn send_rows(&mut self, name: &str, rows: impl IntoIterator<Item = (Position, Value)>, io: &mut Io<'_>) -> bool {
+    fn send_rows(&mut self, name: &str, rows: impl IntoIterator<Item = (Position, QueueRow)>, io: &mut Io<'_>) -> bool {
         let Some(client) = self.mqtt.sessions.connected(name) else {
             return false;
         };
@@ -217,24 +278,36 @@ impl MqttService<'_> {
             return false;
         };
         let (start, mut expired) = (queue.cursor, Vec::new());
-        for (position, value) in rows {
-            if position.seq > queue.committed || queue.room(client.window) == 0 || queue.uses(position.id) {
+        for (position, mut row) in rows {
+            if position.seq > queue.committed || !queue.may_send(position, client.window) {
                 break;
             }
-            queue.cursor = position;
-            let (bytes, dup) = (value.len(), position.seq <= queue.sent_before);
-            let mut row = QueueRow::decode(value).unwrap_or_default();
+            let dup = position.seq <= queue.sent_before;
             // §4.3.3: a message whose delivery has begun does not expire.
-            let message = row.message.as_mut();
-            if message.is_some_and(|message| !message.age(position.seq, io.now)) && !dup {
+            let has_expired = row
+                .message
+                .as_mut()
+                .is_some_and(|message| !message.age(position.seq, io.now))
+                && !dup;
+            let Ok(is_whole) = load_payload(self.engine, &mut row, io) else {
+                break;
+            };
+            if has_expired || !is_whole {
+                queue.cursor = position;
                 expired.push(Write::Delete(position.key(self.engine, name)));
                 continue;
             }
-            queue.in_flight.push_back((position, bytes));
+            queue.sends(Open {
+                position,
+                bytes: row.encoded_len(),
+                rowless: None,
+            });
             let delivery = Delivery {
                 seq: position.seq,
                 id: position.id.into(),
                 dup,
+                // An older row may be from a backup, and name the outbox of another cluster.
+                origin: row.origin.filter(|_| position.seq > client.connection),
                 ..row.into()
             };
             self.engine.defer(client.notice(Notice::Deliver(delivery)));
@@ -259,7 +332,7 @@ impl MqttService<'_> {
             return;
         };
         let mut in_flight = client.queue.iter().flat_map(|queue| &queue.in_flight);
-        let Some(&(position, _)) = in_flight.find(|(position, _)| position.seq == seq) else {
+        let Some(&Open { position, .. }) = in_flight.find(|open| open.position.seq == seq) else {
             return;
         };
         let release = Delivery {
@@ -284,18 +357,41 @@ impl MqttService<'_> {
         // No effect depends on these deletions, so the account does not wait for them.
         let mut transaction = Transaction::of_shard();
         for seq in &complete.seqs {
-            if let Ok(index) = queue.in_flight.binary_search_by_key(seq, |(position, _)| position.seq)
-                && let Some((position, _)) = queue.in_flight.remove(index)
+            if let Ok(index) = queue.in_flight.binary_search_by_key(seq, |open| open.position.seq)
+                && let Some(open) = queue.in_flight.remove(index)
             {
-                transaction.delete(position.key(self.engine, name));
+                queue.in_flight_bytes -= open.bytes;
+                match open.rowless {
+                    Some(rowless) => self.engine.defer(rowless.confirmation()),
+                    None => transaction.delete(open.position.key(self.engine, name)),
+                }
             }
         }
+        let has_more = queue.cursor.seq < queue.last.seq;
         client.queue.take_if(|queue| queue.is_empty());
         let awaits_queue = matches!(&client.retrieval, Some(retrieval) if retrieval.awaits_queue);
         self.engine.finish(transaction, io);
-        self.send_queue(name, io);
+        if has_more {
+            self.send_queue(name, io);
+        }
         if awaits_queue {
             self.retained_flushed(name, io);
         }
     }
+}
+
+/// Up to `limit` rows of a queue after `seq`, without their shared payloads; `None` if they cannot be read.
+pub(super) fn read_queue(
+    engine: &Engine,
+    name: &str,
+    seq: u64,
+    limit: usize,
+    io: &Io<'_>,
+) -> Option<Vec<(Position, QueueRow)>> {
+    let prefix = client_key(engine, Table::MqttQueue, name, &[]);
+    let from = client_key(engine, Table::MqttQueue, name, &(seq + 1).to_be_bytes());
+    let rows = engine.rows(io).scan(&prefix, &from, limit).map_err(unreadable).ok()?;
+    let decoded =
+        |(key, value): (Key, Value)| Some((Position::of_key(&key)?, QueueRow::decode(value).unwrap_or_default()));
+    Some(rows.into_iter().filter_map(decoded).collect())
 }

@@ -43,7 +43,7 @@ pub(crate) fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
             .is_some(),
         Some(PeerBody::Reply(_)) => mqtt
             .calls
-            .volatile_publisher(message.call)
+            .publisher(message.call)
             .is_some_and(|client| only_publishes(mqtt, client)),
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
         _ => false,
@@ -53,5 +53,10 @@ pub(crate) fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
 /// Whether all open frames of a client are publishes that need no row.
 fn only_publishes(mqtt: &Mqtt, client: &str) -> bool {
     let client = mqtt.sessions.clients.get(client);
-    client.is_some_and(|client| client.frames.as_ref().is_none_or(|frames| frames.are_direct()))
+    client.is_some_and(|client| {
+        client
+            .frames
+            .as_ref()
+            .is_none_or(|frames| frames.are_direct() && frames.turns.are_volatile())
+    })
 }

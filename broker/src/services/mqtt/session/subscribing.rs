@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::frames::Running;
 use super::resources::is_client_barred;
-use super::{FrameRef, qualified, transaction_of};
+use super::{FrameRef, State, qualified, transaction_of};
 use crate::engine::{Config, Io, RefusalReason, Transaction};
 use crate::link::ShardId;
 use crate::link::address::ID_BYTES_MAX;
@@ -21,12 +21,17 @@ use crate::pubsub::topic::rows::RouteRow;
 use heronry_mqtt::{Reason, topic};
 use heronry_rows::{Key, Value};
 
+/// With more frames than these behind it, a SUBACK does not wait for retained values: each would cost a round trip.
+const POSTPONED_MAX: usize = 16;
+
 /// A subscription whose SUBACK is not sent yet.
 #[derive(Debug)]
 pub(super) struct Granted {
     /// Its position in the packet.
     part: usize,
     filter: String,
+    /// Its key in the index of subscriptions.
+    pub(super) key: String,
     row: SubscriptionRow,
 }
 
@@ -77,7 +82,8 @@ impl MqttService<'_> {
                     let query = (!is_wild(&scope.filter)).then(|| PeerBody::MayRead(scope.read_by(&frame_ref.client)));
                     steps += self.await_routes(&frame_ref, part, &scope, query.as_ref(), io);
                     reasons.push(options.qos as u8);
-                    granted.push(Granted { part, filter, row });
+                    let key = index_key(&scope.filter, &frame_ref.client);
+                    granted.push(Granted { part, filter, key, row });
                 }
                 Err(reason) => {
                     io.count_refusal(RefusalReason::MqttSubscribe);
@@ -119,6 +125,12 @@ impl MqttService<'_> {
             options,
             awaits_retained,
         };
+        if is_new && awaits_retained {
+            self.mqtt
+                .sessions
+                .opening
+                .insert(index_key(&scope.filter, name).into(), io.elapsed);
+        }
         self.set_subscription(name, filter, Some(row), io);
         Ok((scope, row))
     }
@@ -142,18 +154,27 @@ impl MqttService<'_> {
         scope.shards.len() + usize::from(relay.is_some())
     }
 
-    /// The SUBACK has left: subscriptions that topics have refused are removed, and retained values follow.
-    pub(super) fn subscriptions_answered(&mut self, name: &str, done: Running, io: &mut Io<'_>) {
-        if done.granted.is_empty() {
-            return;
-        }
-        for Granted { part, filter, row } in done.granted {
-            if done.reasons.get(part).is_some_and(|reason| Reason(*reason).is_error()) {
+    /// The routes of a SUBSCRIBE are in place. Subscriptions that topics have refused are removed, and the others get
+    /// their SUBACK and their retained values.
+    pub(super) fn subscriptions_routed(&mut self, name: &str, frame: u64, done: Running, io: &mut Io<'_>) {
+        let was_retrieving = self.mqtt.sessions.is(name, |client| client.retrieval.is_some());
+        for Granted { part, filter, row, .. } in &done.granted {
+            if done.reasons.get(*part).is_some_and(|reason| Reason(*reason).is_error()) {
                 io.count_refusal(RefusalReason::MqttSubscribe);
-                self.set_subscription(name, &filter, None, io);
+                self.set_subscription(name, filter, None, io);
             } else if row.awaits_retained {
-                self.request_retained(name, &filter, row.options);
+                self.request_retained(name, filter, row.options);
             }
+        }
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        let Some(frames) = &mut client.frames else { return };
+        frames.postpone(frame, done);
+        let may_wait = !was_retrieving && frames.running() <= POSTPONED_MAX && client.state == State::Connected;
+        match client.retrieval.as_mut().filter(|_| may_wait) {
+            Some(retrieval) => retrieval.delay_suback(),
+            None => self.answer_first_frame(name),
         }
         self.retrieve(name, io);
     }
@@ -258,9 +279,7 @@ impl MqttService<'_> {
             return true;
         }
         let was_routed = sessions.subscriptions.contains(&scope.filter);
-        sessions
-            .subscriptions
-            .set(&format!("{}\0{name}", scope.filter), options);
+        sessions.subscriptions.set(&index_key(&scope.filter, name), options);
         sessions.subscriptions.contains(&scope.filter) != was_routed
     }
 
@@ -281,8 +300,11 @@ impl MqttService<'_> {
             shard: self.engine.id().0.into(),
             shared: scope.group.map(|_| options),
             connected: connected && scope.group.is_some(),
+            is_busy: connected && scope.group.is_some() && self.mqtt.sessions.is_busy(name),
         });
-        for to in scope.shards() {
+        // A member's shard needs to know whether there are others.
+        let everywhere = scope.group.map(|_| 0..self.engine.config().map.shards());
+        for to in everywhere.unwrap_or_else(|| scope.shards.clone()).map(ShardId) {
             let route = EffectBody::Route(Route { key: key.clone(), row });
             self.engine.enqueue_effect(transaction, to, route.into(), io);
         }
@@ -302,10 +324,12 @@ impl MqttService<'_> {
         }
     }
 
+    /// A session ends: it leaves all its subscriptions, and other members get its messages of the shared ones.
     pub(super) fn unsubscribe_all(&mut self, name: &str, io: &mut Io<'_>) {
         for (filter, _) in self.subscriptions_of_client(name, "", io) {
             self.set_subscription(name, &filter, None, io);
         }
+        self.hand_on_all(name, io);
     }
 
     /// The subscriptions whose filters begin with `start`.
@@ -326,4 +350,8 @@ impl MqttService<'_> {
         };
         rows.into_iter().filter_map(decoded).collect()
     }
+}
+
+fn index_key(filter: &str, client: &str) -> String {
+    [filter, "\0", client].concat()
 }

@@ -4,34 +4,57 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use prost::Message as _;
+
 use super::TICK_MAX;
 use super::publishing::{Target, target_of};
 use crate::engine::{Effect, Io, RefusalReason, Transaction};
+use crate::levels;
 use crate::link::ShardId;
 use crate::link::mqtt::{Message, SECOND};
-use crate::mqtt::MqttService;
-use crate::mqtt::rows::SessionRow;
-use crate::pubsub::topic::peer::{EffectBody, Publish, account_of};
+use crate::mqtt::calls::Call;
+use crate::mqtt::rows::{SessionRow, WillRow};
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::peer::{EffectBody, Publish, Reply, Returned, account_of};
+use crate::rows::for_each_row;
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, RowsError};
 
 /// How much later than a client the shard may learn that its connection has ended, in microseconds.
 const NOTICE_DELAY: u64 = 30 * SECOND;
+
+/// Waits for one will that are remembered. A connection begins a second one if it repeats its CONNECT.
+const WAITS_MAX: usize = 4;
 
 /// A leader's state of wills besides their rows. All of it is empty a while after the last connect and the last will.
 #[derive(Debug, Default)]
 pub(super) struct Wills {
     /// When the term began, in the shard's microseconds.
-    term_began: u64,
-    /// Each client's will that its topic may not have taken yet: the shard and the number of its durable effect.
+    pub(super) term_began: u64,
+    /// Each client's will that has not returned from its topic, with the calls of the connections that wait for it.
+    returning: BTreeMap<Box<str>, (WillRow, Vec<u64>)>,
+    /// Below feature level 11, each client's will that its topic may not have taken yet: the shard and the number of its durable effect.
     under_way: BTreeMap<Box<str>, (ShardId, u64)>,
     /// The keys of `under_way`, in the order in which ticks look at them.
     to_look_at: VecDeque<Box<str>>,
-    /// The last durable effects of former leaders, some of which may be wills. They count for `forward_timeout`.
+    /// Likewise, the last durable effects of former leaders, some of which may be wills. They count for `forward_timeout`.
     inherited: Vec<(ShardId, u64)>,
     /// When a connection last began with the will of this digest, in two generations. A client that returns under
     /// another identifier is recognized by it.
     arrivals: [BTreeMap<u64, u64>; 2],
     /// When the first generation began.
     generation_began: u64,
+}
+
+impl Wills {
+    /// Whether the durable effect with this number has a client's latest will.
+    fn is_last(&self, name: &str, number: u64) -> bool {
+        self.returning.get(name).is_some_and(|(will, _)| will.number == number)
+    }
+}
+
+fn will_key(shard: ShardId, client: &str) -> Key {
+    shard_key(Table::MqttWill, shard.0, client.as_bytes())
 }
 
 fn digest(client: &str, will: &Message) -> u64 {
@@ -52,6 +75,7 @@ impl MqttService<'_> {
 
     pub(super) fn begin_term_of_wills(&mut self, io: &Io<'_>) {
         let shards = (0..self.engine.config().map.shards()).map(ShardId);
+        let shards = shards.filter(|_| self.engine.feature_level() < levels::SEQUENCER);
         let inherited = shards.map(|to| (to, self.engine.last_durable(to, io))).collect();
         let wills = &mut self.mqtt.sessions.wills;
         (wills.term_began, wills.generation_began, wills.inherited) = (io.now.0, io.now.0, inherited);
@@ -101,17 +125,27 @@ impl MqttService<'_> {
         match target_of(self.engine, name, &message) {
             Ok(Target::Topic(topic)) => {
                 let to = self.engine.config().shard_of(&topic);
+                let number = self.engine.last_durable(to, io) + 1;
+                let is_sequenced = self.engine.feature_level() >= levels::SEQUENCER;
                 let publish = Publish {
                     topic,
                     publisher: name.to_owned(),
                     message,
+                    frame: if is_sequenced { number } else { 0 },
+                    is_sequenced,
                     ..Publish::default()
                 };
                 self.engine
                     .enqueue_effect(transaction, to, EffectBody::Publish(publish).into(), io);
-                let effect = (to, self.engine.last_durable(to, io));
                 let wills = &mut self.mqtt.sessions.wills;
-                if wills.under_way.insert(name.into(), effect).is_none() {
+                if is_sequenced {
+                    let row = WillRow {
+                        shard: to.0.into(),
+                        number,
+                    };
+                    transaction.put(will_key(self.engine.id(), name), &row);
+                    wills.returning.entry(name.into()).or_default().0 = row;
+                } else if wills.under_way.insert(name.into(), (to, number)).is_none() {
                     wills.to_look_at.push_back(name.into());
                 }
             }
@@ -136,14 +170,81 @@ impl MqttService<'_> {
         let inherited = wills.inherited.iter().filter(|_| is_recent);
         let effects = inherited.chain(wills.under_way.get(name));
         let shards = effects.filter(|(to, number)| !self.engine.has_done(*to, *number));
-        self.hold_frames(name, shards.map(|(to, _)| *to).collect(), io);
+        let shards: Vec<ShardId> = shards.map(|(to, _)| *to).collect();
+        let is_returning = wills.returning.contains_key(name);
+        let Some(frame_ref) = self.hold_frames(name, shards.len() + usize::from(is_returning)) else {
+            return;
+        };
+        for to in shards {
+            self.call_topic_after_routes(Call::new(to, None, frame_ref.clone(), 0), io);
+        }
+        if let Some((_, calls)) = self.mqtt.sessions.wills.returning.get_mut(name) {
+            calls.push(
+                self.mqtt
+                    .calls
+                    .hold(Call::new(self.engine.id(), None, frame_ref, 0), io),
+            );
+            // Those of earlier connections only time out.
+            calls.drain(..calls.len().saturating_sub(WAITS_MAX));
+        }
+    }
+
+    /// Sends a will on that its topic has taken, behind all that its client has published.
+    pub(in crate::services::mqtt) fn will_returns(
+        &mut self,
+        transaction: &mut Transaction,
+        Returned { will, routing }: Returned,
+        io: &mut Io<'_>,
+    ) {
+        let (name, number) = (will.publisher.clone(), will.frame);
+        self.topics().send_routed(transaction, will, routing, io);
+        if self.mqtt.sessions.wills.is_last(&name, number) {
+            transaction.delete(will_key(self.engine.id(), &name));
+        }
+        transaction.cause(Task::WillReturned(name, number));
+    }
+
+    /// Lets the requests begin that have waited for a will.
+    pub(in crate::services::mqtt) fn will_is_published(&mut self, name: &str, number: u64, io: &mut Io<'_>) {
+        let wills = &mut self.mqtt.sessions.wills;
+        if wills.is_last(name, number)
+            && let Some((_, calls)) = wills.returning.remove(name)
+        {
+            for call in calls {
+                self.call_answered(call, Reply::default(), io);
+            }
+        }
+    }
+
+    /// Reads the wills that have not returned, at the start of a term.
+    pub(in crate::services::mqtt) fn load_wills(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        let prefix = will_key(self.engine.id(), "");
+        for_each_row(io.rows, &prefix, |key, value| {
+            let (name, row) = (
+                std::str::from_utf8(key.get(prefix.len()..)?).ok()?,
+                WillRow::decode(&value[..]).ok()?,
+            );
+            self.mqtt
+                .sessions
+                .wills
+                .returning
+                .insert(name.into(), (row, Vec::new()));
+            Some(())
+        })
+        .map(drop)
     }
 
     /// Whether a message of this client could reach that shard before its will. That is so only when the wait for the
     /// will has timed out.
     pub(super) fn would_overtake_will(&self, name: &str, shard: ShardId) -> bool {
-        let will = self.mqtt.sessions.wills.under_way.get(name);
-        will.is_some_and(|(to, number)| *to == shard && !self.engine.has_done(*to, *number))
+        let Wills {
+            returning, under_way, ..
+        } = &self.mqtt.sessions.wills;
+        let is_before = |(to, number): &(ShardId, u64)| *to == shard && !self.engine.has_done(*to, *number);
+        returning
+            .get(name)
+            .is_some_and(|(will, _)| will.shard == u32::from(shard.0))
+            || under_way.get(name).is_some_and(is_before)
     }
 
     /// Drops the entries that no will needs any more.

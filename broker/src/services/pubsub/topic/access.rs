@@ -37,6 +37,10 @@ impl Accounts {
         Self { only, listed }
     }
 
+    pub(super) fn is_everybody(&self) -> bool {
+        !self.only && self.listed.is_empty()
+    }
+
     pub(crate) fn contains(&self, account: &str, config: &Config) -> bool {
         self.lists(account) == self.only || Jid::parse(account).is_ok_and(|account| config.is_admin(&account))
     }
@@ -61,6 +65,9 @@ pub(crate) struct Access {
     /// The largest message with QoS 0 that needs no evaluation; `None` if the node checks payloads or has XMPP
     /// subscribers or collections.
     pub(super) volatile_bytes_max: Option<usize>,
+    /// `pubsub#deliver_notifications` and `pubsub#deliver_payloads`.
+    pub(super) delivers_notifications: bool,
+    pub(super) delivers_payloads: bool,
 }
 
 impl Access {
@@ -127,6 +134,8 @@ impl Evaluation<'_> {
         Ok(Access {
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, fleets)),
+            delivers_notifications: config.deliver_notifications,
+            delivers_payloads: config.deliver_payloads,
             volatile_bytes_max: (is_plain && !is_observed)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })

@@ -76,6 +76,14 @@ impl<V> Index<V> {
         self.exact.is_empty() && self.wild.is_empty()
     }
 
+    pub(crate) fn get(&self, key: &str) -> Option<&V> {
+        if is_wild(key) { &self.wild } else { &self.exact }.get(key)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut V> {
+        if is_wild(key) { &mut self.wild } else { &mut self.exact }.get_mut(key)
+    }
+
     /// Adds or replaces an entry, or removes it for `None`.
     pub(crate) fn set(&mut self, key: &str, value: Option<V>) {
         let map = if is_wild(key) { &mut self.wild } else { &mut self.exact };

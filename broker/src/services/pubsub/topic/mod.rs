@@ -1,20 +1,24 @@
 //! Topics: the side of MQTT in the shard of a pubsub node.
 //!
 //! `node` is MQTT's part of a node's evaluation, `access` has the rights to publish and read, and `cache` keeps them so
-//! that QoS 0 reads no row. `publishing` takes messages, `routes` passes them on, `retained` finds retained values.
+//! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes` and `group` find
+//! their subscribers, `sending` delivers them, and `retained` finds retained values.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
 
 mod access;
 mod cache;
 pub(crate) mod credit;
+mod group;
 mod history;
 pub(crate) mod index;
 mod node;
+mod passing;
 pub mod peer;
 mod publishing;
 mod retained;
 mod routes;
 pub(crate) mod rows;
+mod sending;
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -13,8 +13,8 @@ use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::topic::index::is_topic;
 use crate::pubsub::topic::peer::Publication;
-use crate::pubsub::topic::rows::{RetainedRow, retained_key};
-use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress, PubsubService};
+use crate::pubsub::topic::rows::{RetainedRow, Sequencer, retained_key};
+use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress, PubsubService, Refusal};
 use crate::tables::Table;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
@@ -32,6 +32,10 @@ pub(crate) struct AsTopic<'a> {
     pub(super) keep: OnceCell<Option<u32>>,
     /// The node that stands in for a topic that has none and gets none.
     pub(crate) unwritten: Option<Node>,
+    /// The shard that delivers that message, unless it is this one's task.
+    pub(super) sequencer: Option<ShardId>,
+    /// The stamp at which the message was [retained ahead](Evaluation::retain_ahead) of its item.
+    pub(super) retained_at: Option<u64>,
     has_published: bool,
     /// The messages for subscribers.
     messages: Vec<Message>,
@@ -125,6 +129,13 @@ impl Evaluation<'_> {
 
     /// §3.3.1.3.
     fn retain(&mut self, node: &Node, id: &str, item: &ItemRow, message: &Message, is_native: bool) {
+        let is_current = |at| {
+            self.retained_row()
+                .is_ok_and(|row| row.is_some_and(|row| row.item.at == at))
+        };
+        if !self.topic.retained_at.is_none_or(is_current) {
+            return;
+        }
         if message.payload.is_empty() {
             // If the rows cannot be read, the item stays in the history.
             if self.is_void(item)
@@ -138,11 +149,34 @@ impl Evaluation<'_> {
             item: item.clone(),
             message: is_native.then(|| message.clone()),
             id: id.to_owned(),
+            sequencer: self.topic.sequencer.map(|shard| Sequencer {
+                shard: shard.0.into(),
+                client: self.origin.to_string(),
+            }),
         };
+        row.item.at = self.topic.retained_at.unwrap_or(item.at);
         if is_native {
             row.item.payload.clear();
         }
         self.rows.put(retained_key(self.shard(), self.address.entity()), &row);
+    }
+
+    /// Sets or deletes the retained value for a message with QoS 2, whose item follows later.
+    pub(super) fn retain_ahead(&mut self, item: &NewItem, message: &Message) -> Result<(), Refusal> {
+        let (node, _) = self.node_to_publish_to(std::slice::from_ref(item), None)?;
+        self.put_state(&node);
+        let row = ItemRow {
+            payload: item
+                .payload
+                .as_ref()
+                .map(|xml| xml.xml().to_owned())
+                .unwrap_or_default(),
+            publisher: self.origin.bare_str().to_owned(),
+            at: self.now.0,
+            place: 0,
+        };
+        self.retain(&node, RETAINED_ITEM, &row, message, true);
+        Ok(())
     }
 
     pub(crate) fn drop_retained(&mut self) {
@@ -184,7 +218,7 @@ impl Evaluation<'_> {
     pub(crate) fn retained_item(&self, node: &Node) -> Result<Option<(String, ItemRow)>, StanzaError> {
         let row = self.retained_row()?;
         let row = row.filter(|row| self.retained_message(node, row).is_some());
-        Ok(row.map(|RetainedRow { item, message, id }| {
+        Ok(row.map(|RetainedRow { item, message, id, .. }| {
             let payload = message.map_or(item.payload, |message| message.to_xml());
             (id, ItemRow { payload, ..item })
         }))
@@ -213,17 +247,29 @@ impl Evaluation<'_> {
         Ok(true)
     }
 
-    /// The evaluation has succeeded.
-    pub(crate) fn topic_outcome(&mut self) -> Result<Outcome, StanzaError> {
+    fn changes_access(&self) -> bool {
         // A leftover row is written when a history ends.
-        let changes_access = self.rows.writes().iter().any(|write| {
+        self.rows.writes().iter().any(|write| {
             matches!(
                 Table::of_key(write.key()),
                 Some(Table::PubsubNode | Table::PubsubAffiliation | Table::PubsubSubscription | Table::PubsubLeftover)
             )
-        });
+        })
+    }
+
+    /// The rights at the topic after this evaluation's writes: the cached ones, if those still hold.
+    pub(super) fn access_now(&self, cached: Option<Arc<Access>>) -> Result<Arc<Access>, StanzaError> {
+        match (&self.topic.unwritten, cached.filter(|_| !self.changes_access())) {
+            (Some(node), _) => Ok(Arc::new(self.unwritten_access(node)?)),
+            (None, Some(access)) => Ok(access),
+            (None, None) => Ok(Arc::new(self.topic_access(&self.node()?)?)),
+        }
+    }
+
+    /// The evaluation has succeeded.
+    pub(crate) fn topic_outcome(&mut self) -> Result<Outcome, StanzaError> {
         let mut outcome = Outcome {
-            changes_access,
+            changes_access: self.changes_access(),
             has_published: self.topic.has_published,
             routed: None,
         };
@@ -231,16 +277,13 @@ impl Evaluation<'_> {
             return Ok(outcome);
         }
         let cache = self.topic.topics.map(|topics| &topics.cache);
-        let cached = cache.and_then(|cache| cache.access(self.address.entity()));
-        let access = match (&self.topic.unwritten, cached.filter(|_| !changes_access)) {
-            (Some(node), _) => Arc::new(self.unwritten_access(node)?),
-            (None, Some(access)) => access,
-            (None, None) => Arc::new(self.topic_access(&self.node()?)?),
-        };
+        let access = self.access_now(cache.and_then(|cache| cache.access(self.address.entity())))?;
+        let has_stamps = self.feature_level >= crate::levels::SEQUENCER;
         let publication = Publication {
             topic: self.address.entity().to_owned(),
             publisher: self.origin.to_string(),
             messages: std::mem::take(&mut self.topic.messages),
+            at: if has_stamps { self.now.0 } else { 0 },
         };
         outcome.routed = Some((publication, access));
         Ok(outcome)
@@ -265,7 +308,9 @@ impl PubsubService<'_> {
         if let Some((publication, access)) = outcome.routed {
             let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
             cache.add(address.entity(), &access, bytes_max);
-            self.route_publication(transaction, &publication, &access, io);
+            let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
+            let audiences = self.audiences(&publication.topic, &access, acknowledged, io);
+            self.send_publication(transaction, publication, audiences, io);
         }
     }
 }

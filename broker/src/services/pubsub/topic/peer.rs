@@ -9,7 +9,7 @@ use crate::engine::{Effect, Io, Transaction};
 use crate::link::mqtt::fleet::FleetEffect;
 use crate::link::mqtt::{Message, Options, SECOND};
 use crate::link::{Durable, SessionId, ShardId, ToPeer};
-use crate::pubsub::topic::rows::RouteRow;
+use crate::pubsub::topic::rows::{RouteRow, Sequencer};
 use crate::pubsub::{NodeAddress, PubsubService, event_key};
 use heronry_mqtt::Reason;
 use heronry_rows::{Rows, Timestamp};
@@ -21,7 +21,7 @@ pub struct PeerMessage {
     /// The number that a query shares with its reply; 0 if no reply is wanted.
     #[prost(uint64, tag = "1")]
     pub(crate) call: u64,
-    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub(crate) body: Option<PeerBody>,
 }
 
@@ -46,6 +46,9 @@ pub(crate) enum PeerBody {
     Probe(u64),
     #[prost(uint64, tag = "8")]
     Echo(u64),
+    /// Answered when the asking shard has all that this client has published so far, and the rest of the outbox.
+    #[prost(string, tag = "9")]
+    Flush(String),
 }
 
 impl PeerBody {
@@ -90,6 +93,12 @@ pub(crate) struct Publish {
     pub(crate) frame: u64,
     #[prost(bool, tag = "6")]
     pub(crate) repeat: bool,
+    /// The publisher's shard delivers it, and gets its [`Routing`]. Not below feature level 11.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_sequenced: bool,
+    /// In the effect that stores a delivered message with QoS 2: its [`Routing::at`].
+    #[prost(uint64, optional, tag = "8")]
+    pub(crate) at: Option<u64>,
 }
 
 impl Publish {
@@ -121,6 +130,65 @@ pub(crate) struct Reply {
     /// Where the next page of retained values begins.
     #[prost(string, optional, tag = "3")]
     pub(crate) next: Option<String>,
+    /// For a sequenced message that its topic takes.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) routing: Option<Routing>,
+    /// One for each retained value; none below feature level 11.
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) versions: Vec<Version>,
+}
+
+/// Where a message goes that its topic has taken.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Routing {
+    /// When the topic took it, as a stamp of its shard.
+    #[prost(uint64, tag = "1")]
+    pub(crate) at: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) audiences: Vec<Audience>,
+    /// The node does not deliver payloads.
+    #[prost(bool, tag = "3")]
+    pub(crate) drops_payload: bool,
+    /// It has QoS 2, and the topic wants it as a durable effect, to store it.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_stored_later: bool,
+}
+
+/// The subscribers of a message in one shard, as in [`Deliver`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Audience {
+    #[prost(uint32, tag = "1")]
+    shard: u32,
+    #[prost(message, required, tag = "2")]
+    pub(super) readers: Accounts,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) members: Vec<Member>,
+}
+
+impl Audience {
+    pub(super) fn new(shard: ShardId, readers: Accounts, members: Vec<Member>) -> Self {
+        let shard = shard.0.into();
+        Self {
+            shard,
+            readers,
+            members,
+        }
+    }
+
+    pub(crate) fn shard(&self) -> ShardId {
+        ShardId(self.shard as u16)
+    }
+}
+
+/// Which publish has set a retained value.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Version {
+    /// As [`Routing::at`].
+    #[prost(uint64, tag = "1")]
+    pub(crate) at: u64,
+    /// Only if it is so recent that earlier messages may still be there.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) sequencer: Option<Sequencer>,
 }
 
 impl Reply {
@@ -147,6 +215,9 @@ pub(crate) struct Publication {
     /// One, or the items of a batch. All have the same QoS.
     #[prost(message, repeated, tag = "3")]
     pub(crate) messages: Vec<Message>,
+    /// As [`Routing::at`]; 0 below feature level 11.
+    #[prost(uint64, tag = "4")]
+    pub(crate) at: u64,
 }
 
 /// A publication for the subscribers in one shard.
@@ -163,6 +234,9 @@ pub(crate) struct Deliver {
     /// In an outbox: the stamp of the row that holds a large publication for all shards.
     #[prost(uint64, optional, tag = "4")]
     pub(crate) event: Option<u64>,
+    /// It is handed on, and only for `members`.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_for_members: bool,
 }
 
 impl Deliver {
@@ -177,7 +251,7 @@ impl Deliver {
     }
 
     pub(crate) fn transaction(&self) -> Transaction {
-        BareJid::parse(self.service()).map_or_else(|_| Transaction::of_shard(), |service| Transaction::of(&service))
+        transaction_of_service(&self.publication.topic)
     }
 }
 
@@ -188,6 +262,44 @@ pub(crate) struct Member {
     pub(crate) client: String,
     #[prost(message, required, tag = "2")]
     pub(crate) options: Options,
+    /// `None` below feature level 11, and for a client that is in no group.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) share: Option<Share>,
+}
+
+/// What a member needs to hand a message on to another.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub(crate) struct Share {
+    /// The qualified filter, a zero byte, and the name of the group.
+    #[prost(string, tag = "1")]
+    pub(crate) group: String,
+    /// The topic was open, so the message needs no right if the topic is gone.
+    #[prost(bool, tag = "2")]
+    pub(super) was_open: bool,
+    /// No other member could take it, so it stays with this one until its session ends.
+    #[prost(bool, tag = "3")]
+    pub(crate) has_returned: bool,
+}
+
+/// A message that a member of a shared subscription gives up.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct HandOn {
+    /// The message, with its topic, and the member as its publisher.
+    #[prost(message, required, tag = "1")]
+    pub(crate) publication: Publication,
+    #[prost(message, required, tag = "2")]
+    pub(crate) share: Share,
+}
+
+/// A will that returns from its topic to the shard of its client.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Returned {
+    /// Its `frame` is the number of the effect that took it to the topic.
+    #[prost(message, required, tag = "1")]
+    pub(crate) will: Publish,
+    /// Without audiences if the topic has refused it.
+    #[prost(message, required, tag = "2")]
+    pub(crate) routing: Routing,
 }
 
 /// A route is added or changed, or removed if there is no row.
@@ -202,7 +314,7 @@ pub(crate) struct Route {
 /// A durable effect: done exactly once, in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MqttEffect {
-    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 30")]
+    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30")]
     pub(crate) body: Option<EffectBody>,
 }
 
@@ -218,6 +330,12 @@ pub(crate) enum EffectBody {
     /// Messages with QoS 1 or 2.
     #[prost(message, tag = "3")]
     Deliver(Deliver),
+    /// Not below feature level 11.
+    #[prost(message, tag = "4")]
+    Returned(Returned),
+    /// Not below feature level 11.
+    #[prost(message, tag = "5")]
+    HandOn(HandOn),
     #[prost(message, tag = "30")]
     Fleet(FleetEffect),
 }
@@ -229,6 +347,14 @@ impl From<EffectBody> for Durable {
 }
 
 impl MqttEffect {
+    /// The delivery that it is, if any.
+    pub(crate) fn delivery(&self) -> Option<&Deliver> {
+        match &self.body {
+            Some(EffectBody::Deliver(deliver)) => Some(deliver),
+            _ => None,
+        }
+    }
+
     /// The transaction that carries it out.
     pub(crate) fn transaction(&self) -> Transaction {
         match &self.body {
@@ -236,7 +362,7 @@ impl MqttEffect {
             Some(EffectBody::Publish(publish)) => transaction_of_topic(&publish.topic),
             Some(EffectBody::Fleet(fleet)) => BareJid::parse(account_of(&fleet.name))
                 .map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account)),
-            Some(EffectBody::Route(_)) | None => Transaction::of_shard(),
+            _ => Transaction::of_shard(),
         }
     }
 
@@ -245,17 +371,21 @@ impl MqttEffect {
         match self.body.as_ref()? {
             EffectBody::Publish(publish) => Some(publish.carried()),
             EffectBody::Deliver(deliver) => deliver.carried(),
-            EffectBody::Route(_) | EffectBody::Fleet(_) => None,
+            EffectBody::Returned(returned) => Some(returned.will.carried()),
+            _ => None,
         }
     }
 
     /// The stamp of the event row that a row of an outbox refers to.
     pub(crate) fn event_of(row: &Bytes) -> Option<u64> {
-        match Durable::mqtt_in(row)?.body? {
-            EffectBody::Deliver(deliver) => deliver.event,
-            EffectBody::Route(_) | EffectBody::Publish(_) | EffectBody::Fleet(_) => None,
-        }
+        Durable::mqtt_in(row)?.delivery()?.event
     }
+}
+
+/// A transaction of the service that qualifies a topic or filter.
+pub(crate) fn transaction_of_service(name: &str) -> Transaction {
+    let service = BareJid::parse(name.split('/').next().unwrap_or_default());
+    service.map_or_else(|_| Transaction::of_shard(), |service| Transaction::of(&service))
 }
 
 pub(crate) fn transaction_of_topic(topic: &str) -> Transaction {

@@ -1,25 +1,20 @@
-//! Publishing: a topic takes a client's message, as an item of its node or, with QoS 0, without a row.
+//! Publishing: a topic takes a client's message as an item of its node, and tells the client's shard where it goes.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Topics;
 use super::access::Access;
-use crate::engine::{Engine, Io, Loss, Pressure, RefusalReason, Transaction};
-use crate::link::mqtt::{FRAMES_MAX, Message, reason_of};
+use super::peer::{EffectBody, PeerBody, Publish, Reply, Returned, Routing, account_of, session_id};
+use crate::engine::{Io, Loss, Pressure, RefusalReason, Transaction};
+use crate::link::mqtt::{FRAMES_MAX, reason_of};
 use crate::link::{FrameId, ShardId};
 use crate::pubsub::payload::NewItem;
-use crate::pubsub::topic::peer::{PeerBody, Publication, Publish, Reply, account_of, session_id, transaction_of_topic};
-use crate::pubsub::{Evaluation, NodeAddress, PubsubService, Refusal, Waiver, attachments};
+use crate::pubsub::{NodeAddress, PubsubService, Refusal, Waiver};
 use heronry_mqtt::Reason;
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xml::Verbatim;
-
-/// Bytes that `<payload/>` adds to a text.
-const ELEMENT_BYTES: usize = "<payload xmlns='urn:heronry:payload:0'></payload>".len();
 
 /// With so many publishes waiting for a topic, those with QoS 0 that no connection waits for are dropped.
 const UNANSWERED_MAX: usize = 1024;
@@ -40,16 +35,21 @@ enum Mode {
     Normal,
     /// As `Normal`, and nothing is kept of it.
     Trial,
+    /// It has passed its trial, and only sets the retained value.
+    Retain,
     /// However far behind subscribers are, and without these checks.
     Accepted(Waiver),
     /// It was delivered at this time, and only becomes an item.
     Delivered(Timestamp),
 }
 
+/// The rights at a topic that has taken a message, and its stamp; `None` if the message needs no [`Routing`].
+type Taken = Option<(Arc<Access>, u64)>;
+
 impl PubsubService<'_> {
     /// A message from a session of `from`, which waits for a reply unless `call` is 0.
     pub(crate) fn topic_takes(&mut self, from: ShardId, call: u64, publish: Publish, io: &mut Io<'_>) {
-        if let Some(access) = self.volatile_access(&publish, io) {
+        if let Some(access) = self.unstored_access(&publish, io) {
             return self.pass_on(from, call, publish, &access, io);
         }
         let parked = Parked {
@@ -69,86 +69,22 @@ impl PubsubService<'_> {
         waiting.push_back(parked);
     }
 
-    /// The rights at the topic, if the message needs no evaluation by its node.
-    fn volatile_access(&mut self, publish: &Publish, io: &Io<'_>) -> Option<Arc<Access>> {
-        let (topic, publisher, message) = (&publish.topic, &publish.publisher, &publish.message);
-        if let Some(access) = self.pubsub.topics.cached_access(self.engine, topic, publisher, message) {
-            return Some(access);
-        }
-        let account = account_of(publisher);
-        if !self.pubsub.topics.may_pass_on(self.engine, topic, account, message)
-            || self.pubsub.topics.cache.access(topic).is_some()
-        {
-            return None;
-        }
-        let access = self.look_at_topic(topic, account, io, |evaluation| {
-            let is_reserved = attachments::is_reserved(&evaluation.address.node);
-            let node = evaluation.node().ok().filter(|_| !is_reserved)?;
-            evaluation.topic_access(&node).ok().map(Arc::new)
-        })?;
-        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
-        self.pubsub.topics.cache.add(topic, &access, bytes_max);
-        self.pubsub.topics.cached_access(self.engine, topic, publisher, message)
-    }
-
-    /// Reads rows of a topic's node on behalf of an account.
-    pub(super) fn look_at_topic<T>(
-        &self,
-        topic: &str,
-        account: &str,
-        io: &Io<'_>,
-        look: impl FnOnce(&Evaluation<'_>) -> Option<T>,
-    ) -> Option<T> {
-        let (address, origin) = (NodeAddress::of_entity(topic)?, Jid::parse(account).ok()?);
-        let (relations, rows) = (HashMap::new(), self.engine.rows(io));
-        let mut evaluation = Evaluation::new(&origin, &address, io.now, self.engine.config(), &relations, &rows);
-        evaluation.feature_level = self.engine.feature_level();
-        look(&evaluation)
-    }
-
-    /// QoS 0 without a write.
-    fn pass_on(&mut self, from: ShardId, call: u64, publish: Publish, access: &Access, io: &mut Io<'_>) {
-        let mut publication = Publication {
-            topic: publish.topic,
-            publisher: publish.publisher,
-            messages: vec![publish.message],
-        };
-        let is_settled = self.engine.is_settled(&publication.topic);
-        let mut transaction = match is_settled {
-            true => Transaction::of_shard(),
-            false => transaction_of_topic(&publication.topic),
-        };
-        self.route_publication(&mut transaction, &publication, access, io);
-        reply(&mut transaction, from, call, Reason::SUCCESS);
-        if is_settled {
-            self.engine.defer_all(transaction.effects);
-        } else {
-            self.engine.finish(transaction, io);
-        }
-        let publish = Publish {
-            topic: publication.topic,
-            publisher: publication.publisher,
-            message: publication.messages.pop().unwrap_or_default(),
-            ..publish
-        };
-        let at = self.engine.stamp(io);
-        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
-        self.pubsub.topics.cache.set_unstored(publish, at, bytes_max);
-    }
-
     /// Precedes a request to a node: if its last message had QoS 0, that becomes an item first, so that a read sees the
     /// latest value.
     pub(crate) fn store_last_message(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
         if let Some((publish, at)) = self.pubsub.topics.cache.take_unstored(address.entity()) {
             let mut transaction = Transaction::of_node(address);
-            self.evaluate_message(&mut transaction, address, &publish, Mode::Delivered(at), io);
+            let (here, mode) = (self.engine.id(), Mode::Delivered(at));
+            // A node that has changed since may refuse it.
+            self.evaluate_message(&mut transaction, address, (here, &publish), mode, io)
+                .ok();
             self.engine.finish(transaction, io);
         }
     }
 
     /// Returns whether the publish is answered; otherwise it has to wait.
     fn try_to_publish(&mut self, parked: &Parked, io: &mut Io<'_>) -> bool {
-        let (from, call, publish) = (parked.from, parked.call, &parked.publish);
+        let (from, publish) = (parked.from, &parked.publish);
         let Some(address) = NodeAddress::of_entity(&publish.topic) else {
             return true;
         };
@@ -156,16 +92,65 @@ impl PubsubService<'_> {
             return false;
         }
         let mut transaction = Transaction::of_node(&address);
-        let (session, frame) = (session_id(from, publish.connection), publish.frame);
-        let mut reason = Reason::SUCCESS;
-        if !publish.repeat || self.engine.executed(&publish.topic, session, frame, io).is_none() {
-            let is_trial = publish.message.qos == 2;
-            let mode = if is_trial { Mode::Trial } else { Mode::Normal };
-            reason = self.evaluate_message(&mut transaction, &address, publish, mode, io);
+        let taken = match publish.message.qos {
+            2 => self.promise_item(&mut transaction, &address, (from, publish), io),
+            _ => self.store_once(&mut transaction, &address, (from, publish), io),
+        };
+        let mut reply = Reply::of(taken.as_ref().err().copied().unwrap_or(Reason::SUCCESS));
+        match taken {
+            Err(Reason::SERVER_BUSY) => return false,
+            Ok(Some((access, at))) => {
+                let (routing, is_stored_later) = (self.routing(publish, &access, at, io), publish.message.qos == 2);
+                reply.routing = Some(Routing {
+                    is_stored_later,
+                    ..routing
+                });
+            }
+            _ => {}
         }
-        if reason == Reason::SERVER_BUSY {
-            return false;
+        if parked.call != 0 {
+            transaction.cause(PeerBody::Reply(reply).to(from, parked.call));
         }
+        self.engine.finish(transaction, io);
+        true
+    }
+
+    /// Finds out whether the node takes a message with QoS 2, and sets its retained value.
+    fn promise_item(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        sent: (ShardId, &Publish),
+        io: &mut Io<'_>,
+    ) -> Result<Taken, Reason> {
+        let taken = self.evaluate_message(transaction, address, sent, Mode::Trial, io)?;
+        match sent.1.is_sequenced && sent.1.message.retain {
+            true => self.evaluate_message(transaction, address, sent, Mode::Retain, io),
+            false => Ok(taken),
+        }
+    }
+
+    /// Stores a message with QoS 0 or 1, unless it is the repeat of one that is stored.
+    fn store_once(
+        &mut self,
+        transaction: &mut Transaction,
+        address: &NodeAddress,
+        (from, publish): (ShardId, &Publish),
+        io: &mut Io<'_>,
+    ) -> Result<Taken, Reason> {
+        let (topic, session, frame) = (&publish.topic, session_id(from, publish.connection), publish.frame);
+        // A leader that has not heard of the level yet may repeat what its predecessor had to deliver.
+        let is_outdated = !publish.is_sequenced && self.engine.feature_level() >= crate::levels::SEQUENCER;
+        if publish.repeat && !is_outdated && self.engine.executed(topic, session, frame, io).is_some() {
+            // QoS 0 may have been delivered.
+            if !publish.is_sequenced || publish.message.qos == 0 {
+                return Ok(None);
+            }
+            if let Some(access) = self.stored_access(topic, account_of(&publish.publisher), io) {
+                return Ok(Some((access, self.engine.stamp(io).0)));
+            }
+        }
+        let taken = self.evaluate_message(transaction, address, (from, publish), Mode::Normal, io)?;
         // A lone node has no failover that a connection survives.
         if !transaction.writes.is_empty() && !self.engine.is_alone() && !publish.message.is_volatile() {
             let settled = frame.saturating_sub(FRAMES_MAX as u64);
@@ -174,72 +159,108 @@ impl PubsubService<'_> {
                 frame,
                 settled,
             };
-            self.engine.note_executed(&mut transaction, &publish.topic, id, &[], io);
+            self.engine.note_executed(transaction, topic, id, &[], io);
         }
-        reply(&mut transaction, from, call, reason);
-        self.engine.finish(transaction, io);
-        true
+        Ok(taken)
     }
 
-    /// A will, or a message with QoS 2.
-    pub(crate) fn topic_takes_durably(&mut self, transaction: &mut Transaction, publish: &Publish, io: &mut Io<'_>) {
-        let Some(address) = NodeAddress::of_entity(&publish.topic) else {
-            return;
-        };
-        if publish.is_will()
-            && let Some(waiting) = self.pubsub.topics.parked.get_mut(&publish.topic)
-        {
+    /// A will, or a message with QoS 2, from a session of `from`.
+    pub(crate) fn topic_takes_durably(
+        &mut self,
+        transaction: &mut Transaction,
+        from: ShardId,
+        publish: Publish,
+        io: &mut Io<'_>,
+    ) {
+        let is_will = publish.is_will();
+        if is_will && let Some(waiting) = self.pubsub.topics.parked.get_mut(&publish.topic) {
             // They are of the connection that has ended, were never acknowledged, and would follow its will.
             waiting.retain(|parked| parked.publish.publisher != publish.publisher);
         }
-        let waiver = if publish.is_will() { Waiver::Room } else { Waiver::All };
-        let reason = self.evaluate_message(transaction, &address, publish, Mode::Accepted(waiver), io);
-        if reason.is_error() && !publish.is_will() {
+        let mode = Mode::Accepted(if is_will { Waiver::Room } else { Waiver::All });
+        let taken = NodeAddress::of_entity(&publish.topic).map_or(Ok(None), |address| {
+            self.evaluate_message(transaction, &address, (from, &publish), mode, io)
+        });
+        if is_will && publish.is_sequenced {
+            let routing = taken
+                .ok()
+                .flatten()
+                .map(|(access, at)| self.routing(&publish, &access, at, io));
+            let (will, routing) = (publish, routing.unwrap_or_default());
+            self.engine.enqueue_effect(
+                transaction,
+                from,
+                EffectBody::Returned(Returned { will, routing }).into(),
+                io,
+            );
+        } else if taken.is_err() && !is_will {
             self.engine.count_loss(Loss::MqttTopicReplaced, &publish.topic, 1, io);
         }
     }
 
-    /// Publishes a message as an item. *Server busy* means that subscribers are too far behind.
+    /// Publishes a message from a session of `from` as an item.
+    ///
+    /// # Errors
+    /// The node's refusal. *Server busy* means that subscribers are too far behind.
     fn evaluate_message(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
-        publish: &Publish,
+        (from, publish): (ShardId, &Publish),
         mode: Mode,
         io: &mut Io<'_>,
-    ) -> Reason {
-        let Ok(origin) = Jid::parse(&publish.publisher) else {
-            return Reason::NOT_AUTHORIZED;
-        };
+    ) -> Result<Taken, Reason> {
+        let origin = Jid::parse(&publish.publisher).map_err(|_| Reason::NOT_AUTHORIZED)?;
         let item = NewItem {
             id: None,
             payload: Some(Verbatim::known(&publish.message.to_xml())),
         };
-        let mut verdict = None;
+        let needs_routing = publish.is_sequenced && publish.at.is_none() && !matches!(mode, Mode::Delivered(_));
+        let cached = self.pubsub.topics.cache.access(&publish.topic);
+        let (mut taken, mut is_strained) = (None, false);
         let answer = self.at_node(transaction, address, &origin, io, |evaluation| {
             evaluation.topic.source = Some(publish.message.clone());
+            if publish.is_sequenced {
+                let topic = &mut evaluation.topic;
+                (topic.topics, topic.sequencer, topic.retained_at) = (None, Some(from), publish.at);
+            }
             match mode {
                 Mode::Accepted(waiver) => (evaluation.pressure, evaluation.waiver) = (&|_| Pressure::default(), waiver),
                 Mode::Delivered(at) => (evaluation.now, evaluation.topic.topics) = (at, None),
-                Mode::Normal | Mode::Trial => {}
+                Mode::Normal | Mode::Trial | Mode::Retain => {}
             }
-            let answer = evaluation.publish(&[item], None);
-            if mode == Mode::Trial && answer.is_ok() {
-                verdict = Some(Reason::SUCCESS);
+            let answer = match mode {
+                Mode::Retain => evaluation.retain_ahead(&item, &publish.message),
+                _ => evaluation.publish(&[item], None).map(drop),
+            };
+            is_strained = evaluation.strained.take().is_some();
+            answer?;
+            let access = needs_routing.then(|| evaluation.access_now(cached)).transpose()?;
+            taken = Some(access.map(|access| (access, evaluation.now.0)));
+            match mode {
                 // Nothing is kept of an evaluation that fails.
-                return Err(StanzaError::undefined_condition().into());
+                Mode::Trial => Err(StanzaError::undefined_condition().into()),
+                _ => Ok(()),
             }
-            verdict = evaluation.strained.take().map(|_| Reason::SERVER_BUSY);
-            answer
         });
-        verdict.unwrap_or_else(|| {
-            let Err(refusal) = answer else { return Reason::SUCCESS };
-            io.count_refusal(RefusalReason::MqttPublish);
-            match refusal {
-                Refusal::Error(error) => reason_of(&error),
-                _ => Reason::NOT_AUTHORIZED,
+        match (answer, taken) {
+            (Ok(()), taken) => {
+                let (taken, bytes_max) = (taken.flatten(), self.engine.config().limits.mqtt.topic_cache_bytes);
+                if let Some((access, _)) = &taken {
+                    self.pubsub.topics.cache.add(&publish.topic, access, bytes_max);
+                }
+                Ok(taken)
             }
-        })
+            (Err(_), Some(taken)) if mode == Mode::Trial => Ok(taken),
+            (Err(_), _) if is_strained => Err(Reason::SERVER_BUSY),
+            (Err(refusal), _) => {
+                io.count_refusal(RefusalReason::MqttPublish);
+                Err(match refusal {
+                    Refusal::Error(error) => reason_of(&error),
+                    _ => Reason::NOT_AUTHORIZED,
+                })
+            }
+        }
     }
 
     /// Tries the parked publishes again. One that is older than `forward_timeout` has been refused by its session's
@@ -255,34 +276,5 @@ impl PubsubService<'_> {
             !waiting.is_empty()
         });
         self.pubsub.topics.parked = topics;
-    }
-}
-
-fn reply(transaction: &mut Transaction, to: ShardId, call: u64, reason: Reason) {
-    if call != 0 {
-        transaction.cause(PeerBody::Reply(Reply::of(reason)).to(to, call));
-    }
-}
-
-impl Topics {
-    fn may_pass_on(&self, engine: &Engine, topic: &str, account: &str, message: &Message) -> bool {
-        message.is_volatile() && !self.parked.contains_key(topic) && !engine.is_departing(account)
-    }
-
-    /// As [`PubsubService::volatile_access`], without reading a row.
-    pub(crate) fn cached_access(
-        &self,
-        engine: &Engine,
-        topic: &str,
-        client: &str,
-        message: &Message,
-    ) -> Option<Arc<Access>> {
-        let account = account_of(client);
-        if !self.may_pass_on(engine, topic, account, message) {
-            return None;
-        }
-        let access = self.cache.access(topic)?;
-        let fits = message.payload.len() + message.properties.len() + ELEMENT_BYTES <= access.volatile_bytes_max?;
-        (fits && access.publishers.contains(account, engine.config())).then_some(access)
     }
 }

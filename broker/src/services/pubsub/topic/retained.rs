@@ -1,15 +1,17 @@
 //! Queries of a new subscription to topics: whether it may read one, and the retained values that match its filter.
 
+use std::time::Duration;
+
 use prost::Message as _;
 
 use super::access::reads;
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
-use crate::link::mqtt::Message;
+
 use crate::pubsub::PubsubService;
 use crate::pubsub::topic::index::{is_wild, literal_prefix, seek_after, unqualified};
-use crate::pubsub::topic::peer::{PeerBody, Read, Reply, transaction_of_topic};
-use crate::pubsub::topic::rows::{RetainedRow, retained_key, topic_of_retained};
+use crate::pubsub::topic::peer::{PeerBody, Read, Reply, Version, transaction_of_topic};
+use crate::pubsub::topic::rows::{RetainedRow, Sequencer, retained_key, topic_of_retained};
 use heronry_mqtt::{Reason, topic};
 use heronry_rows::{Key, Value};
 
@@ -42,12 +44,12 @@ impl PubsubService<'_> {
             // Nodes still take it for the account that had its address before: it asks again.
             reply.next = Some(read.from.clone());
         } else if is_wild(&read.filter) {
-            reply.next = self.search_retained(read, &mut reply.retained, io);
+            reply.next = self.search_retained(read, &mut reply, io);
         } else {
             let key = retained_key(self.engine.id(), &read.filter);
-            let row = self.engine.row_or_log(&key, io);
-            let message = row.and_then(|row| self.retained_for(&read.account, &read.filter, &row, io));
-            reply.retained.extend(message);
+            if let Some(row) = self.engine.row_or_log(&key, io) {
+                self.add_retained(&mut reply, &read.account, &read.filter, row, io);
+            }
         }
         // A value may be in a batch of any node.
         let mut transaction = Transaction::of_shard();
@@ -56,7 +58,7 @@ impl PubsubService<'_> {
     }
 
     /// Fills a page, and returns where the next one begins.
-    fn search_retained(&self, read: &Read, page: &mut Vec<Message>, io: &Io<'_>) -> Option<String> {
+    fn search_retained(&self, read: &Read, page: &mut Reply, io: &Io<'_>) -> Option<String> {
         let literal = literal_prefix(&read.filter);
         let prefix = retained_key(self.engine.id(), literal);
         let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
@@ -71,10 +73,8 @@ impl PubsubService<'_> {
                 }
                 if topic::matches(unqualified(&read.filter), unqualified(name))
                     && let Ok(row) = RetainedRow::decode(value.clone())
-                    && let Some(message) = self.retained_for(&read.account, name, &row, io)
                 {
-                    bytes += message.encoded_len();
-                    page.push(message);
+                    bytes += self.add_retained(page, &read.account, name, row, io);
                 }
             }
             let (last, _) = rows.get(ROWS - 1)?;
@@ -86,12 +86,32 @@ impl PubsubService<'_> {
         Some(from)
     }
 
-    fn retained_for(&self, account: &str, topic: &str, row: &RetainedRow, io: &Io<'_>) -> Option<Message> {
-        self.look_at_topic(topic, account, io, |evaluation| {
+    /// Adds a retained value to a page, if the account may read it. Returns its bytes.
+    fn add_retained(&self, page: &mut Reply, account: &str, topic: &str, row: RetainedRow, io: &Io<'_>) -> usize {
+        let message = self.look_at_topic(topic, account, io, |evaluation| {
             let node = evaluation.node().ok()?;
             let may_read = evaluation.has_topic_name() && reads(&node, evaluation.asks_as(&node).ok()?);
-            evaluation.retained_message(&node, row).filter(|_| may_read)
-        })
+            evaluation.retained_message(&node, &row).filter(|_| may_read)
+        });
+        let Some(message) = message else { return 0 };
+        if self.engine.feature_level() >= crate::levels::SEQUENCER {
+            let (at, here) = (row.item.at, self.engine.id().0.into());
+            let is_recent =
+                Duration::from_micros(io.now.0.saturating_sub(at)) < self.engine.config().limits.forward_timeout;
+            // A restored value may name a shard that this cluster does not have.
+            let sequencer = row
+                .sequencer
+                .filter(|sequencer| sequencer.shard < u32::from(self.engine.config().map.shards()));
+            let own = || Sequencer {
+                shard: here,
+                client: String::new(),
+            };
+            let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
+            page.versions.push(Version { at, sequencer });
+        }
+        let bytes = message.encoded_len();
+        page.retained.push(message);
+        bytes
     }
 
     /// Restores a retained value to the shard that has its topic now.

@@ -1,36 +1,35 @@
 //! Routes: which shards have subscribers to which filters, and which clients are in which shared subscription.
 //!
-//! A filter without a wildcard has its route in the shard of its topic, one with a wildcard in every shard.
-
-use std::cell::Cell;
+//! A filter without a wildcard has its route in the shard of its topic. One with a wildcard, and a member of a shared
+//! subscription, has one in every shard.
 
 use prost::Message;
 
 use super::access::Access;
+use super::group::Group;
+use super::peer::{Audience, HandOn, Member, Publication, Publish, Route, Routing, Share, account_of};
+use super::rows::RouteRow;
 use crate::engine::{Io, Loss, RefusalReason, Transaction};
-use crate::link::{Durable, ShardId};
-use crate::pubsub::topic::credit::DELIVERY_BYTES;
+use crate::levels;
+use crate::link::ShardId;
+use crate::pubsub::PubsubService;
 use crate::pubsub::topic::index::Index;
-use crate::pubsub::topic::peer::{Deliver, EffectBody, Member, PeerBody, Publication, Route, account_of};
-use crate::pubsub::topic::rows::RouteRow;
-use crate::pubsub::{PubsubService, event_key};
 use crate::rows::for_each_row;
 use crate::tables::{Table, shard_key};
 use heronry_rows::RowsError;
 
-/// Bytes of the copies of a publication in outboxes. Beyond: they refer to one row.
-const COPIES_BYTES_MAX: usize = 32 << 10;
-
-/// Bytes of the names of the clients that get one message by shared subscriptions, about 2 000 groups. Beyond: it is
-/// dropped for the others and counted.
+/// Bytes that name the clients which get one message by shared subscriptions, about 2 000 groups. Beyond: it is dropped
+/// for the others and counted.
 const MEMBERS_BYTES_MAX: usize = 96 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
     /// By filter and shard.
     plain: Index<ShardId>,
-    /// By filter, group and client. The first member of a group has the group's round-robin counter.
-    shared: Index<(RouteRow, Cell<usize>)>,
+    /// By filter and group.
+    shared: Index<Group>,
+    /// How often a member of a group has changed.
+    pub(crate) member_changes: u64,
 }
 
 impl Routes {
@@ -38,34 +37,35 @@ impl Routes {
         self.plain.is_empty() && self.shared.is_empty()
     }
 
+    /// The key is a filter and a shard, or a filter, a group and a client, with zero bytes between them.
     pub(crate) fn set(&mut self, key: &str, row: Option<RouteRow>) {
-        let plain = row.filter(|row| row.shared.is_none());
-        let shared = row.filter(|row| row.shared.is_some());
-        self.plain.set(key, plain.as_ref().map(shard_of));
-        self.shared.set(key, shared.map(|row| (row, Cell::new(0))));
+        let Some((name, client)) = key.rsplit_once('\0').filter(|(name, _)| name.contains('\0')) else {
+            return self.plain.set(key, row.as_ref().map(RouteRow::target));
+        };
+        let mut group = self.shared.get_mut(name).map(std::mem::take).unwrap_or_default();
+        group.set(client, row);
+        self.shared.set(name, Some(group).filter(|group| !group.is_empty()));
+        self.member_changes += 1;
     }
 
-    /// The members of the shared subscriptions that match a topic, by filter, group and client.
-    pub(crate) fn members(&self, topic: &str) -> impl Iterator<Item = (&str, RouteRow)> + use<'_> {
-        let members = self.shared.matching(topic).into_iter();
-        members.map(|(key, (row, _))| (key, *row))
+    /// The members of the shared subscriptions that match a topic, each with the key of its group.
+    pub(crate) fn members(&self, topic: &str) -> impl Iterator<Item = (&str, &str, &RouteRow)> + use<'_> {
+        let groups = self.shared.matching(topic).into_iter();
+        groups.flat_map(|(key, group)| group.members().map(move |(client, row)| (key, client, row)))
+    }
+
+    /// The route of the member of a group that could best take a message of this one.
+    pub(crate) fn other_member(&self, share: &Share, client: &str) -> Option<&RouteRow> {
+        let mut members = self.shared.get(&share.group)?.members();
+        members.find(|(other, _)| *other != client).map(|(_, row)| row)
     }
 
     /// The shards that may get a topic's messages, perhaps repeated.
     pub(super) fn shards(&self, topic: &str) -> Vec<ShardId> {
         let plain = self.plain.matching(topic).into_iter().map(|(_, shard)| *shard);
-        let shared = self.members(topic).map(|(_, row)| shard_of(&row));
-        plain.chain(shared).collect()
+        let groups = self.shared.matching(topic).into_iter();
+        plain.chain(groups.flat_map(|(_, group)| group.shards())).collect()
     }
-}
-
-fn shard_of(row: &RouteRow) -> ShardId {
-    ShardId(row.shard as u16)
-}
-
-/// The filter with its group, and the client, in the key of a shared route.
-fn split(key: &str) -> (&str, &str) {
-    key.rsplit_once('\0').unwrap_or_default()
 }
 
 impl PubsubService<'_> {
@@ -95,102 +95,121 @@ impl PubsubService<'_> {
         Ok(())
     }
 
-    /// Sends a publication to each shard with subscribers: as a durable effect, unless it has QoS 0.
-    pub(super) fn route_publication(
+    /// Where a message goes that its topic has taken at this stamp.
+    pub(super) fn routing(&mut self, publish: &Publish, access: &Access, at: u64, io: &mut Io<'_>) -> Routing {
+        let acknowledged = usize::from(publish.message.qos > 0);
+        Routing {
+            at,
+            audiences: match access.delivers_notifications {
+                true => self.audiences(&publish.topic, access, acknowledged, io),
+                false => Vec::new(),
+            },
+            drops_payload: !access.delivers_payloads,
+            is_stored_later: false,
+        }
+    }
+
+    /// The subscribers of a topic by shard, with the next member of each group. They are for a publication with so many
+    /// `acknowledged` messages.
+    pub(super) fn audiences(
         &mut self,
-        transaction: &mut Transaction,
-        publication: &Publication,
+        topic: &str,
         access: &Access,
+        acknowledged: usize,
         io: &mut Io<'_>,
-    ) {
-        let (mut members, left_out) = self.next_members(&publication.topic, access, io);
-        let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
-        let lost = (left_out * acknowledged) as u64;
-        self.engine
-            .count_loss(Loss::MqttSharedGroups, &publication.topic, lost, io);
-        let plain = self.pubsub.topics.routes.plain.matching(&publication.topic).into_iter();
+    ) -> Vec<Audience> {
+        let (mut members, left_out) = self.next_members(topic, access, acknowledged > 0);
+        if left_out > 0 {
+            io.count_refusal(RefusalReason::MqttGroups);
+            let lost = (left_out * acknowledged) as u64;
+            self.engine.count_loss(Loss::MqttSharedGroups, topic, lost, io);
+        }
+        let plain = self.pubsub.topics.routes.plain.matching(topic).into_iter();
         let mut shards: Vec<ShardId> = plain.map(|(_, shard)| *shard).collect();
         shards.extend(members.iter().map(|(shard, _)| *shard));
         shards.sort_unstable();
         shards.dedup();
-        let is_durable = acknowledged > 0;
-        let is_large = is_durable && shards.len() > 1 && shards.len() * publication.encoded_len() > COPIES_BYTES_MAX;
-        let event = is_large.then(|| self.engine.stamp(io).0);
-        if let Some(stamp) = event {
-            transaction.put(event_key(self.engine.id(), stamp), publication);
-        }
-        for shard in shards {
-            let here = members.extract_if(.., |(of, _)| *of == shard);
-            let deliver = Deliver {
-                publication: publication.clone(),
-                readers: access.readers_in(shard).clone(),
-                members: here.map(|(_, member)| member).collect(),
-                event: None,
-            };
-            if is_large {
-                let reference = Deliver {
-                    publication: Publication::default(),
-                    event,
-                    ..deliver.clone()
-                };
-                let row = Durable::from(EffectBody::Deliver(reference)).encode();
-                self.engine
-                    .enqueue_durable(transaction, shard, EffectBody::Deliver(deliver).into(), row, io);
-            } else if is_durable {
-                self.engine
-                    .enqueue_effect(transaction, shard, EffectBody::Deliver(deliver).into(), io);
-            } else {
-                self.send_at_most_once(transaction, shard, deliver, io);
-            }
-        }
+        let audience = |shard| {
+            let here = members.extract_if(.., |(of, _)| *of == shard).map(|(_, member)| member);
+            Audience::new(shard, access.readers_in(shard).clone(), here.collect())
+        };
+        shards.into_iter().map(audience).collect()
     }
 
-    fn send_at_most_once(&mut self, transaction: &mut Transaction, to: ShardId, deliver: Deliver, io: &mut Io<'_>) {
-        let max = self.engine.config().limits.mqtt.qos0_bytes_max;
-        let credit = self.pubsub.topics.credits.entry(to).or_default();
-        if credit.take(DELIVERY_BYTES + deliver.encoded_len(), max) {
-            transaction.cause(PeerBody::Deliver(deliver).to(to, 0));
-        } else {
-            io.count_refusal(RefusalReason::MqttBehind);
-        }
-        let probe = credit.probe(max).map(PeerBody::Probe);
-        transaction.effects.extend(probe.map(|probe| probe.to(to, 0)));
-    }
-
-    /// One member of each matching shared subscription (§4.8.2), round-robin among the members that may read the topic;
-    /// connected ones are preferred. Also returns how many subscriptions are left out.
-    fn next_members(&self, topic: &str, access: &Access, io: &mut Io<'_>) -> (Vec<(ShardId, Member)>, usize) {
-        let routes = self.pubsub.topics.routes.shared.matching(topic);
-        let config = self.engine.config();
+    /// One member of each matching group, and how many groups are left out.
+    fn next_members(&self, topic: &str, access: &Access, is_acknowledged: bool) -> (Vec<(ShardId, Member)>, usize) {
+        let may_be_handed_on = is_acknowledged && self.engine.feature_level() >= levels::HANDING_ON;
         let (mut chosen, mut bytes, mut left_out) = (Vec::new(), 0, 0);
-        for group in routes.chunk_by(|(one, _), (other, _)| split(one).0 == split(other).0) {
-            let mut able: Vec<(&str, &RouteRow)> = group.iter().map(|(key, (row, _))| (split(key).1, row)).collect();
-            able.retain(|(client, row)| access.readers_in(shard_of(row)).contains(account_of(client), config));
-            if able.iter().any(|(_, row)| row.connected) {
-                able.retain(|(_, row)| row.connected);
-            }
-            let Some((_, (_, turns))) = group.first().filter(|_| !able.is_empty()) else {
+        for (key, group) in self.pubsub.topics.routes.shared.matching(topic) {
+            let reads = |client: &str, row: &RouteRow| self.member_reads(access, client, row);
+            let Some((client, row)) = group.choose(self.engine.id(), reads) else {
                 continue;
             };
-            // Each shard begins with another member.
-            let turn = turns
-                .replace(turns.get().wrapping_add(1))
-                .wrapping_add(self.engine.id().0.into());
-            let (client, row) = able[turn % able.len()];
-            let member = Member {
-                client: client.to_owned(),
-                options: row.shared.unwrap_or_default(),
-            };
+            let mut member = member(client, row);
             bytes += member.encoded_len();
             if bytes > MEMBERS_BYTES_MAX {
                 left_out += 1;
                 continue;
             }
-            chosen.push((shard_of(row), member));
-        }
-        if left_out > 0 {
-            io.count_refusal(RefusalReason::MqttGroups);
+            // Beyond that size the members that follow keep what they get.
+            member.share = (may_be_handed_on && chosen.len() * key.len() <= MEMBERS_BYTES_MAX).then(|| Share {
+                group: key.to_owned(),
+                was_open: access.readers_in(row.target()).is_everybody(),
+                has_returned: false,
+            });
+            chosen.push((row.target(), member));
         }
         (chosen, left_out)
+    }
+
+    fn member_reads(&self, access: &Access, client: &str, row: &RouteRow) -> bool {
+        let readers = access.readers_in(row.target());
+        readers.contains(account_of(client), self.engine.config())
+    }
+
+    /// Gives a message of a shared subscription to another member that may read its topic, or else back.
+    pub(crate) fn hand_on(
+        &mut self,
+        transaction: &mut Transaction,
+        HandOn { publication, share }: HandOn,
+        io: &mut Io<'_>,
+    ) {
+        let Publication {
+            topic,
+            publisher: former,
+            ..
+        } = &publication;
+        let access = self.stored_access(topic, account_of(former), io);
+        let reads = |client: &str, row: &RouteRow| match &access {
+            Some(access) => self.member_reads(access, client, row),
+            None => share.was_open,
+        };
+        let (group, here) = (self.pubsub.topics.routes.shared.get(&share.group), self.engine.id());
+        let other = group.and_then(|group| group.choose(here, |client, row| client != former && reads(client, row)));
+        let Some((client, row)) = other.or_else(|| group?.members().find(|(client, _)| client == former)) else {
+            let lost = publication.messages.len() as u64;
+            return self.engine.count_loss(Loss::MqttSharedMember, former, lost, io);
+        };
+        let has_returned = client == former;
+        let share = Some(Share {
+            has_returned,
+            ..share.clone()
+        });
+        let (to, member) = (
+            row.target(),
+            Member {
+                share,
+                ..member(client, row)
+            },
+        );
+        self.send_to_members(transaction, publication, to, vec![member], io);
+    }
+}
+
+fn member(client: &str, row: &RouteRow) -> Member {
+    Member {
+        client: client.to_owned(),
+        options: row.shared.unwrap_or_default(),
+        share: None,
     }
 }

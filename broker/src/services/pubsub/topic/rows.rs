@@ -17,6 +17,9 @@ pub(crate) struct RouteRow {
     /// Whether that client is connected.
     #[prost(bool, tag = "3")]
     pub(crate) connected: bool,
+    /// Whether its window is full. Not below feature level 11.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_busy: bool,
 }
 
 /// The retained value of a topic, in the form in which it was published.
@@ -30,6 +33,19 @@ pub(crate) struct RetainedRow {
     /// The id of the item that set it.
     #[prost(string, tag = "3")]
     pub(crate) id: String,
+    /// `None` if the topic's own shard has delivered it.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) sequencer: Option<Sequencer>,
+}
+
+/// The shard that delivers a client's messages.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub(crate) struct Sequencer {
+    #[prost(uint32, tag = "1")]
+    pub(crate) shard: u32,
+    /// A full JID; empty for messages that no client has published.
+    #[prost(string, tag = "2")]
+    pub(crate) client: String,
 }
 
 pub(crate) fn retained_key(shard: ShardId, topic: &str) -> Key {

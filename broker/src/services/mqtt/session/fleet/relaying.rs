@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::super::delivering::BATCH_BYTES;
 use super::super::messages::Sent;
+use super::super::payloads::BATCH_BYTES;
 use crate::engine::session::Receipt;
 use crate::engine::{Effect, Gathering, Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::fleet::{Listens, News};

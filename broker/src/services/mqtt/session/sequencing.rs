@@ -1,0 +1,448 @@
+//! Sequencing: the messages of a connection are sent on in the order of its frames, whichever topic answers first
+//! (`docs/decisions/0034-path-of-a-publish.md`).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use super::publishing::note_received;
+use super::{Client, FrameRef, Sessions, State, transaction_of};
+use crate::engine::{BatchNo, Effect, Engine, Io, Pipeline, RefusalReason, Transaction};
+use crate::levels;
+use crate::link::ShardId;
+use crate::link::mqtt::{self as link, FRAMES_MAX, SECOND};
+use crate::mqtt::rows::{SequencedRow, sequenced_key};
+use crate::mqtt::{MqttService, Task};
+use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
+use crate::pubsub::{Pubsub, PubsubService};
+use heronry_mqtt::Reason;
+
+/// Microseconds of a new term in which edges repeat the frames of their connections.
+const REPEAT_TIME: u64 = SECOND;
+
+/// The publishes of a connection that are not sent on yet, in order. Its edge bounds their number.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    open: VecDeque<Turn>,
+    /// How many of them need a commit or an answer: all but those with QoS 0 and without RETAIN.
+    kept: usize,
+    /// The first one waits for room in an outbox.
+    is_strained: bool,
+    /// The batch that the last message which is sent on waits for.
+    committing: BatchNo,
+}
+
+#[derive(Debug)]
+struct Turn {
+    /// The number of its call; without a call, of the one before.
+    call: u64,
+    publish: Publish,
+    /// Its packet identifier.
+    id: u32,
+    /// As in [`link::Publish`].
+    is_strict: bool,
+    /// It has QoS 0 and its topic's shard is silent, so it is dropped rather than waited for.
+    is_dispensable: bool,
+    since: Duration,
+    /// The topic's answer. It has no routing if the topic's shard delivers the message.
+    answer: Option<Result<Option<Routing>, Reason>>,
+}
+
+/// What waits for the turns of clients, and what those wait for besides their topics.
+#[derive(Debug, Default)]
+pub(super) struct Sequencer {
+    /// The clients whose first turn waits for room in the outbox for a shard.
+    strained: BTreeMap<ShardId, VecDeque<String>>,
+    /// By the client that they wait for. The pages that other shards have open bound them.
+    flushes: BTreeMap<String, Vec<Flush>>,
+}
+
+/// A [`PeerBody::Flush`] that is not answered.
+#[derive(Debug)]
+struct Flush {
+    from: ShardId,
+    call: u64,
+    /// It waits for the turns up to this call; `None` while the edge may be repeating frames.
+    through: Option<u64>,
+}
+
+impl Sequencer {
+    pub(super) fn is_strained(&self) -> bool {
+        !self.strained.is_empty()
+    }
+}
+
+impl Turns {
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Whether none needs a row.
+    pub(super) fn are_volatile(&self) -> bool {
+        self.kept == 0
+    }
+
+    /// Whether all messages have left.
+    pub(super) fn are_over(&self, pipeline: &Pipeline<Effect>) -> bool {
+        self.open.is_empty() && pipeline.is_committed(self.committing)
+    }
+
+    /// Whether the first one can be taken.
+    pub(super) fn is_due(&self) -> bool {
+        let is_answered = |turn: &Turn| turn.answer.is_some();
+        let is_due = |first: &Turn| is_answered(first) || (first.is_dispensable && self.open.iter().any(is_answered));
+        !self.is_strained && self.open.front().is_some_and(is_due)
+    }
+
+    fn of_call(&mut self, call: u64) -> Option<&mut Turn> {
+        let at = self.open.partition_point(|turn| turn.call < call);
+        self.open
+            .get_mut(at)
+            .filter(|turn| turn.call == call && turn.answer.is_none())
+    }
+}
+
+impl Turn {
+    /// A shard that the message is for and whose outbox is full.
+    fn strained_by(&self, engine: &Engine, elapsed: Duration) -> Option<ShardId> {
+        let routing = self
+            .answer
+            .as_ref()?
+            .as_ref()
+            .ok()?
+            .as_ref()
+            .filter(|_| self.publish.message.qos > 0)?;
+        let mut shards = routing.audiences.iter().map(Audience::shard);
+        shards.find(|shard| is_full(engine, *shard, elapsed))
+    }
+}
+
+fn is_full(engine: &Engine, to: ShardId, elapsed: Duration) -> bool {
+    engine.peers().pressure(to, elapsed).owed >= engine.config().limits.pubsub.outbox_max
+}
+
+impl Sessions {
+    /// The question of a call for a new leader of its topic's shard. There is none with QoS 0, which is never repeated,
+    /// and none of a connection that has ended, which would follow its will.
+    pub(in crate::services::mqtt) fn to_repeat(&mut self, frame_ref: &FrameRef, call: u64) -> Option<Publish> {
+        let publish = &self.frames_of(frame_ref)?.turns.of_call(call)?.publish;
+        (!publish.message.is_volatile()).then(|| Publish {
+            repeat: true,
+            ..publish.clone()
+        })
+    }
+}
+
+impl MqttService<'_> {
+    /// Asks the qualified topic about a message. One that is refused, or was published under a former leader, only waits
+    /// for its turn.
+    pub(super) fn begin_turn(
+        &mut self,
+        frame_ref: FrameRef,
+        repeat: bool,
+        topic: Result<String, Reason>,
+        packet: link::Publish,
+        io: &mut Io<'_>,
+    ) {
+        let refusal = topic.as_ref().err().copied();
+        let publish = Publish {
+            topic: topic.unwrap_or_default(),
+            publisher: frame_ref.client.clone(),
+            message: packet.message,
+            connection: frame_ref.connection,
+            frame: frame_ref.frame,
+            repeat,
+            is_sequenced: self.engine.feature_level() >= levels::SEQUENCER,
+            at: None,
+        };
+        let to = self.engine.config().shard_of(&publish.topic);
+        let mut known = refusal.or_else(|| self.former_answer(&publish, io));
+        if known.is_none() && self.would_overtake_will(&publish.publisher, to) {
+            io.count_refusal(RefusalReason::ForwardTimeout);
+            known = Some(Reason::UNSPECIFIED_ERROR);
+        }
+        let call = match known {
+            Some(_) if publish.frame == 0 => return,
+            Some(_) => self.mqtt.calls.last(),
+            None => self.ask_topic(to, &publish, frame_ref, io),
+        };
+        let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
+            return;
+        };
+        let (turns, is_volatile) = (
+            &mut client.frames.get_or_insert_default().turns,
+            publish.message.is_volatile(),
+        );
+        turns.kept += usize::from(!is_volatile);
+        turns.open.push_back(Turn {
+            call,
+            publish,
+            id: packet.id,
+            is_strict: packet.is_strict,
+            is_dispensable: is_volatile && self.mqtt.calls.is_silent(to),
+            since: io.elapsed,
+            answer: known.map(|reason| if reason.is_error() { Err(reason) } else { Ok(None) }),
+        });
+    }
+
+    /// The answer that a former leader has committed for a repeated frame with QoS 0 or 1.
+    fn former_answer(&self, publish: &Publish, io: &Io<'_>) -> Option<Reason> {
+        if !publish.repeat || publish.message.qos == 2 {
+            return None;
+        }
+        let (last, _) = noted_frames(self.engine, publish, false, io).pop_last()?;
+        let refusal = || noted_frames(self.engine, publish, true, io).remove(&publish.frame);
+        (publish.frame <= last).then(|| refusal().map_or(Reason::SUCCESS, |code| Reason(code as u8)))
+    }
+
+    /// Takes the answer of a topic.
+    pub(in crate::services::mqtt) fn topic_answered(
+        &mut self,
+        frame_ref: &FrameRef,
+        call: u64,
+        reply: Reply,
+        io: &mut Io<'_>,
+    ) {
+        let Some(turns) = self.mqtt.sessions.frames_of(frame_ref).map(|frames| &mut frames.turns) else {
+            return;
+        };
+        if let Some(turn) = turns.of_call(call) {
+            let reason = reply.reason();
+            turn.answer = Some(if reason.is_error() {
+                Err(reason)
+            } else {
+                Ok(reply.routing)
+            });
+        }
+        if turns.is_due() {
+            self.advance_frames(&frame_ref.client, io);
+        }
+    }
+
+    /// Takes a client's turns that are due.
+    pub(super) fn take_turns(&mut self, name: &str, io: &mut Io<'_>) {
+        let Sessions { clients, sequencer, .. } = &mut self.mqtt.sessions;
+        let Some(client) = clients.get_mut(name) else { return };
+        let timeout = self.engine.config().limits.forward_timeout;
+        let mut turning = Turning {
+            engine: self.engine,
+            pubsub: self.pubsub,
+            client,
+        };
+        while let Some(turns) = turning.turns().filter(|turns| turns.is_due())
+            && let Some(mut turn) = turns.open.pop_front()
+        {
+            match turn.strained_by(turning.engine, io.elapsed) {
+                Some(shard) if io.elapsed < turn.since + timeout => {
+                    sequencer.strained.entry(shard).or_default().push_back(name.to_owned());
+                    turning.put_back(turn);
+                    break;
+                }
+                Some(_) => {
+                    io.count_refusal(RefusalReason::OutboxFull);
+                    turn.answer = Some(Err(Reason::UNSPECIFIED_ERROR));
+                }
+                None => {}
+            }
+            turning.take(turn, io);
+        }
+        if !sequencer.flushes.is_empty() {
+            self.answer_flushes(name, io);
+        }
+    }
+
+    /// Goes on with the clients that have waited for an outbox which has room now.
+    pub(in crate::services::mqtt) fn relieve_strained(&mut self, io: &mut Io<'_>) {
+        for shard in Vec::from_iter(self.mqtt.sessions.sequencer.strained.keys().copied()) {
+            while !is_full(self.engine, shard, io.elapsed)
+                && let Some(clients) = self.mqtt.sessions.sequencer.strained.get_mut(&shard)
+                && let Some(name) = clients.pop_front()
+            {
+                self.try_again(&name, io);
+            }
+        }
+        self.mqtt
+            .sessions
+            .sequencer
+            .strained
+            .retain(|_, clients| !clients.is_empty());
+    }
+
+    fn try_again(&mut self, name: &str, io: &mut Io<'_>) {
+        let client = self.mqtt.sessions.clients.get_mut(name);
+        if let Some(frames) = client.and_then(|client| client.frames.as_mut()) {
+            frames.turns.is_strained = false;
+            self.advance_frames(name, io);
+        }
+    }
+
+    /// Refuses publishes that have waited too long for an outbox, and answers the flushes of connections that have ended
+    /// or resumed.
+    pub(in crate::services::mqtt) fn tick_sequencer(&mut self, io: &mut Io<'_>) {
+        for name in std::mem::take(&mut self.mqtt.sessions.sequencer.strained)
+            .into_values()
+            .flatten()
+        {
+            self.try_again(&name, io);
+        }
+        for name in Vec::from_iter(self.mqtt.sessions.sequencer.flushes.keys().cloned()) {
+            self.answer_flushes(&name, io);
+        }
+    }
+
+    /// Takes a [`PeerBody::Flush`].
+    pub(super) fn flush_asked(&mut self, from: ShardId, call: u64, name: &str, io: &mut Io<'_>) {
+        let flushes = self.mqtt.sessions.sequencer.flushes.entry(name.to_owned()).or_default();
+        flushes.push(Flush {
+            from,
+            call,
+            through: None,
+        });
+        self.answer_flushes(name, io);
+    }
+
+    fn answer_flushes(&mut self, name: &str, io: &mut Io<'_>) {
+        let Sessions {
+            clients,
+            sequencer,
+            wills,
+            ..
+        } = &mut self.mqtt.sessions;
+        let client = clients.get(name).filter(|client| client.has_connection());
+        let is_early = io.now.0 < wills.term_began + REPEAT_TIME;
+        let may_repeat =
+            |client: &Client| client.state == State::Inherited || (is_early && client.connection < wills.term_began);
+        let flushes = sequencer.flushes.get_mut(name);
+        let Some(flushes) = flushes.filter(|_| !client.is_some_and(|client| may_repeat(client))) else {
+            return;
+        };
+        let first = client.and_then(|client| Some(client.frames.as_ref()?.turns.open.front()?.call));
+        let is_due = |flush: &mut Flush| {
+            let through = *flush.through.get_or_insert(self.mqtt.calls.last());
+            first.is_none_or(|first| first > through)
+        };
+        for Flush { from, call, .. } in flushes.extract_if(.., is_due) {
+            let reply = || PeerBody::Reply(Reply::default()).to(from, call);
+            let outbox = BTreeMap::from([(from, self.engine.last_durable(from, io))]);
+            let mut transaction = Transaction::of_shard();
+            transaction.cause(Effect::AfterEffects(outbox, Box::new((reply(), reply()))));
+            self.engine.finish(transaction, io);
+        }
+        if flushes.is_empty() {
+            sequencer.flushes.remove(name);
+        }
+    }
+}
+
+/// A client whose turns are being taken.
+struct Turning<'a> {
+    engine: &'a mut Engine,
+    pubsub: &'a mut Pubsub,
+    client: &'a mut Client,
+}
+
+impl Turning<'_> {
+    fn turns(&mut self) -> Option<&mut Turns> {
+        self.client.frames.as_mut().map(|frames| &mut frames.turns)
+    }
+
+    fn put_back(&mut self, turn: Turn) {
+        if let Some(turns) = self.turns() {
+            turns.open.push_front(turn);
+            turns.is_strained = true;
+        }
+    }
+
+    /// Sends a message on, or refuses it. Its frame is done when that is committed.
+    fn take(&mut self, mut turn: Turn, io: &mut Io<'_>) {
+        let (frame, is_volatile) = (turn.publish.frame, turn.publish.message.is_volatile());
+        let is_exactly_once = turn.publish.message.qos == 2;
+        let answer = turn.answer.take().unwrap_or(Err(Reason::UNSPECIFIED_ERROR));
+        let answer = self.client.refusal.map_or(answer, Err);
+        let reason = answer.as_ref().err().copied().unwrap_or(Reason::SUCCESS);
+        if reason.is_error() && turn.is_strict {
+            self.client.refusal = Some(reason);
+        }
+        let Some(turns) = self.turns() else { return };
+        turns.kept -= usize::from(!is_volatile);
+        let committing = turns.committing;
+        let waits = turn.publish.message.qos > 0 || !self.engine.pipeline().is_committed(committing);
+        let frame_ref = waits.then(|| self.client.frame_ref(&*turn.publish.publisher, frame));
+        let mut transaction = self.transaction_for(turn, answer, io);
+        let Some(frames) = &mut self.client.frames else { return };
+        match frame_ref {
+            Some(frame_ref)
+                if is_exactly_once || !(transaction.writes.is_empty() && transaction.effects.is_empty()) =>
+            {
+                transaction.cause(match frame {
+                    0 => Task::Sent(frame_ref.client),
+                    _ => Task::Step(frame_ref, reason),
+                });
+                self.engine.finish(transaction, io);
+                frames.turns.committing = self.engine.pipeline().waits_for(None);
+            }
+            _ => {
+                self.engine.defer_all(transaction.effects);
+                if frame != 0 {
+                    frames.step(frame, 0, reason);
+                }
+            }
+        }
+    }
+
+    fn transaction_for(&mut self, turn: Turn, answer: Result<Option<Routing>, Reason>, io: &mut Io<'_>) -> Transaction {
+        let (publish, mut transaction) = (turn.publish, Transaction::of_shard());
+        let routing = match answer {
+            Err(reason) => {
+                self.note_frame(&mut transaction, &publish, reason, io);
+                return transaction;
+            }
+            Ok(routing) => routing,
+        };
+        if publish.message.qos == 2 {
+            self.client.has_received = true;
+            transaction = transaction_of(&publish.publisher);
+            if !note_received(self.engine, &mut transaction, &publish.publisher, turn.id, io) {
+                return transaction;
+            }
+            if routing.as_ref().is_none_or(|routing| routing.is_stored_later) {
+                let (to, at) = (
+                    self.engine.config().shard_of(&publish.topic),
+                    routing.as_ref().map(|routing| routing.at),
+                );
+                let effect = EffectBody::Publish(Publish { at, ..publish.clone() });
+                self.engine.enqueue_effect(&mut transaction, to, effect.into(), io);
+            }
+        }
+        if let Some(routing) = routing.filter(|routing| !routing.audiences.is_empty()) {
+            self.note_frame(&mut transaction, &publish, Reason::SUCCESS, io);
+            PubsubService::new(self.engine, self.pubsub).send_routed(&mut transaction, publish, routing, io);
+        }
+        transaction
+    }
+
+    /// Notes the answer to a frame with QoS 1 for the next leader. A lone node has none that a connection would reach.
+    fn note_frame(&mut self, transaction: &mut Transaction, publish: &Publish, reason: Reason, io: &Io<'_>) {
+        if publish.message.qos != 1 || !publish.is_sequenced || self.engine.is_alone() {
+            return;
+        }
+        self.client.has_sequenced = true;
+        let mut frames = BTreeMap::from([(publish.frame, reason.0.into())]);
+        if reason.is_error() {
+            let repeatable = publish.frame.saturating_sub(FRAMES_MAX as u64);
+            frames.extend(noted_frames(self.engine, publish, true, io).split_off(&repeatable));
+        }
+        let (key, connection) = (
+            sequenced_key(self.engine, &publish.publisher, reason.is_error()),
+            publish.connection,
+        );
+        transaction.put(key, &SequencedRow { connection, frames });
+    }
+}
+
+/// The frames in a [`SequencedRow`] of the connection that has sent a message.
+fn noted_frames(engine: &Engine, publish: &Publish, of_refusals: bool, io: &Io<'_>) -> BTreeMap<u64, u32> {
+    let row = engine.row_or_log::<SequencedRow>(&sequenced_key(engine, &publish.publisher, of_refusals), io);
+    row.filter(|row| row.connection == publish.connection)
+        .unwrap_or_default()
+        .frames
+}
