@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use heronry_broker::link::{ShardId, Term};
+use heronry_broker::shard::{Administer, Inspect};
 use heronry_cluster::{Group, Leadership, Round};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use tokio::{
@@ -15,6 +16,7 @@ use tokio::{
 use super::{
     Inboxes, ShardLimits, Statuses, Wake,
     evaluator::{Evaluator, Surroundings},
+    inbox::Control,
     inline::SharedEvaluator,
     metrics,
 };
@@ -30,6 +32,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Shards {
     supervisor: ActorRef<Change>,
     ticker: JoinHandle<()>,
+    inboxes: Arc<Inboxes>,
 }
 
 impl Shards {
@@ -55,15 +58,20 @@ impl Shards {
             limits,
         };
         let (supervisor, _) = Actor::spawn(None, Supervisor(around), groups).await?;
+        let ticked = Arc::clone(&inboxes);
         let ticker = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(TICK);
             ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                inboxes.iter().for_each(|(_, inbox)| inbox.tick());
+                ticked.iter().for_each(|(_, inbox)| inbox.tick());
             }
         });
-        Ok(Self { supervisor, ticker })
+        Ok(Self {
+            supervisor,
+            ticker,
+            inboxes,
+        })
     }
 
     /// A replica of the group's shard is on this node from now on. Must not be called twice without [`Self::remove`] in
@@ -90,6 +98,15 @@ impl Shards {
     /// Ends the actors.
     pub(crate) async fn stop(&self) {
         self.ticker.abort();
+        // Outboxes drop their deliveries that are done, so that no subscriber gets one again after the next start.
+        let mut answers = Vec::new();
+        for (_, inbox) in self.inboxes.iter() {
+            let (request, (answer, answered)) =
+                (Box::new(Administer::Inspect(Inspect::Backlog(()))), oneshot::channel());
+            inbox.control(Control::Administer { request, answer });
+            answers.push(answered);
+        }
+        let _ = tokio::time::timeout(STOP_TIMEOUT, futures::future::join_all(answers)).await;
         // What has not ended by then ends with its runtime.
         let _ = self.supervisor.stop_and_wait(None, Some(STOP_TIMEOUT)).await;
     }

@@ -95,7 +95,8 @@ impl Deliveries {
         let (open, seq) = (self.open.get_or_insert_default(), delivery.seq);
         if !delivery.has_no_row {
             let is_same = |known: &&mut InFlight| {
-                known.seq == seq && (known.keeper == Keeper::Row || known.origin == delivery.origin)
+                (known.seq, u32::from(known.id)) == (seq, delivery.id)
+                    && (known.keeper == Keeper::Row || known.origin == delivery.origin)
             };
             if let Some(known) = open.in_flight.iter_mut().find(is_same) {
                 known.keeper = Keeper::Row;

@@ -1,11 +1,11 @@
-//! Faults at random steps: nothing acknowledged is lost, QoS 2 arrives once, and the death of a leader closes no
+//! Faults at random steps: nothing acknowledged is lost, QoS 2 arrives once, order holds across topics, and the death of a leader closes no
 //! socket.
 
 use super::*;
 use crate::testkit::room_tests::fault;
 use crate::testkit::{Fault, Seed};
 
-const TOPICS: usize = 3;
+const TOPICS: usize = 5;
 
 pub(super) fn take_steps(world: &mut World, draw: &mut Seed, most: usize) {
     for _ in 0..draw.below(most) {
@@ -63,24 +63,16 @@ fn publish_through(
         Table::MqttQueue,
         Table::MqttReceived,
         Table::MqttProgress,
+        Table::MqttPayload,
+        Table::Outbox,
         Table::PubsubEvent,
     ] {
         assert_eq!(world.rows_in(table), 0, "seed {seed}: {table:?}");
     }
-    by_topic(
-        (0..count)
-            .map(|number| format!("t/{} {number}", number % TOPICS))
-            .collect(),
-    )
+    Vec::from_iter((0..count).map(|number| format!("t/{} {number}", number % TOPICS)))
 }
 
-/// Order holds within a topic.
-fn by_topic(mut messages: Vec<String>) -> Vec<String> {
-    messages.sort_by_key(|message| message[..3].to_owned());
-    messages
-}
-
-fn leader_fails(world: &mut World, draw: &mut Seed) {
+pub(super) fn leader_fails(world: &mut World, draw: &mut Seed) {
     world.fault(fault(draw));
 }
 
@@ -92,7 +84,7 @@ fn no_client_notices_that_leaders_fail() {
             .map(|(name, filter)| world.subscriber(name, filter, qos));
         let sent = publish_through(&mut world, seed, qos, (12, 0), leader_fails);
         for client in clients {
-            assert_eq!(by_topic(world.got(client)), sent, "seed {seed}");
+            assert_eq!(world.got(client), sent, "seed {seed}");
         }
         assert!(world.clients.iter().all(|client| client.sockets == 1), "seed {seed}");
     }
@@ -112,7 +104,7 @@ fn qos_1_arrives_and_qos_2_arrives_once_when_nodes_and_sockets_die() {
         for client in clients {
             let (mut got, mut seen) = (world.got(client), std::collections::BTreeSet::new());
             got.retain(|got| qos == 2 || seen.insert(got.clone()));
-            assert_eq!(by_topic(got), sent, "seed {seed}");
+            assert_eq!(got, sent, "seed {seed}");
         }
     }
 }
@@ -124,7 +116,7 @@ fn a_fan_out_of_several_batches_reaches_everybody_once() {
         let clients = Vec::from_iter((0..18).map(|id| world.subscriber(&format!("{}/{id}", USERS[id % 6]), "t/+", 1)));
         let sent = publish_through(&mut world, seed, 1, (4, 65_000), leader_fails);
         for client in clients {
-            assert_eq!(by_topic(world.got(client)), sent, "seed {seed}");
+            assert_eq!(world.got(client), sent, "seed {seed}");
         }
     }
 }

@@ -4,8 +4,11 @@
 mod exactly_once;
 mod faults;
 mod fleets;
+mod groups;
 mod operators;
+mod order;
 mod policy;
+mod queues;
 mod sessions;
 mod topics;
 mod values;

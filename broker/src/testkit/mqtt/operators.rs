@@ -43,9 +43,11 @@ impl World {
         let shards = self.disks().count();
         for shard in (0..HOPS_MAX).flat_map(|_| 0..shards) {
             let awaited = self.findings(shard, Inspect::Backlog(())).lanes;
-            while !Lane::have_passed(&self.findings(shard, Inspect::Backlog(())).lanes, &awaited) {
-                assert!(self.step(), "a backlog does not move");
-            }
+            let has_passed = |_| {
+                self.step();
+                Lane::have_passed(&self.findings(shard, Inspect::Backlog(())).lanes, &awaited)
+            };
+            assert!((0..1000).any(has_passed), "a backlog does not move");
         }
     }
 

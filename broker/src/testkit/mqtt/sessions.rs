@@ -184,11 +184,16 @@ fn persistent_sessions_and_retained_values_come_back_from_a_backup() {
     );
     world.subscribe(passing, "t", options(0));
     world.publish(passing, retained("t", "kept"));
-    world.send_publish(publisher, message("t", &format!("once{}", " ".repeat(100_000)), 2));
+    world.send_publish(publisher, message("t", &format!("once{}", " ".repeat(120_000)), 2));
     assert!(world.until(0, |world| world.rows_in(Table::MqttReceived) > 0));
     world.mqtt_cut(publisher);
-    assert!(world.until(0, |world| world.rows_in(Table::MqttProgress) > 0));
-    assert!(TABLES.iter().all(|table| world.rows_in(*table) > 0));
+    assert!(world.until(0, |world| world.rows_in(Table::MqttPayload) > 0));
+    // The progress of a fan-out is never restored.
+    assert!(
+        TABLES
+            .iter()
+            .all(|table| *table == Table::MqttProgress || world.rows_in(*table) > 0)
+    );
 
     let clients = std::mem::take(&mut world.clients);
     let mut world = restored::restore(&restored::rows(&world));

@@ -257,9 +257,10 @@ fn publishers_wait_for_subscribers_shards_and_keep_their_order() {
     let mut world = world();
     world.configure(|config| config.limits.pubsub.outbox_max = 8);
     let (subscriber, publisher) = (world.subscriber("bob/sub", "t", 1), world.client("ann/pub"));
+    world.clients[subscriber].is_stalled = true;
     (0..50).for_each(|number| world.send_publish(publisher, message("t", &number.to_string(), 1)));
     world.drain();
-    assert!(!world.clients[publisher].unanswered.is_empty());
+    assert_eq!(world.clients[publisher].unanswered.len(), 42);
     world.calm();
     assert_eq!(
         world.got(subscriber),

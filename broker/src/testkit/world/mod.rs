@@ -69,6 +69,8 @@ pub struct World {
     lives: u64,
     dead: BTreeSet<EdgeId>,
     steps: usize,
+    /// How many batches shards have proposed.
+    pub(super) batches: usize,
     /// What came of operators' requests.
     pub(super) administered: Vec<Administered>,
     /// What goes wrong after so many steps.
@@ -144,6 +146,7 @@ impl World {
             lives: 0,
             dead: BTreeSet::new(),
             steps: 0,
+            batches: 0,
             administered: Vec::new(),
             to_come: None,
             stalled: Vec::new(),

@@ -1,4 +1,4 @@
-//! MQTT clients in the world. They speak MQTT 5 to real connections, acknowledge what they get, and repeat what is
+//! MQTT clients in the world. They speak MQTT to real connections, acknowledge what they get, and repeat what is
 //! unacknowledged when they reconnect.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -10,7 +10,7 @@ use super::edges::Socket;
 use crate::edge::{Connection, mqtt};
 use crate::link::{Conn, EdgeId, ShardId};
 use crate::testkit::network::{Parcel, Party};
-use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Version};
+use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS};
 use heronry_xmpp::sasl::{CertifiedName, ChannelBindings};
 
 /// On the network clients are the devices from this number on.
@@ -111,7 +111,7 @@ impl World {
 
     pub(in crate::testkit) fn mqtt_send(&mut self, number: usize, packet: Packet) {
         let (client, mut bytes) = (&mut self.clients[number], Vec::new());
-        packet.encode(Version::V5, &mut bytes);
+        packet.encode(client.connect.version, &mut bytes);
         if let Packet::Publish(Publish { id: id @ 1.., .. }) | Packet::PubRel(Ack { id, .. }) = packet {
             client.unanswered.push((id, packet));
         }
@@ -139,7 +139,7 @@ impl World {
             Parcel::Bytes(socket, bytes) if Some(socket) == current => {
                 let mut input = &bytes[..];
                 while let Some(frame) = Framer::default().next(&mut input, usize::MAX).expect("a frame") {
-                    let packet = Packet::decode(frame, Version::V5).expect("a packet");
+                    let packet = Packet::decode(frame, self.clients[number].connect.version).expect("a packet");
                     if let Some(answer) = self.clients[number].receive(packet) {
                         self.mqtt_send(number, answer);
                     }
@@ -163,6 +163,23 @@ impl World {
 
     pub(in crate::testkit) fn shard_config(&self) -> &crate::shard::Config {
         &self.shard_config
+    }
+
+    /// Gives all shards a feature level. A lower one takes new leaders.
+    pub(in crate::testkit) fn set_level(&mut self, level: u32) {
+        let is_lower = level < std::mem::replace(&mut self.shard_config.feature_level, level);
+        for shard in 0..self.hosts.len() {
+            self.hosts[shard].shard.set_feature_level(level);
+            if is_lower {
+                self.fault(super::Fault::Leader {
+                    shard,
+                    keep_messages: true,
+                    keep_batches: true,
+                });
+            }
+        }
+        self.calm();
+        assert!(self.hosts.iter().all(|host| host.shard.engine.feature_level() == level));
     }
 
     /// Changes the configuration of all shards, and of their next leaders.

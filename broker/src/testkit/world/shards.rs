@@ -149,7 +149,10 @@ impl World {
     fn shard_output(&mut self, place: usize, output: Output) {
         let from = Party::Shard(ShardId(place as u16));
         match output {
-            Output::Propose { no, batch } => self.hosts[place].proposed.push_back((no, batch)),
+            Output::Propose { no, batch } => {
+                self.batches += 1;
+                self.hosts[place].proposed.push_back((no, batch));
+            }
             Output::Edge { to, term, message } => {
                 if !self.dead.contains(&to) {
                     self.network.send(from, Party::Edge(to), Parcel::ToEdge(term, message));
