@@ -62,9 +62,15 @@ pub(crate) struct Access {
     pub(super) publishers: Accounts,
     /// Readers in the shards that have listed ones, and in the others. A fleet is listed for all.
     readers: (BTreeMap<ShardId, Accounts>, Accounts),
-    /// The largest message with QoS 0 that needs no evaluation; `None` if the node checks payloads or has XMPP
-    /// subscribers or collections.
+    /// The largest message that needs no evaluation unless it is stored; `None` if the node checks payloads, has XMPP
+    /// subscribers or collections, or has a history that the policy ends.
     pub(super) volatile_bytes_max: Option<usize>,
+    /// The policy says `keep = 0`: no message is stored unless it is retained.
+    pub(super) keeps_nothing: bool,
+    /// The topic has no node.
+    pub(super) is_unwritten: bool,
+    /// The count of [changes](crate::policy::Policies::changes) of policies at which all this was true.
+    pub(super) policy_changes: u64,
     /// `pubsub#deliver_notifications` and `pubsub#deliver_payloads`.
     pub(super) delivers_notifications: bool,
     pub(super) delivers_payloads: bool,
@@ -131,12 +137,16 @@ impl Evaluation<'_> {
             && config.deliver_notifications
             && config.deliver_payloads;
         let is_observed = !node.state.followers.is_empty() || !node.row.parents.is_empty();
+        let ends_history = node.state.items > 0 && self.keep(node) == Some(0);
         Ok(Access {
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, fleets)),
             delivers_notifications: config.deliver_notifications,
             delivers_payloads: config.deliver_payloads,
-            volatile_bytes_max: (is_plain && !is_observed)
+            keeps_nothing: self.keeps_nothing(node),
+            is_unwritten: false,
+            policy_changes: self.config.policies.changes(),
+            volatile_bytes_max: (is_plain && !is_observed && !ends_history)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })
     }
@@ -145,9 +155,10 @@ impl Evaluation<'_> {
     /// hold only for this publisher.
     pub(super) fn unwritten_access(&self, node: &Node) -> Result<Access, StanzaError> {
         let mut access = self.topic_access(node)?;
+        access.is_unwritten = true;
         if self.config.pubsub_creators == Creators::Admins {
             access.publishers = Accounts::new(true, []);
-            access.readers.0.clear();
+            access.readers = (BTreeMap::new(), Accounts::new(!reads(node, Affiliation::None), []));
         }
         Ok(access)
     }

@@ -1,5 +1,5 @@
 //! The cache of topics that are published to. An entry is removed by the evaluation that changes its node's rights or
-//! subscribers.
+//! subscribers. A change of policy outdates all entries, and each is replaced at its topic's next publish.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::access::Access;
+use crate::engine::Config;
 use crate::pubsub::topic::peer::Publish;
 use heronry_rows::Timestamp;
 
@@ -34,19 +35,32 @@ impl Entry {
 }
 
 impl Cache {
+    /// A topic's entry, even if it is outdated.
     pub(super) fn access(&self, topic: &str) -> Option<Arc<Access>> {
         self.entries.get(topic).map(|entry| Arc::clone(&entry.access))
     }
 
-    /// Adds a topic unless it is there.
+    /// A topic's entry, unless a policy has changed since it was made.
+    pub(super) fn current(&self, topic: &str, config: &Config) -> Option<Arc<Access>> {
+        let access = self.access(topic);
+        access.filter(|access| access.policy_changes == config.policies.changes())
+    }
+
+    /// Adds a topic, or replaces its entry if that is outdated.
     pub(super) fn add(&mut self, topic: &str, access: &Arc<Access>, bytes_max: usize) {
-        if self.entries.contains_key(topic) {
-            return;
+        let mut unstored = None;
+        if let Some(entry) = self.entries.get(topic) {
+            // Rights without a node may be those of one publisher: the latest is the likeliest to come again.
+            if entry.access.policy_changes == access.policy_changes && !entry.access.is_unwritten {
+                return;
+            }
+            unstored = self.take_unstored(topic).filter(|_| !access.keeps_nothing);
+            self.remove(topic);
         }
         self.make_room(topic, bytes_max);
         let entry = Entry {
             access: Arc::clone(access),
-            unstored: None,
+            unstored,
         };
         self.bytes += entry.size(topic);
         self.entries.insert(topic.into(), entry);

@@ -31,7 +31,7 @@ impl Evaluation<'_> {
     }
 
     /// Whether the policy says `keep = 0` of this name.
-    pub(crate) fn is_transit(&self) -> bool {
+    fn is_transit(&self) -> bool {
         self.keep_by_name() == Some(0)
     }
 

@@ -164,6 +164,9 @@ impl Evaluation<'_> {
     /// Sets or deletes the retained value for a message with QoS 2, whose item follows later.
     pub(super) fn retain_ahead(&mut self, item: &NewItem, message: &Message) -> Result<(), Refusal> {
         let (node, _) = self.node_to_publish_to(std::slice::from_ref(item), None)?;
+        if self.topic.unwritten.is_some() {
+            return Ok(());
+        }
         self.put_state(&node);
         let row = ItemRow {
             payload: item
@@ -277,7 +280,7 @@ impl Evaluation<'_> {
             return Ok(outcome);
         }
         let cache = self.topic.topics.map(|topics| &topics.cache);
-        let access = self.access_now(cache.and_then(|cache| cache.access(self.address.entity())))?;
+        let access = self.access_now(cache.and_then(|cache| cache.current(self.address.entity(), self.config)))?;
         let has_stamps = self.feature_level >= crate::levels::SEQUENCER;
         let publication = Publication {
             topic: self.address.entity().to_owned(),

@@ -19,29 +19,39 @@ const ELEMENT_BYTES: usize = "<payload xmlns='urn:heronry:payload:0'></payload>"
 impl PubsubService<'_> {
     /// The rights at the topic, if the message needs no evaluation by its node.
     pub(super) fn unstored_access(&mut self, publish: &Publish, io: &Io<'_>) -> Option<Arc<Access>> {
-        let (topic, publisher, message) = (&publish.topic, &publish.publisher, &publish.message);
-        if let Some(access) = self.pubsub.topics.cached_access(self.engine, topic, publisher, message) {
-            return Some(access);
-        }
-        let account = account_of(publisher);
-        if !self.pubsub.topics.may_pass_on(self.engine, topic, account, message)
-            || self.pubsub.topics.cache.access(topic).is_some()
-        {
+        let (topic, account, message) = (&publish.topic, account_of(&publish.publisher), &publish.message);
+        let (topics, config) = (&self.pubsub.topics, self.engine.config());
+        // Only the publisher's shard can make QoS 1 and 2 durable without the topic, and only a policy allows that.
+        let may_be_unstored =
+            message.is_volatile() || (publish.is_sequenced && !message.retain && !config.policies.is_empty());
+        if !may_be_unstored || !topics.may_pass_on(self.engine, topic, account) {
             return None;
         }
-        self.stored_access(topic, account, io)?;
-        self.pubsub.topics.cached_access(self.engine, topic, publisher, message)
+        let access = match topics.cache.current(topic, config) {
+            Some(access) => access,
+            None => self.read_access(topic, account, io)?,
+        };
+        passes(&access, account, message, self.engine).then_some(access)
     }
 
     /// The rights at a topic that has a node. They are cached from now on.
     pub(super) fn stored_access(&mut self, topic: &str, account: &str, io: &Io<'_>) -> Option<Arc<Access>> {
-        if let Some(access) = self.pubsub.topics.cache.access(topic) {
-            return Some(access);
-        }
+        let cached = self.pubsub.topics.cache.current(topic, self.engine.config());
+        let access = cached.or_else(|| self.read_access(topic, account, io));
+        access.filter(|access| !access.is_unwritten)
+    }
+
+    /// Reads and caches the rights at a topic that has a node, or that needs none for a publish of this account.
+    fn read_access(&mut self, topic: &str, account: &str, io: &Io<'_>) -> Option<Arc<Access>> {
         let access = self.look_at_topic(topic, account, io, |evaluation| {
-            let is_reserved = attachments::is_reserved(&evaluation.address.node);
-            let node = evaluation.node().ok().filter(|_| !is_reserved)?;
-            evaluation.topic_access(&node).ok().map(Arc::new)
+            if attachments::is_reserved(&evaluation.address.node) {
+                return None;
+            }
+            let access = match evaluation.node_if_any().ok()? {
+                Some(node) => evaluation.topic_access(&node),
+                None => evaluation.unwritten_access(&evaluation.unwritten_node().filter(|_| evaluation.may_create())?),
+            };
+            access.ok().map(Arc::new)
         })?;
         let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
         self.pubsub.topics.cache.add(topic, &access, bytes_max);
@@ -63,7 +73,7 @@ impl PubsubService<'_> {
         look(&evaluation)
     }
 
-    /// Routes a message without a write, and keeps it as the topic's last value.
+    /// Routes a message without a write, and keeps it as the topic's last value unless that keeps nothing.
     pub(super) fn pass_on(&mut self, from: ShardId, call: u64, publish: Publish, access: &Access, io: &mut Io<'_>) {
         let is_settled = self.engine.is_settled(&publish.topic);
         let mut transaction = match is_settled {
@@ -84,17 +94,19 @@ impl PubsubService<'_> {
         } else {
             self.engine.finish(transaction, io);
         }
-        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
-        self.pubsub.topics.cache.set_unstored(publish, at, bytes_max);
+        if !access.keeps_nothing {
+            let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
+            self.pubsub.topics.cache.set_unstored(publish, at, bytes_max);
+        }
     }
 }
 
 impl Topics {
-    fn may_pass_on(&self, engine: &Engine, topic: &str, account: &str, message: &Message) -> bool {
-        message.is_volatile() && !self.parked.contains_key(topic) && !engine.is_departing(account)
+    fn may_pass_on(&self, engine: &Engine, topic: &str, account: &str) -> bool {
+        !self.parked.contains_key(topic) && !engine.is_departing(account)
     }
 
-    /// As [`PubsubService::unstored_access`], without reading a row.
+    /// As [`PubsubService::unstored_access`], for QoS 0 only and without reading a row.
     pub(crate) fn cached_access(
         &self,
         engine: &Engine,
@@ -103,11 +115,18 @@ impl Topics {
         message: &Message,
     ) -> Option<Arc<Access>> {
         let account = account_of(client);
-        if !self.may_pass_on(engine, topic, account, message) {
+        if !message.is_volatile() || !self.may_pass_on(engine, topic, account) {
             return None;
         }
-        let access = self.cache.access(topic)?;
-        let fits = message.payload.len() + message.properties.len() + ELEMENT_BYTES <= access.volatile_bytes_max?;
-        (fits && access.publishers.contains(account, engine.config())).then_some(access)
+        let access = self.cache.current(topic, engine.config());
+        access.filter(|access| passes(access, account, message, engine))
     }
+}
+
+/// Whether a topic takes an account's message, which is not retained, without an evaluation.
+fn passes(access: &Access, account: &str, message: &Message, engine: &Engine) -> bool {
+    let bytes = message.payload.len() + message.properties.len() + ELEMENT_BYTES;
+    (message.qos == 0 || access.keeps_nothing)
+        && access.volatile_bytes_max.is_some_and(|max| bytes <= max)
+        && access.publishers.contains(account, engine.config())
 }

@@ -216,7 +216,7 @@ impl PubsubService<'_> {
             payload: Some(Verbatim::known(&publish.message.to_xml())),
         };
         let needs_routing = publish.is_sequenced && publish.at.is_none() && !matches!(mode, Mode::Delivered(_));
-        let cached = self.pubsub.topics.cache.access(&publish.topic);
+        let cached = self.pubsub.topics.cache.current(&publish.topic, self.engine.config());
         let (mut taken, mut is_strained) = (None, false);
         let answer = self.at_node(transaction, address, &origin, io, |evaluation| {
             evaluation.topic.source = Some(publish.message.clone());
