@@ -9,7 +9,7 @@ pub(crate) struct FleetEffect {
     /// The bare JID of the account, or the full JID of the client.
     #[prost(string, tag = "1")]
     pub(crate) name: String,
-    #[prost(oneof = "News", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "News", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub(crate) news: Option<News>,
 }
 
@@ -36,6 +36,9 @@ pub(crate) enum News {
     /// From a host: it has ended all sessions of the removed account.
     #[prost(message, tag = "8")]
     Disbanded(()),
+    /// For a host: a client has connected with a will that is in its grace period there.
+    #[prost(message, tag = "9")]
+    Returned(Arrival),
 }
 
 /// A fleet, as each shard stores it.
@@ -67,12 +70,26 @@ pub(crate) enum Why {
     AccountRemoved = 5,
 }
 
-/// A session in a host.
+/// A session in a host, as the account's shard stores it.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Report {
     /// Whether it has a connection; `None` when it has ended.
     #[prost(bool, optional, tag = "1")]
     pub(crate) is_connected: Option<bool>,
+    /// Its will, if that has a grace period or may get one.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) will: Option<Arrival>,
+}
+
+/// A connection with a will.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Arrival {
+    /// Of the account, the topic and the payload.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) digest: u64,
+    /// When it began, in the microseconds of its shard.
+    #[prost(uint64, tag = "2")]
+    pub(crate) at: u64,
 }
 
 /// A subscription is added or changed, or removed if there are no options.

@@ -69,6 +69,8 @@ pub(crate) enum Task {
     End(std::sync::Arc<str>, Cause),
     /// Another shard has done durable effects that calls or publishes may wait for.
     EffectsDone,
+    /// A hosted session is reported to the shard of its account again.
+    Report(std::sync::Arc<str>),
     /// The clients of a fleet that this row ends have ended.
     Revoked(Box<str>, link::fleet::FleetRow),
     /// Those ends are committed; the fleet's account is in this shard.

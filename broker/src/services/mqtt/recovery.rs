@@ -35,6 +35,7 @@ impl MqttService<'_> {
             let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
             self.mqtt.sessions.load(name, &row);
             self.note_arrival(name, &row);
+            self.note_grace(name, &row);
             Some(())
         })?;
         if sessions == 0 {
@@ -86,7 +87,7 @@ impl MqttService<'_> {
                     };
                     self.mqtt.sessions.load(name, &row);
                     transaction.put(key.clone(), &row);
-                    self.report_member(&mut transaction, name, io);
+                    self.report_member(&mut transaction, name, &row, io);
                 }
             }
             (Table::MqttSession, true) | (_, false) => {}

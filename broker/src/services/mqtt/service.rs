@@ -66,6 +66,7 @@ impl Service for MqttService<'_> {
                 self.disconnect_clients(&account.into(), why, io);
             }
             Task::End(client, cause) => self.end_client(&client, cause, io),
+            Task::Report(client) => self.report_again(&client, io),
             Task::Revoked(account, row) => self.end_revocation(&account, row, io),
             Task::RevocationCommitted(home) => self.revocation_committed(home),
             Task::EffectsDone => {

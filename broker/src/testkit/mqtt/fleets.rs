@@ -112,6 +112,30 @@ fn a_will_comes_before_the_messages_of_a_client_that_has_moved() {
 }
 
 #[test]
+fn a_client_that_is_back_in_another_shard_leaves_no_will() {
+    for seed in 0..40 {
+        let (mut world, mut draw) = (world_of(Topology::Apart, seed), Seed::new(seed));
+        world.configure(|config| config.will_grace = Duration::from_secs(20));
+        let watcher = world.subscriber("ann/c", "will", 1);
+        world.fleet("t");
+        let (first, connect) = (100 + draw.below(100), with_will(Connect::default(), 0));
+        let second = (200..300).find(|id| world.host(*id) != world.host(first)).unwrap();
+        world.client_with(&format!("bob/{first}"), connect.clone());
+        world.fault(crate::testkit::Fault::Unavailable { edge: 1 });
+        world.sleep(1);
+        let is_back = seed % 4 != 0;
+        if is_back {
+            world.client_with(&format!("bob/{second}"), connect);
+        }
+        world.fault(fault(&mut draw));
+        for _ in 0..30 {
+            world.sleep(1);
+        }
+        assert_eq!(world.got(watcher).is_empty(), is_back, "seed {seed}");
+    }
+}
+
+#[test]
 fn every_client_gets_one_session_while_leaders_fail() {
     for seed in 0..60 {
         let (mut world, mut draw) = (world_of(Topology::Apart, seed), Seed::new(seed));
@@ -211,8 +235,10 @@ fn commands_over_xmpp_are_answered_when_all_clients_have_ended() {
         ("bob", register("<username>bob</username><password>another</password>")),
         ("bob", register("<remove/>")),
     ] {
-        let mut world = world();
-        world.configure(|config| (config.admins, config.registration) = (vec!["ann@example.org".into()], true));
+        let mut world = world_of(Topology::Apart, 1);
+        world.allow_registration();
+        world.configure(|config| config.admins = vec!["ann@example.org".into()]);
+        conversation::play(&desks(), &mut world).unwrap();
         world.fleet("t");
         world.stanzas_of(user);
         let host = (0..3)

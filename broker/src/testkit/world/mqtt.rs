@@ -11,7 +11,7 @@ use crate::edge::{Connection, mqtt};
 use crate::link::{Conn, EdgeId, ShardId};
 use crate::testkit::network::{Parcel, Party};
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS};
-use heronry_xmpp::sasl::{CertifiedName, ChannelBindings};
+use heronry_xmpp::sasl::{CertifiedName, ChannelBindings, ScramHash};
 
 /// On the network clients are the devices from this number on.
 pub(super) const FIRST_CLIENT: usize = 1 << 16;
@@ -159,6 +159,13 @@ impl World {
     /// Ends all stalls.
     pub(in crate::testkit) fn go_on(&mut self) {
         self.stalled.clear();
+    }
+
+    /// Lets accounts change their passwords and remove themselves (XEP-0077). No device may have connected yet.
+    pub(in crate::testkit) fn allow_registration(&mut self) {
+        let responder = Arc::get_mut(&mut self.edge_config).and_then(|config| Arc::get_mut(&mut config.responder));
+        responder.expect("no connection").registration = Some([ScramHash::Sha1].into());
+        self.configure(|config| config.registration = true);
     }
 
     pub(in crate::testkit) fn shard_config(&self) -> &crate::shard::Config {

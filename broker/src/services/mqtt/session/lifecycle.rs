@@ -92,7 +92,7 @@ impl MqttService<'_> {
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
-        self.report_member(&mut transaction, name, io);
+        self.report_member(&mut transaction, name, &row, io);
         self.engine.finish(transaction, io);
     }
 
@@ -313,7 +313,7 @@ impl MqttService<'_> {
             transaction.put(session_key(self.engine, name), &row);
             self.mqtt.sessions.update(name, &row, State::Disconnected);
         }
-        self.report_member(&mut transaction, name, io);
+        self.report_member(&mut transaction, name, &row, io);
         self.engine.finish(transaction, io);
     }
 
@@ -340,6 +340,7 @@ impl MqttService<'_> {
         self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
         self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)));
         self.resume_revocations();
+        self.resume_graces();
     }
 
     /// The clients of a bare JID, or the one of a full JID.

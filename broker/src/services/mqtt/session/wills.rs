@@ -47,6 +47,19 @@ pub(super) struct Wills {
 }
 
 impl Wills {
+    /// Notes that a connection with the will of this digest began at that time.
+    pub(super) fn arrive(&mut self, digest: u64, at: u64) {
+        let arrival = self.arrivals[0].entry(digest).or_default();
+        *arrival = at.max(*arrival);
+    }
+
+    pub(super) fn last_arrival(&self, digest: u64) -> Option<u64> {
+        self.arrivals
+            .iter()
+            .filter_map(|arrivals| arrivals.get(&digest).copied())
+            .max()
+    }
+
     /// Whether the durable effect with this number has a client's latest will.
     fn is_last(&self, name: &str, number: u64) -> bool {
         self.returning.get(name).is_some_and(|(will, _)| will.number == number)
@@ -57,7 +70,7 @@ fn will_key(shard: ShardId, client: &str) -> Key {
     shard_key(Table::MqttWill, shard.0, client.as_bytes())
 }
 
-fn digest(client: &str, will: &Message) -> u64 {
+pub(super) fn digest(client: &str, will: &Message) -> u64 {
     let mut hasher = DefaultHasher::new();
     (account_of(client), &will.topic, &will.payload).hash(&mut hasher);
     hasher.finish()
@@ -87,10 +100,7 @@ impl MqttService<'_> {
             && row.left_at == 0
             && self.will_grace() > 0
         {
-            let arrival = self.mqtt.sessions.wills.arrivals[0]
-                .entry(digest(name, will))
-                .or_default();
-            *arrival = row.connection.max(*arrival);
+            self.mqtt.sessions.wills.arrive(digest(name, will), row.connection);
         }
     }
 
@@ -106,8 +116,7 @@ impl MqttService<'_> {
     /// Whether the account has connected with the same will since the broker ended this connection.
     fn has_returned(&self, name: &str, row: &SessionRow, will: &Message) -> bool {
         let since = row.connection.max(row.left_at.saturating_sub(NOTICE_DELAY));
-        let is_later = |arrivals: &BTreeMap<u64, u64>| arrivals.get(&digest(name, will)).is_some_and(|at| *at > since);
-        row.will_grace > 0 && self.mqtt.sessions.wills.arrivals.iter().any(is_later)
+        row.will_grace > 0 && self.mqtt.sessions.wills.last_arrival(digest(name, will)) > Some(since)
     }
 
     /// Takes the will out of a row, and publishes it with the rights that its account has now.

@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use prost::Message;
 
 use super::super::transaction_of;
+use super::super::wills::digest;
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::{Io, Loss, Transaction};
+use crate::link::ShardId;
 use crate::link::mqtt::Options;
-use crate::link::mqtt::fleet::{Listens, Lost, News, Report};
+use crate::link::mqtt::fleet::{Arrival, Listens, Lost, News, Report};
 use crate::mqtt::MqttService;
-use crate::mqtt::rows::{client_key, split_key};
+use crate::mqtt::rows::{SessionRow, client_key, split_key};
 use crate::pubsub::topic::index::Index;
 use crate::pubsub::topic::peer::account_of;
 use crate::tables::Table;
@@ -21,10 +23,19 @@ use heronry_xmpp::jid::{BareJid, Jid};
 /// The members of this shard's fleets.
 #[derive(Debug, Default)]
 pub(in super::super) struct Directory {
-    /// Whether each is connected, by account and full JID.
-    members: BTreeMap<Box<str>, BTreeMap<Box<str>, bool>>,
+    /// By account and full JID.
+    members: BTreeMap<Box<str>, BTreeMap<Box<str>, Member>>,
+    /// How many wills of a digest are in their grace period in a host.
+    in_grace: BTreeMap<(u64, ShardId), usize>,
     /// Their subscriptions below `$xmpp/`, by qualified filter and client.
     pub(super) listeners: Index<Options>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Member {
+    is_connected: bool,
+    /// The digest of its will, while that is in its grace period.
+    in_grace: Option<u64>,
 }
 
 impl Directory {
@@ -33,7 +44,9 @@ impl Directory {
         let members = self.members.get(account_of(address));
         let one = members.and_then(|members| members.get_key_value(address));
         let all = members.filter(|_| account_of(address) == address).into_iter().flatten();
-        one.into_iter().chain(all).map(|(name, is)| (&**name, *is))
+        one.into_iter()
+            .chain(all)
+            .map(|(name, member)| (&**name, member.is_connected))
     }
 
     pub(in super::super) fn contains(&self, name: &str) -> bool {
@@ -46,7 +59,10 @@ impl Directory {
 
     /// The accounts with a connected member.
     pub(in super::super) fn connected_accounts(&self) -> impl Iterator<Item = &str> {
-        let connected = self.members.iter().filter(|(_, of)| of.values().any(|is| *is));
+        let connected = self
+            .members
+            .iter()
+            .filter(|(_, of)| of.values().any(|member| member.is_connected));
         connected.map(|(account, _)| &**account)
     }
 
@@ -55,29 +71,35 @@ impl Directory {
         !self.listeners.is_empty() && self.members.contains_key(account)
     }
 
-    /// Takes a row in a new term. `None`: it is damaged.
-    fn load(&mut self, key: &Key, value: &Value) -> Option<()> {
-        match split_key(key)? {
-            (name, []) => drop(self.set(name, Some(bool::decode(&value[..]).ok()?))),
-            (name, filter) => {
-                let options = Options::decode(&value[..]).ok()?;
-                self.listen(name, std::str::from_utf8(filter).ok()?, Some(options));
-            }
-        }
-        Some(())
+    /// The hosts in which a will with this digest is in its grace period.
+    pub(super) fn hosts_in_grace(&self, digest: u64) -> Vec<ShardId> {
+        let hosts = self.in_grace.range((digest, ShardId(0))..=(digest, ShardId(u16::MAX)));
+        hosts.map(|((_, host), _)| *host).collect()
     }
 
-    /// Adds, changes or removes a member. Returns its former state.
-    fn set(&mut self, name: &str, is_connected: Option<bool>) -> Option<bool> {
+    /// Adds, changes or removes a member of that host. Returns whether it was connected.
+    fn set(&mut self, name: &str, host: ShardId, report: Report) -> bool {
         let members = self.members.entry(account_of(name).into()).or_default();
-        let former = match is_connected {
-            Some(is_connected) => members.insert(name.into(), is_connected),
+        let member = report.is_connected.map(|is_connected| Member {
+            is_connected,
+            in_grace: report.will.filter(|_| !is_connected).map(|will| will.digest),
+        });
+        let former = match member {
+            Some(member) => members.insert(name.into(), member),
             None => members.remove(name),
         };
         if members.is_empty() {
             self.members.remove(account_of(name));
         }
-        former
+        if let Some(digest) = member.and_then(|member| member.in_grace) {
+            *self.in_grace.entry((digest, host)).or_default() += 1;
+        }
+        if let Some(digest) = former.and_then(|member| member.in_grace)
+            && let Some(count @ 2..) = self.in_grace.remove(&(digest, host))
+        {
+            self.in_grace.insert((digest, host), count - 1);
+        }
+        former.is_some_and(|member| member.is_connected)
     }
 
     fn listen(&mut self, name: &str, filter: &str, options: Option<Options>) {
@@ -89,7 +111,18 @@ impl Directory {
 impl MqttService<'_> {
     /// Takes a row of the directory in a new term. `None`: it is damaged.
     pub(in crate::services::mqtt) fn load_member(&mut self, key: &Key, value: &Value) -> Option<()> {
-        self.mqtt.sessions.fleets.directory.load(key, value)
+        let (sessions, (name, filter)) = (&mut self.mqtt.sessions, split_key(key)?);
+        if filter.is_empty() {
+            let (report, host) = (Report::decode(&value[..]).ok()?, self.engine.config().shard_of(name));
+            sessions.fleets.directory.set(name, host, report);
+            if let Some(will) = report.will {
+                sessions.wills.arrive(will.digest, will.at);
+            }
+        } else {
+            let (filter, options) = (std::str::from_utf8(filter).ok()?, Options::decode(&value[..]).ok()?);
+            sessions.fleets.directory.listen(name, filter, Some(options));
+        }
+        Some(())
     }
 
     /// Whether the account's shard knows the client's session to be in its host.
@@ -97,16 +130,34 @@ impl MqttService<'_> {
         self.mqtt.sessions.fleets.directory.contains(name)
     }
 
-    /// Reports the state of a hosted session to the shard of its account.
+    /// Reports a session with this row to the shard of its account. There, only the will of a new connection matters.
     pub(in crate::services::mqtt) fn report_member(
         &mut self,
         transaction: &mut Transaction,
         name: &str,
+        row: &SessionRow,
         io: &mut Io<'_>,
     ) {
+        if !self.mqtt.sessions.fleets.contains(account_of(name)) && self.home_of(name).is_none() {
+            return;
+        }
         let client = self.mqtt.sessions.clients.get(name);
         let is_connected = client.map(|client| client.has_connection());
-        self.send_home(transaction, name, News::Member(Report { is_connected }), io);
+        let grace = if row.left_at == 0 {
+            self.will_grace()
+        } else {
+            row.will_grace
+        };
+        let will = row.will.as_ref().filter(|_| grace > 0).map(|will| Arrival {
+            digest: digest(name, will),
+            at: row.connection,
+        });
+        let report = Report { is_connected, will };
+        match self.home_of(name) {
+            Some(home) => self.send_news(transaction, home, name, News::Member(report), io),
+            None if row.left_at == 0 => self.compare_will(transaction, name, report, io),
+            None => {}
+        }
     }
 
     pub(super) fn member_reported(
@@ -130,26 +181,22 @@ impl MqttService<'_> {
             let at = self.engine.stamp(io).0;
             transaction.put(last_login::key(&account), &LastLoginRow { at });
         }
-        self.set_member(transaction, name, report.is_connected, io);
+        self.set_member(transaction, name, report, io);
+        self.compare_will(transaction, name, report, io);
     }
 
     /// Adds, changes or removes a member, and announces its presence if that changes.
-    pub(super) fn set_member(
-        &mut self,
-        transaction: &mut Transaction,
-        name: &str,
-        is_connected: Option<bool>,
-        io: &mut Io<'_>,
-    ) {
+    pub(super) fn set_member(&mut self, transaction: &mut Transaction, name: &str, report: Report, io: &mut Io<'_>) {
         let key = client_key(self.engine, Table::MqttMember, name, &[]);
-        if let Some(is_connected) = is_connected {
-            transaction.put(key, &is_connected);
+        if report.is_connected.is_some() {
+            transaction.put(key, &report);
         } else {
             transaction.delete(key);
             self.engine.forget_losses(transaction, name, io);
         }
-        let was_connected = self.mqtt.sessions.fleets.directory.set(name, is_connected) == Some(true);
-        if was_connected != (is_connected == Some(true)) {
+        let host = self.engine.config().shard_of(name);
+        let was_connected = self.mqtt.sessions.fleets.directory.set(name, host, report);
+        if was_connected != (report.is_connected == Some(true)) {
             let ended = was_connected.then(|| self.engine.stamp(io).0);
             self.announce_client(transaction, name, ended, io);
         }

@@ -4,14 +4,16 @@
 //! The account's shard calls the latter its *members*.
 //!
 //! `placing` sends a connection to its host, `directory` is what the account's shard knows of members, `revoking` ends
-//! them, and `relaying` carries their messages from and to JIDs.
+//! them, `relaying` carries their messages from and to JIDs, and `returning` compares their wills.
 
 mod directory;
 mod placing;
 mod relaying;
+mod returning;
 mod revoking;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use prost::Message;
 
@@ -34,6 +36,8 @@ pub(super) struct Fleets {
     known: BTreeMap<Box<str>, Fleet>,
     pub(super) directory: directory::Directory,
     left: placing::Left,
+    /// Until a term begins: the hosted sessions whose wills are in their grace period.
+    in_grace: Vec<Arc<str>>,
     /// For each shard, how many of its orders to end a fleet's clients are not committed here.
     revocations: BTreeMap<ShardId, usize>,
 }
@@ -136,6 +140,7 @@ impl MqttService<'_> {
             Some(News::Listens(listens)) => self.member_listens(transaction, name, &listens),
             Some(News::Lost(lost)) => self.member_lost(name, &lost),
             Some(News::Disbanded(())) => self.host_disbanded(transaction, name, io),
+            Some(News::Returned(will)) => self.mqtt.sessions.wills.arrive(will.digest, will.at),
             None => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Placement of new sessions: the account's shard takes every CONNECT first, and refers those of a fleet to their hosts.
+//! Placement of new sessions: the account's shard takes every CONNECT first, and refers a fleet's to their hosts.
 //!
 //! Once an account is a fleet, its shard begins no session that has another host. So no session is in two places.
 
@@ -73,8 +73,8 @@ impl MqttService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Brings a fleet's row up to date, and returns the durable effects that a new session in `host` waits for. Those of
-    /// a new fleet are for all shards, whose topics have to name it as a reader everywhere.
+    /// Brings a fleet's row up to date, and returns the durable effects that a new session in `host` waits for. Those
+    /// of a new fleet are for all shards, whose topics have to name it as a reader everywhere.
     fn awaited_for(
         &mut self,
         transaction: &mut Transaction,

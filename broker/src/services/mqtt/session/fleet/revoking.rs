@@ -10,7 +10,7 @@ use crate::engine::endings::Ending;
 use crate::engine::hooks::Cause;
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
-use crate::link::mqtt::fleet::{FleetRow, News, Why};
+use crate::link::mqtt::fleet::{FleetRow, News, Report, Why};
 use crate::mqtt::{MqttService, Task};
 use crate::services::ServiceTask;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -88,7 +88,7 @@ impl MqttService<'_> {
         let names: Vec<String> = members.map(|(name, _)| name.to_owned()).collect();
         for name in &names {
             let (mut transaction, host) = (transaction_of(name), self.engine.config().shard_of(name));
-            self.set_member(&mut transaction, name, None, io);
+            self.set_member(&mut transaction, name, Report::default(), io);
             self.send_news(&mut transaction, host, name, News::End(Why::of(cause).into()), io);
             self.engine.finish(transaction, io);
         }
