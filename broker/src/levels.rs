@@ -131,3 +131,5 @@ pub const POLICIES: u32 = 11;
 pub const HANDING_ON: u32 = 11;
 /// MQTT sessions outside the shard of their account.
 pub const FLEETS: u32 = 11;
+/// The usage of pubsub nodes: topics that make room or expire, quotas of topics, and topics without an owner.
+pub const USAGE: u32 = 11;

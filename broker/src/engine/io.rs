@@ -176,6 +176,8 @@ pub enum Event {
     Fenced,
     /// A notification has been given to all of its subscribers in this shard, so long after it was published.
     Notified(Duration),
+    /// A topic was `evicted` to make room, or has `expired`.
+    TopicRemoved(&'static str),
     /// This happened in a room.
     Room(&'static str),
     /// A room's dispatch has been delivered, so long after it arrived in this shard.
@@ -205,6 +207,8 @@ pub struct Stats {
     pub notifications: usize,
     /// For how long the oldest of them had waited at the last tick.
     pub behind: Duration,
+    /// The pubsub nodes that would not make room, in thousandths of their limit, at the service that has the most.
+    pub needed_nodes_permille: u64,
 }
 
 /// An activity of the things service, for metrics.

@@ -64,6 +64,8 @@ pub enum Loss {
     Callback,
     /// A topic had evicted values before a gateway's subscriber read them.
     ItemsEvicted,
+    /// A topic has been removed with its history to make room for another node.
+    TopicEvicted,
 }
 
 /// The leader's in-memory state of losses.
@@ -86,7 +88,7 @@ struct LossesRow {
 
 impl Loss {
     /// All causes.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::MqttQueueFull,
         Self::MqttMessageExpired,
         Self::MqttTooLarge,
@@ -103,6 +105,7 @@ impl Loss {
         Self::Component,
         Self::Callback,
         Self::ItemsEvicted,
+        Self::TopicEvicted,
     ];
 
     /// Its name in metrics, logs and rows.
@@ -124,6 +127,7 @@ impl Loss {
             Self::Component => "component",
             Self::Callback => "callback",
             Self::ItemsEvicted => "items-evicted",
+            Self::TopicEvicted => "topic-evicted",
         }
     }
 
@@ -145,6 +149,7 @@ impl Loss {
             Self::Component => "limits.component.queue_bytes_max",
             Self::Callback => "gateway.callbacks.retry_for",
             Self::ItemsEvicted => "pubsub#max_items, limits.gateway.queue_bytes_max",
+            Self::TopicEvicted => "limits.pubsub.nodes_per_shard_max",
         }
     }
 

@@ -100,6 +100,7 @@ impl Shard {
             detached: stats.detached + disconnected,
             notifications: pubsub.notifications(),
             behind: pubsub.behind,
+            needed_nodes_permille: pubsub.topics.usage.needed_permille,
             ..stats
         }
     }

@@ -134,6 +134,8 @@ impl Table {
             Self::MqttProgress | Self::MqttWill => OnRestore::BeginsAnew,
             Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
             Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
+            Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
+            Self::PubsubReview => OnRestore::BeginsAnew,
             Self::Room => OnRestore::BelongingFirst,
             Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
             Self::RoomDirectory | Self::RoomOfUser => OnRestore::MadeAnew,
@@ -218,12 +220,15 @@ impl Table {
             Self::Room | Self::RoomVcard | Self::RoomState | Self::RoomDirectory => OnRemoval::Stay,
             Self::RoomOutgoing | Self::RoomIncoming | Self::RoomProgress => OnRemoval::Stay,
             Self::ArchivePreferences | Self::PushRegistrations => OnRemoval::Deleted,
-            // Its sessions end, and the nodes that it alone owns are deleted.
+            // Its sessions end, and the nodes that it alone owns are deleted, except open topics.
             Self::MqttSession | Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRemoval::Forgotten,
             Self::MqttFleet | Self::MqttMember => OnRemoval::Forgotten,
             Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,
             Self::MqttSequenced | Self::MqttPayload => OnRemoval::Forgotten,
             Self::MqttProgress | Self::MqttWill => OnRemoval::Stay,
+            Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
+            // Each of its nodes gives its place back.
+            Self::PubsubCreated => OnRemoval::Forgotten,
             // At their deadline.
             Self::PushPending | Self::PushDeadline => OnRemoval::Forgotten,
             // Its rows as a thing, and its relations to other things.

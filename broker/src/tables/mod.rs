@@ -200,6 +200,12 @@ pub enum Table {
     MqttPayload = 119,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
+    /// (service, queue, time, node): the shard's topics that would make room. Written by the pubsub node.
+    PubsubSpare = 121,
+    /// (service): how far the shard has reviewed the usage of its nodes. Written by the shard.
+    PubsubReview = 122,
+    /// (account): how many nodes count towards its quota. Written by the shard.
+    PubsubCreated = 123,
     /// (account): an account of any shard whose MQTT sessions are spread over all. Written by the shard.
     MqttFleet = 124,
     /// (client, nothing or filter): a session in another shard, and its subscriptions to messages from JIDs. Written by

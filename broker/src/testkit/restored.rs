@@ -9,6 +9,8 @@ use super::conversation::{self, Conversation, How, Stage};
 use super::{Seed, Topology, World};
 use crate::engine::account::commands::administration::NoticeRow;
 use crate::engine::account::commands::administration::access_lists::ListRow;
+use crate::pubsub::StateRow;
+use crate::pubsub::topic::usage::UsageRow;
 use crate::shard::{Administer, Administered, Phase, Restore, place_of};
 use crate::tables::{OnRestore, Table, account_key};
 use heronry_rows::{Key, Timestamp, Value};
@@ -190,6 +192,13 @@ fn lasting(rows: &Rows) -> BTreeMap<String, Texts> {
                 Table::AccessList => ListRow::decode(value.clone()).expect("a list").entries.join(" "),
                 // The row notes that it was restored.
                 Table::MqttReceived => String::new(),
+                // The time without a publish begins anew, and second chances are taken.
+                Table::PubsubState => {
+                    let mut state = StateRow::decode(value.clone()).expect("a state");
+                    state.usage = state.usage.map(UsageRow::restored);
+                    format!("{state:?}")
+                }
+                Table::PubsubSpare => return None,
                 // No nodes, as if there never had been any.
                 Table::PubsubNodeCount if value.is_empty() => return None,
                 _ => value.escape_ascii().to_string(),
@@ -266,6 +275,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::FederationQueue as u8, Table::Losses as u8]);
     // Policies come over the admin port: `mqtt::policy` restores one.
     seen.insert(Table::Policy as u8);
+    // `mqtt::usage` has these.
+    seen.extend([Table::PubsubSpare, Table::PubsubReview, Table::PubsubCreated].map(|table| table as u8));
     let unseen = Table::ALL.iter().filter(|table| !seen.contains(&(**table as u8)));
     let unseen: Vec<_> = unseen.collect();
     assert!(wrong.is_empty(), "{}\nunseen {unseen:?}", wrong.join("\n"));

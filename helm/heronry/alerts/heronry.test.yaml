@@ -435,6 +435,17 @@ tests:
         eval_time: 28m
         exp_samples: [{labels: '{job="bad"}', value: 5}]
 
+  - name: HeronryPubsubNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'heronry_pubsub_nodes_needed_ratio{job="bad", instance="1"}', values: '0.85x70'}
+      # The review after an upgrade.
+      - {series: 'heronry_pubsub_nodes_needed_ratio{job="good", instance="1"}', values: '1x30 0.1x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryPubsubNearlyFull", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronryPubsubBehind
     interval: 1m
     input_series:

@@ -368,7 +368,7 @@ groups:
       - alert: HeronryMessagesDiscarded
         expr: |
           sum by (namespace, job, cause) (
-            increase(heronry_messages_lost_total{cause=~"mqtt-message-expired|mqtt-session-ended|session-ended|superseded|dropped"}[15m])
+            increase(heronry_messages_lost_total{cause=~"mqtt-message-expired|mqtt-session-ended|session-ended|superseded|dropped|topic-evicted"}[15m])
           ) > 1000
         labels:
           severity: warning
@@ -376,6 +376,18 @@ groups:
           summary: Many acknowledged messages are discarded
           description: '{{ $labels.job }} has discarded {{ $value | printf "%.0f" }} messages in 15 minutes: {{ $labels.cause }}.'
           runbook_url: docs/runbook.md#heronrymessagesdiscarded
+
+      # A shard that is full of topics which make room refuses nothing, so those do not count. After an upgrade or a
+      # restore all do until they are reviewed, which takes half an hour for a million.
+      - alert: HeronryPubsubNearlyFull
+        expr: max by (namespace, job) (heronry_pubsub_nodes_needed_ratio) > 0.8
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: A shard will soon take no new topics
+          description: Nodes that do not make room take {{ $value | humanizePercentage }} of limits.pubsub.nodes_per_shard_max in a shard of {{ $labels.job }}.
+          runbook_url: docs/runbook.md#heronrypubsubnearlyfull
 
       # Notifications take milliseconds, and those to a million subscribers seconds.
       - alert: HeronryPubsubBehind

@@ -113,6 +113,13 @@ pub(crate) const METRICS: &[Metric] = &[
         "heronry_fanout_lag_seconds",
         "Time from the publish of a notification until all its subscribers in one shard have been given it",
     ),
+    Metric::counter("heronry_pubsub_topics_removed_total", "Topics that have lost their values without a request")
+        .with(&[("cause", "`evicted` (to make room for another node), `expired` (by a policy's `expire_after`)")])
+        .each(&[&["evicted", "expired"]]),
+    Metric::gauge(
+        "heronry_pubsub_nodes_needed_ratio",
+        "Nodes that would not make room, as a part of `limits.pubsub.nodes_per_shard_max`, in the fullest shard that this node leads",
+    ),
     Metric::counter("heronry_muc_events_total", "What has happened in rooms")
         .with(&[(
             "event",
@@ -269,6 +276,7 @@ pub(super) fn event(event: Event) {
         Event::Things(activity) => super::things_metrics::count(activity),
         Event::Fenced => counter!("heronry_shard_messages_fenced_total").increment(1),
         Event::Notified(lag) => histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
+        Event::TopicRemoved(cause) => counter!("heronry_pubsub_topics_removed_total", "cause" => cause).increment(1),
         Event::Room(event) => counter!("heronry_muc_events_total", "event" => event).increment(1),
         Event::RoomDelivered(lag) => histogram!("heronry_muc_delivery_seconds").record(lag.as_secs_f64()),
         Event::SlowSubscriber(policy) => {
@@ -287,6 +295,7 @@ pub(super) fn sums(sums: &Stats) {
     gauge!("heronry_shard_forwards").set(sums.forwards as f64);
     gauge!("heronry_fanout_notifications").set(sums.notifications as f64);
     gauge!("heronry_fanout_behind_seconds").set(sums.behind.as_secs_f64());
+    gauge!("heronry_pubsub_nodes_needed_ratio").set(sums.needed_nodes_permille as f64 / 1000.0);
 }
 
 /// Sessions with an actor of their own.

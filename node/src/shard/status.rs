@@ -168,6 +168,7 @@ impl Statuses {
             sums.forwards += stats.forwards;
             sums.notifications += stats.notifications;
             sums.behind = sums.behind.max(stats.behind);
+            sums.needed_nodes_permille = sums.needed_nodes_permille.max(stats.needed_nodes_permille);
         }
         sums
     }

@@ -10,8 +10,9 @@ use heronry_mqtt::Reason;
 
 const TOO_MANY_SESSIONS: &str = "the account has too many sessions (limits.mqtt.sessions_per_account_max)";
 const TOO_MANY_SUBSCRIPTIONS: &str = "the session has too many subscriptions (limits.mqtt.subscriptions_max)";
-const TOPIC_IS_FULL: &str = "there are too many topics (limits.pubsub.nodes_per_shard_max), or this one is configured \
-    to refuse the message (pubsub#max_payload_size, pubsub#publish_node_full)";
+const TOPIC_IS_FULL: &str = "there are too many topics (limits.pubsub.nodes_per_shard_max, \
+    limits.pubsub.topics_per_account_max), or this one is configured to refuse the message (pubsub#max_payload_size, \
+    pubsub#publish_node_full)";
 
 impl Config {
     fn level(&self) -> u32 {

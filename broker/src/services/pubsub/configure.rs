@@ -38,6 +38,7 @@ impl Evaluation<'_> {
             self.has_surplus = self.surplus(&node) > 0;
             return Ok(None);
         }
+        node.set_declared(true);
         self.put_node(&node);
         self.list(&node)?;
         self.after_change(&mut node, &before)?;

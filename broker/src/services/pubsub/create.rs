@@ -2,7 +2,7 @@
 
 use super::config::{Config, FORM_TYPE, Improper, NodeType};
 use super::errors;
-use super::evaluation::{Answer, Evaluation, Node};
+use super::evaluation::{Answer, Evaluation, Node, Refusal};
 use super::index::{NodeCountRow, NodeOfShardRow, entity_key, node_count_key, node_of_shard_key, term_key};
 use super::limits::Limits;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key};
@@ -99,21 +99,22 @@ impl Evaluation<'_> {
     ///
     /// # Errors
     /// `forbidden` for an anonymous requester (XEP-0175 §3) or at another account (XEP-0163 §2.2);
-    /// `resource-constraint` when there are too many nodes.
-    pub(crate) fn new_node(&mut self, config: Config) -> Result<Node, StanzaError> {
+    /// `resource-constraint` when there are too many nodes; those of the creator's quota.
+    pub(crate) fn new_node(&mut self, config: Config) -> Result<Node, Refusal> {
         let creator = self.origin.to_bare();
         let is_elsewhere = self.address.is_of_account() && creator != self.address.service;
         if is_elsewhere || heronry_xmpp::sasl::is_anonymous(&creator) {
-            return Err(StanzaError::forbidden());
+            return Err(StanzaError::forbidden().into());
         }
-        self.new_node_of(&creator, config)
+        self.tracker().is_within_quota()?;
+        Ok(self.new_node_of(&creator, config)?)
     }
 
     /// A new node that `creator` owns. Writes the node count, the owner's affiliation and its index entry; the caller
     /// stores the node.
     ///
     /// # Errors
-    /// `resource-constraint` when there are too many nodes.
+    /// `resource-constraint` when there are too many nodes, and no topic makes room.
     pub(crate) fn new_node_of(&mut self, creator: &BareJid, config: Config) -> Result<Node, StanzaError> {
         let (shard, service) = (self.shard(), &self.address.service);
         let count_key = node_count_key(shard, service);
@@ -123,11 +124,14 @@ impl Evaluation<'_> {
         } else {
             (self.limits().nodes_per_shard_max, "nodes_per_shard_max")
         };
-        if nodes >= max.saturating_add(self.waiver.excess_max()) {
+        let has_room = nodes < max || (self.tracker().has_usage() && self.tracker().evict_spare(nodes, max)?);
+        if !has_room && nodes >= max.saturating_add(self.waiver.excess_max()) {
             let text = format!("this service has too many nodes (limits.pubsub.{key})");
             return Err(StanzaError::resource_constraint().with_text(text));
         }
-        self.rows.put(count_key, &NodeCountRow { nodes: nodes + 1 });
+        let mut count: NodeCountRow = self.rows.read(&count_key)?.unwrap_or_default();
+        count.nodes += 1;
+        self.rows.put(count_key, &count);
         let incarnation = self.now.0;
         let owner = AffiliationRow {
             affiliation: Affiliation::Owner as i32,
@@ -138,7 +142,7 @@ impl Evaluation<'_> {
             entity_key(shard, self.address, incarnation, creator),
             bytes::Bytes::new(),
         );
-        Ok(Node {
+        let mut node = Node {
             row: NodeRow {
                 chain: None,
                 config: None,
@@ -154,9 +158,12 @@ impl Evaluation<'_> {
             state: StateRow {
                 affiliations: 1,
                 one_each: true,
+                usage: self.tracker().new_usage(),
                 ..StateRow::default()
             },
-        })
+        };
+        self.tracker().count_for_creator(&mut node);
+        Ok(node)
     }
 
     /// Updates the node's entries in the list of nodes and in the search index.

@@ -7,14 +7,17 @@ use heronry_xmpp::stanza::StanzaError;
 
 impl Evaluation<'_> {
     /// Ends the subscriptions and the affiliation of `account`. A node that it alone owned is deleted, because no owner
-    /// would be left to change it.
+    /// would be left to change it. An open topic stays: it holds the values of other accounts, too.
     pub(crate) fn depart(&mut self, incarnation: u64, account: &BareJid) -> Result<(), StanzaError> {
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.incarnation() != incarnation {
             return Ok(());
         }
-        if node.row.owners == [account.as_str()] {
+        if node.row.owners == [account.as_str()] && !(self.tracker().has_usage() && node.is_open_topic()) {
             return self.remove_node(&mut node, None);
+        }
+        if node.row.creator == account.as_str() {
+            self.tracker().uncount_for_creator(&mut node);
         }
         for found in self.subscriptions_of(&node, account)? {
             self.end_subscription(&mut node, &found)?;

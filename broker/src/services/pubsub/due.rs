@@ -17,7 +17,7 @@ use heronry_xmpp::stanza::StanzaError;
 const ENDING_MAX: usize = 64;
 
 impl Evaluation<'_> {
-    /// Handles the node's deadline `due`: ends the items, leases and windows that have expired.
+    /// Handles the node's deadline `due`: ends the items, leases and windows that have expired, or the whole topic.
     pub(crate) fn due(&mut self, due: u64) -> Result<(), StanzaError> {
         self.rows.delete(deadline_key(self.shard(), due, self.address));
         let Ok(mut node) = self.node() else { return Ok(()) };
@@ -28,6 +28,10 @@ impl Evaluation<'_> {
         node.state.next_deadline = 0;
         // After a restore from a backup, the shards do not know yet that the root has subscribers.
         self.announce_rooted(&node);
+        self.tracker().review_usage(&mut node)?;
+        if self.tracker().expire_if_unused(&mut node)? {
+            return Ok(());
+        }
         self.end_items(&mut node)?;
         self.end_leases(&mut node)?;
         self.close_windows(&mut node)?;
@@ -86,6 +90,7 @@ impl Evaluation<'_> {
             .into_iter()
             .chain(lease.map(|(end, ..)| end))
             .chain(self.next_window_deadline(node)?)
+            .chain(self.tracker().usage_deadline(node))
             .min();
         if node.state.items > self.items_max(node) {
             next = Some(self.now.0);

@@ -18,6 +18,7 @@ use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::collection_nodes::relation::{Relatives, Role};
 use crate::pubsub::order_by::{InOrder, OrderReading};
 use crate::pubsub::topic::AsTopic;
+use crate::pubsub::topic::usage::AsUsed;
 use crate::rows::EvaluationRows;
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -68,6 +69,8 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) totals: u32,
     /// The node's part as an MQTT topic.
     pub(crate) topic: AsTopic<'a>,
+    /// The part that records the use of the node.
+    pub(crate) usage: AsUsed<'a>,
     /// The checks that a publish is spared.
     pub(crate) waiver: Waiver,
 }
@@ -120,6 +123,8 @@ pub(crate) enum Refusal {
     Ask(BareJid),
     /// This node has to agree first to become a relative.
     AskNode(NodeId, Role),
+    /// The requester's account has to reserve a place in its quota first. Requests to the node wait until then.
+    AskQuota,
     /// The node has many items, whose order has to be read first.
     ReadOrder(OrderReading),
 }
@@ -180,6 +185,7 @@ impl<'a> Evaluation<'a> {
             deadline: u64::MAX,
             totals: 0,
             topic: AsTopic::default(),
+            usage: AsUsed::default(),
             waiver: Waiver::None,
         }
     }

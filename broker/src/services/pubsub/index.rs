@@ -45,11 +45,14 @@ impl NodeOfShardRow {
     }
 }
 
-/// How many nodes of a service are in a shard.
+/// How many nodes of a service are in a shard, or how many an account has created at all services.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct NodeCountRow {
     #[prost(uint64, tag = "1")]
     pub(crate) nodes: u64,
+    /// Those of them that are in the index of spare topics.
+    #[prost(uint64, tag = "25")]
+    pub(crate) spare: u64,
 }
 
 /// The remaining work on a node, which is done in slices.
@@ -126,6 +129,16 @@ pub(crate) fn term_key(shard: ShardId, address: &NodeAddress, term: &str) -> Key
 /// The key of [`NodeCountRow`].
 pub(crate) fn node_count_key(shard: ShardId, service: &BareJid) -> Key {
     of_service(Table::PubsubNodeCount, shard, service, &[])
+}
+
+/// The key prefix of a queue of spare topics. A time and a node's id follow it.
+pub(crate) fn spare_prefix(shard: ShardId, service: &BareJid, has_acknowledged: bool) -> Key {
+    of_service(Table::PubsubSpare, shard, service, &[&[u8::from(has_acknowledged)]])
+}
+
+/// The key of the last review of a service's nodes.
+pub(crate) fn review_key(shard: ShardId, service: &BareJid) -> Key {
+    of_service(Table::PubsubReview, shard, service, &[])
 }
 
 /// The key prefix of a service's nodes at which an entity has an affiliation or a subscription.

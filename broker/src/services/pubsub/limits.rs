@@ -13,12 +13,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Pubsub")]
 pub struct Limits {
-    /// Nodes of one service in one shard; beyond it nobody creates one there: `resource-constraint`.
+    /// Nodes of one service in one shard, topics among them. At this number topics that nobody needs make room for new
+    /// nodes; if there are none, nobody creates one there: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub nodes_per_shard_max: u64,
-    /// Nodes of one account; beyond it the account creates none: `resource-constraint`.
+    /// Personal nodes at the address of one account (XEP-0163), which topics are not; beyond it the account creates
+    /// none: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub nodes_per_account_max: u64,
+    /// Topics and other nodes of services that one account has created, in all shards together; 0 for no limit. Beyond
+    /// it the account creates none: `resource-constraint`, in MQTT 0x97.
+    #[serde(with = "units::U32")]
+    pub topics_per_account_max: u64,
     /// Items of one node, whatever its configuration says; beyond it happens what its `pubsub#publish_node_full` says.
     pub items_per_node_max: u32,
     /// How many items a node keeps that nobody configures.
@@ -103,6 +109,7 @@ impl Default for Limits {
         Self {
             nodes_per_shard_max: 1_000_000,
             nodes_per_account_max: 1000,
+            topics_per_account_max: 0,
             items_per_node_max: 10_000,
             default_items: 100,
             batch_items_max: 64,

@@ -110,7 +110,9 @@ impl Evaluation<'_> {
         }
         let retracted = self.make_room(node, &published)?;
         self.await_end_of_publisher(node)?;
+        let has_qos_0 = self.tracker().has_qos_0();
         self.notify_published(node, &published);
+        self.tracker().note_publish(node, has_qos_0)?;
         self.notify_retracted(node, &retracted);
         // Earlier items expire earlier, but the node's deadline may be that of a subscription, a year from now.
         let next = node.state.next_deadline;
@@ -177,12 +179,14 @@ impl Evaluation<'_> {
         if unwritten.is_some() || self.makes_topic(items) {
             config = self.topic_config(config);
         }
+        let mut is_declared = false;
         if let Some(form) = preconditions {
             // Unknown fields are refused here, too.
-            config.meets(form, self.limits()).map_err(improper)?;
+            is_declared = !config.meets(form, self.limits()).map_err(improper)?;
             config = config.with_submitted(form, self.limits()).map_err(improper)?;
         }
         let mut node = self.new_node(config)?;
+        node.set_declared(is_declared);
         self.note_max_items(&mut node, preconditions);
         self.relate(&mut node, &kinship, true)?;
         self.notify_root_of_new(&node);

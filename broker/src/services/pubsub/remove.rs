@@ -153,19 +153,23 @@ impl Evaluation<'_> {
         self.leave_collections(node);
         self.attachments_gone(node);
         let (incarnation, generation) = (node.incarnation(), node.state.generation);
-        self.leave(
-            node,
-            vec![
-                items_prefix(self.address, incarnation, generation),
-                order_prefix(self.address, incarnation, generation),
-                leases_prefix(self.address, incarnation),
-                pending_prefix(self.address, incarnation),
-                subscriptions_prefix(self.address, incarnation),
-                affiliations_prefix(self.address, incarnation),
-                children_prefix(self.address, incarnation),
-                heard_prefix(self.address, incarnation),
-            ],
-        )?;
+        let state = &node.state;
+        if state.items + state.affiliations + state.subscriptions + state.pending > 0 || node.config.takes_children() {
+            self.leave(
+                node,
+                vec![
+                    items_prefix(self.address, incarnation, generation),
+                    order_prefix(self.address, incarnation, generation),
+                    leases_prefix(self.address, incarnation),
+                    pending_prefix(self.address, incarnation),
+                    subscriptions_prefix(self.address, incarnation),
+                    affiliations_prefix(self.address, incarnation),
+                    children_prefix(self.address, incarnation),
+                    heard_prefix(self.address, incarnation),
+                ],
+            )?;
+        }
+        self.tracker().forget_usage(node)?;
         if node.state.next_deadline > 0 {
             self.rows
                 .delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
@@ -173,9 +177,9 @@ impl Evaluation<'_> {
         self.rows.delete(state_key(self.address));
         self.unlist()?;
         let count_key = node_count_key(self.shard(), &self.address.service);
-        let nodes = self.rows.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
-        let nodes = nodes.saturating_sub(1);
-        self.rows.put(count_key, &NodeCountRow { nodes });
+        let mut count: NodeCountRow = self.rows.read(&count_key)?.unwrap_or_default();
+        count.nodes = count.nodes.saturating_sub(1);
+        self.rows.put(count_key, &count);
         match redirect {
             Some(uri) => {
                 let moved = NodeRow {

@@ -5,6 +5,7 @@ use super::chaining::ChainRow;
 use super::config::Config;
 use super::options::Options;
 use crate::pubsub::collection_nodes::rows::ParentRow;
+use crate::pubsub::topic::usage::UsageRow;
 use crate::sizes::FORMER_ITEM_BYTES;
 use crate::tables::{Table, named_key};
 use heronry_rows::{Key, Value};
@@ -108,6 +109,9 @@ pub(crate) struct StateRow {
     /// No publish of this generation has had more than one item, so an item's place follows from its sequence number.
     #[prost(bool, tag = "13")]
     pub(crate) one_each: bool,
+    /// `None` at the nodes of accounts, and at those from below [`crate::levels::USAGE`] until their review.
+    #[prost(message, optional, tag = "25")]
+    pub(crate) usage: Option<UsageRow>,
     /// Of an aggregator: its running totals, or its groups of windows that are not published.
     #[prost(uint64, tag = "45")]
     pub(crate) open_windows: u64,

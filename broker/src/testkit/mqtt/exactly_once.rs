@@ -25,7 +25,9 @@ fn acknowledged(world: &World, client: usize) -> usize {
 fn new_topics_pass_the_limit_of_a_shard_rather_than_being_dropped() {
     let mut world = world();
     world.configure(|config| config.limits.pubsub.nodes_per_shard_max = 2);
-    let (subscriber, publisher) = (world.subscriber("bob/c", "#", 2), world.client("ann/c"));
+    // Open topics would make room.
+    world.configure(|config| config.topics_are_open = false);
+    let (subscriber, publisher) = (world.subscriber("ann/sub", "#", 2), world.client("ann/c"));
     (0..60).for_each(|number| world.send_publish(publisher, message(&format!("t/{number}"), "x", 2)));
     let got = world.got(subscriber).len();
     assert!(got > 6, "only {got} were under way together");
@@ -33,7 +35,7 @@ fn new_topics_pass_the_limit_of_a_shard_rather_than_being_dropped() {
     world.publish(publisher, message("more", "x", 2));
     assert_eq!(world.reason(publisher), Reason::QUOTA_EXCEEDED);
 
-    let dying = world.client_with("cy/c", with_will(Connect::default(), 0));
+    let dying = world.client_with("ann/dying", with_will(Connect::default(), 0));
     world.leave_silently(dying);
     assert_eq!(world.got(subscriber), ["will gone"]);
 }

@@ -11,6 +11,7 @@ mod policy;
 mod queues;
 mod sessions;
 mod topics;
+mod usage;
 mod values;
 mod wills;
 mod xmpp;

@@ -162,6 +162,8 @@ fn a_new_password_ends_connections_and_a_removed_account_leaves_nothing() {
         [Reason::ADMINISTRATIVE_ACTION; 2]
     );
     let third = world.client_with("bob/3", with_will(lasting(100), 0));
+    // An open topic would stay.
+    world.configure(|config| config.topics_are_open = false);
     world.publish(third, retained("t", "x"));
     assert_eq!((world.rows_in(Table::MqttQueue), world.sessions()), (2, 3));
     administer(&mut world, "bob", Administer::Delete(jid));

@@ -114,6 +114,22 @@ pub enum Finding {
     },
 }
 
+/// A step in counting the nodes of an account against its quota. The numbers are stored and sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum QuotaStep {
+    /// The node's shard asks the account's for a place.
+    Ask = 0,
+    /// A place is reserved.
+    Grant = 1,
+    /// The quota is used up.
+    Refuse = 2,
+    /// The node exists, and counts.
+    Add = 3,
+    /// The node counts no more.
+    Subtract = 4,
+}
+
 /// An effect of pubsub, from one shard on another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PubsubEffect {
@@ -195,6 +211,15 @@ pub enum PubsubEffect {
         /// The change.
         attached: Attached,
     },
+    /// A step between the shards of a node and of its creator. Not below feature level 11.
+    Quota {
+        /// The node.
+        address: NodeAddress,
+        /// Its creator.
+        account: BareJid,
+        /// The step.
+        step: QuotaStep,
+    },
     /// A subscriber's shard reports a finding to the node.
     Report {
         /// The node.
@@ -232,6 +257,8 @@ impl PubsubEffect {
     pub(crate) fn is_lasting(&self) -> bool {
         match self {
             Self::Notify(_) | Self::NotifyContacts { .. } | Self::Follow { .. } | Self::Unfollow { .. } => false,
+            // Restored nodes are counted anew.
+            Self::Quota { .. } => false,
             Self::CollectionNotice(notice) => !matches!(notice.news, News::Event(_)),
             Self::Report { finding, .. } => !matches!(finding, Finding::Available { .. }),
             Self::Grant { .. } | Self::RelationChanged { .. } | Self::Rooted { .. } | Self::Attached { .. } => true,
@@ -253,6 +280,7 @@ impl PubsubEffect {
             | Self::CollectionNotice(CollectionNotice { address, .. })
             | Self::Rooted { address, .. }
             | Self::Attached { address, .. }
+            | Self::Quota { address, .. }
             | Self::Report { address, .. } => address,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Finding, Notify, PubsubEffect, SubscriberRow, Terms};
+use super::{Finding, Notify, PubsubEffect, QuotaStep, SubscriberRow, Terms};
 use crate::engine::account::roster::relation::RosterRelation;
 use crate::pubsub::NodeAddress;
 use crate::pubsub::attachments::Attached;
@@ -52,6 +52,8 @@ struct EffectRow {
     groups: Vec<String>,
     #[prost(message, optional, tag = "20")]
     terms: Option<Terms>,
+    #[prost(enumeration = "QuotaStep", tag = "25")]
+    quota_step: i32,
     #[prost(message, optional, tag = "30")]
     way: Option<WayRow>,
     #[prost(message, optional, tag = "31")]
@@ -74,6 +76,7 @@ const RELATION_CHANGED: u32 = 9;
 const COLLECTION_NOTICE: u32 = 20;
 const ROOTED: u32 = 21;
 const ATTACHED: u32 = 22;
+const QUOTA: u32 = 25;
 
 impl PubsubEffect {
     /// As bytes that [`Self::decode`] reads.
@@ -137,6 +140,12 @@ impl PubsubEffect {
             Self::Attached { attached, .. } => EffectRow {
                 kind: ATTACHED,
                 attached: Some(attached.clone()),
+                ..row
+            },
+            Self::Quota { account, step, .. } => EffectRow {
+                kind: QUOTA,
+                jid: account.to_string(),
+                quota_step: *step as i32,
                 ..row
             },
             Self::Rooted { incarnation, .. } => EffectRow {
@@ -290,6 +299,11 @@ impl PubsubEffect {
             ATTACHED => Self::Attached {
                 address,
                 attached: row.attached?,
+            },
+            QUOTA => Self::Quota {
+                address,
+                account: BareJid::parse(&row.jid).ok()?,
+                step: QuotaStep::try_from(row.quota_step).ok()?,
             },
             ROOTED => Self::Rooted { address, incarnation },
             COLLECTION_NOTICE => Self::CollectionNotice(CollectionNotice::of_row(address, incarnation, row.kin?)?),

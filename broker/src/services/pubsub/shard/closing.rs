@@ -36,6 +36,23 @@ impl PubsubService<'_> {
         transaction.cause(PubsubTask::GoOnClosing(address.clone()));
     }
 
+    /// Lets requests and publishes to a node wait, as if it were being closed, until [`Self::release_requests`].
+    pub(crate) fn hold_requests(&mut self, address: &NodeAddress) {
+        self.pubsub.closing.entry(address.clone()).or_default();
+    }
+
+    /// Evaluates the requests that were held, unless the node is being closed.
+    pub(crate) fn release_requests(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
+        if self
+            .pubsub
+            .closing
+            .get(address)
+            .is_some_and(|closing| closing.left.is_empty())
+        {
+            self.is_closed(address, io);
+        }
+    }
+
     /// Answers a request to a node in this transaction, or as soon as the node is closed.
     pub(super) fn answer_of_node(
         &mut self,

@@ -139,6 +139,7 @@ impl PubsubService<'_> {
             Err(Refusal::AskNode(node, role)) => {
                 return self.query_relation(receipt, forward, address, known, Whom::Node(node, role), io);
             }
+            Err(Refusal::AskQuota) => return self.node_asked(receipt, forward, address, known, io),
             Err(Refusal::ReadOrder(reading)) => {
                 let order = Box::new(ItemOrder { address, reading });
                 return self.engine.scan(receipt, forward, order, io);
@@ -167,7 +168,7 @@ impl PubsubService<'_> {
     }
 
     /// Runs an evaluation that no requester waits for. A refusal is logged as `failure`, and gives `None`.
-    pub(super) fn change_node<T, E: Into<Refusal>>(
+    pub(crate) fn change_node<T, E: Into<Refusal>>(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
@@ -214,13 +215,18 @@ impl PubsubService<'_> {
         evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
         evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
         evaluation.topic.topics = Some(&self.pubsub.topics);
+        evaluation.usage.topics = Some(&self.pubsub.topics);
         let answer = evaluate(&mut evaluation);
         if let Some(reason) = evaluation.strained {
             io.out.push(Output::Count(Event::Refused(reason.name())));
         }
         if !matches!(answer, Ok(_) | Err(Refusal::Partly(..))) {
+            if matches!(answer, Err(Refusal::AskQuota)) {
+                self.ask_for_place(address, &origin.to_bare(), io);
+            }
             return answer;
         }
+        let usage = evaluation.tracker().usage_outcome()?;
         let for_mqtt = evaluation.topic_outcome()?;
         if evaluation.changes_avatar() {
             self.engine
@@ -235,6 +241,7 @@ impl PubsubService<'_> {
         for effect in effects {
             self.carry_out_for_node(transaction, effect, io);
         }
+        self.usage_evaluated(&address.service, usage, io);
         self.topic_evaluated(transaction, address, for_mqtt, io);
         answer
     }
@@ -365,6 +372,9 @@ impl PubsubService<'_> {
             }
             PubsubEffect::Rooted { address, incarnation } => {
                 self.set_rooted(transaction, &address.service, *incarnation);
+            }
+            PubsubEffect::Quota { address, account, step } => {
+                self.quota_step_arrives(transaction, address, account, *step, io);
             }
             PubsubEffect::CollectionNotice(notice) => {
                 let origin = Jid::from(&notice.address.service);

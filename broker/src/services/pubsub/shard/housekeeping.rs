@@ -20,6 +20,9 @@ use heronry_xmpp::jid::{BareJid, Jid};
 /// Deadlines that are handled in one tick.
 const DEADLINES: usize = 64;
 
+/// Rows that deadlines write in one tick, one node more or less.
+const DEADLINE_ROWS: usize = 2048;
+
 /// Slices of leftovers that are removed in one tick.
 const SLICES: usize = 4;
 
@@ -35,6 +38,7 @@ impl PubsubService<'_> {
         }
         self.pubsub.slowest.forget(io.elapsed);
         self.pubsub.behind = self.log().map_or(Duration::ZERO, |log| log.delay(io.now));
+        self.tick_usage(io);
         self.meet_deadlines(io);
         self.send_digests(io);
         self.end_partner_searches(io);
@@ -50,7 +54,7 @@ impl PubsubService<'_> {
 
     fn meet_deadlines(&mut self, io: &mut Io<'_>) {
         let prefix = shard_key(Table::PubsubDeadline, self.engine.id().0, &[]);
-        let rows = self.engine.rows(io);
+        let (rows, mut written) = (self.engine.rows(io), 0);
         for due in self.pubsub.deadlines.due(&prefix, &rows, io.now.0, DEADLINES) {
             let Some(address) = std::str::from_utf8(&due.name).ok().and_then(NodeAddress::of_entity) else {
                 continue;
@@ -61,7 +65,11 @@ impl PubsubService<'_> {
             self.change_node(&mut transaction, &address, &origin, failure, io, |node| {
                 node.due(due.at)
             });
+            written += transaction.writes.len();
             self.engine.finish(transaction, io);
+            if written >= DEADLINE_ROWS {
+                break;
+            }
         }
     }
 

@@ -84,7 +84,7 @@ pub(crate) struct Pubsub {
     rooted: BTreeMap<BareJid, u64>,
     /// Devices without a subscription that have sent directed presence to accounts here, by account. No set is empty.
     directed_presence: BTreeMap<BareJid, BTreeSet<Jid>>,
-    /// Nodes that are being closed.
+    /// Nodes that are being closed, or whose creation waits for a place in a quota.
     closing: BTreeMap<NodeAddress, Closing>,
 }
 

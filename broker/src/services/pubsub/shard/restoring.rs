@@ -9,6 +9,7 @@ use prost::Message;
 
 use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::{PubsubEffect, SubscriberRow};
+use crate::pubsub::topic::usage::UsageRow;
 use crate::pubsub::{
     LeftoverRow, NodeAddress, NodeCountRow, NodeOfShardRow, NodeRow, PubsubService, StateRow, SubscriptionRow,
     deadline_key, entity_key, leftover_key, node_count_key, node_key, node_of_shard_key, state_key, subscriber_of,
@@ -33,7 +34,7 @@ impl RestoredNodes {
             transaction.put(state_key(&address), &state);
         }
         for (_, (key, nodes)) in self.counts {
-            transaction.put(key, &NodeCountRow { nodes });
+            transaction.put(key, &NodeCountRow { nodes, spare: 0 });
         }
     }
 }
@@ -97,6 +98,7 @@ impl PubsubService<'_> {
                 followers: known.followers,
                 next_deadline: now,
                 publishers: Vec::new(),
+                usage: state.usage.map(UsageRow::restored),
                 ..state
             };
             restored.states.insert(address, state);

@@ -15,6 +15,7 @@ use crate::engine::{
 use crate::link::address::NodeAddress;
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
 use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::topic::usage::QuotaVerdict;
 use crate::pubsub::{Listing, Pubsub};
 use crate::services::ServiceTask;
 use crate::tables::Table;
@@ -31,6 +32,8 @@ pub(crate) enum PubsubTask {
     Evict(Box<Evicting>),
     /// A node checks the next slice of its subscribers: the last slice is committed.
     GoOnClosing(NodeAddress),
+    /// An account's shard has said whether the account may create a node.
+    QuotaAnswered(Box<QuotaVerdict>),
     /// A scan has listed nodes for this request.
     Listed(Box<(Receipt, Forward, Listing)>),
     /// A scan has read the order of items for this request.
@@ -68,6 +71,7 @@ impl Service for PubsubService<'_> {
             PubsubTask::Notify(stamp, notification) => self.begin_notifying(stamp, notification, io),
             PubsubTask::Evict(evicting) => self.evict_slice(evicting, io),
             PubsubTask::GoOnClosing(address) => self.continue_closing(&address, io),
+            PubsubTask::QuotaAnswered(verdict) => self.quota_answered(*verdict, io),
             PubsubTask::Listed(listed) => {
                 let (receipt, request, listing) = *listed;
                 self.engine
@@ -136,6 +140,7 @@ impl Service for PubsubService<'_> {
             restored.ok_or(NotRestored::Damaged)?;
         }
         nodes.keep(transaction);
+        self.pubsub.topics.usage.forget_reviews();
         *rows = others;
         Ok(())
     }

@@ -7,6 +7,7 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use super::rows::fleet_key;
+use super::usage::LastPassed;
 use crate::engine::{Config, Creators};
 use crate::link::ShardId;
 use crate::link::mqtt::fleet::FleetRow;
@@ -74,6 +75,7 @@ pub(crate) struct Access {
     /// `pubsub#deliver_notifications` and `pubsub#deliver_payloads`.
     pub(super) delivers_notifications: bool,
     pub(super) delivers_payloads: bool,
+    pub(super) last_passed: LastPassed,
 }
 
 impl Access {
@@ -139,6 +141,7 @@ impl Evaluation<'_> {
         let is_observed = !node.state.followers.is_empty() || !node.row.parents.is_empty();
         let ends_history = node.state.items > 0 && self.keep(node) == Some(0);
         Ok(Access {
+            last_passed: LastPassed::of(node),
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, fleets)),
             delivers_notifications: config.deliver_notifications,

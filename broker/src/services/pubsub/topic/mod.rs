@@ -5,6 +5,7 @@
 //! their subscribers, `sending` delivers them, and `retained` finds retained values.
 //! `history` applies a policy's `keep`.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
+//! `usage` removes the topics that nobody needs.
 
 mod access;
 mod cache;
@@ -20,6 +21,7 @@ mod retained;
 mod routes;
 pub(crate) mod rows;
 mod sending;
+pub(crate) mod usage;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -34,6 +36,7 @@ pub(crate) struct Topics {
     pub(crate) routes: routes::Routes,
     /// For QoS 0 to the shards of subscribers.
     pub(crate) credits: BTreeMap<ShardId, Credit>,
+    pub(crate) usage: usage::Usage,
     cache: cache::Cache,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,

@@ -188,7 +188,7 @@ impl Evaluation<'_> {
         }
     }
 
-    fn retained_row(&self) -> Result<Option<RetainedRow>, StanzaError> {
+    pub(super) fn retained_row(&self) -> Result<Option<RetainedRow>, StanzaError> {
         match self.can_be_topic() {
             true => self.rows.read(&retained_key(self.shard(), self.address.entity())),
             false => Ok(None),

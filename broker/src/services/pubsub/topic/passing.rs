@@ -81,6 +81,7 @@ impl PubsubService<'_> {
             false => transaction_of_topic(&publish.topic),
         };
         let (at, mut reply) = (self.engine.stamp(io), Reply::of(Reason::SUCCESS));
+        self.pubsub.topics.usage.passed(&publish.topic, &access.last_passed, at);
         let routing = self.routing(&publish, access, at.0, io);
         match publish.is_sequenced {
             true => reply.routing = Some(routing),

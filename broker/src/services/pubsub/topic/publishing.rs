@@ -1,5 +1,6 @@
 //! Publishing: a topic takes a client's message as an item of its node, and tells the client's shard where it goes.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -201,7 +202,7 @@ impl PubsubService<'_> {
     /// Publishes a message from a session of `from` as an item.
     ///
     /// # Errors
-    /// The node's refusal. *Server busy* means that subscribers are too far behind.
+    /// The node's refusal. *Server busy* means that subscribers are too far behind, or that a quota is being asked.
     fn evaluate_message(
         &mut self,
         transaction: &mut Transaction,
@@ -252,6 +253,7 @@ impl PubsubService<'_> {
                 Ok(taken)
             }
             (Err(_), Some(taken)) if mode == Mode::Trial => Ok(taken),
+            (Err(Refusal::AskQuota), _) => Err(Reason::SERVER_BUSY),
             (Err(_), _) if is_strained => Err(Reason::SERVER_BUSY),
             (Err(refusal), _) => {
                 io.count_refusal(RefusalReason::MqttPublish);
@@ -263,18 +265,29 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Tries the parked publishes again. One that is older than `forward_timeout` has been refused by its session's
-    /// shard.
+    /// Tries the parked publishes of all topics again.
     pub(crate) fn retry_parked_publishes(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
         let mut topics = std::mem::take(&mut self.pubsub.topics.parked);
-        topics.retain(|_, waiting| {
-            while waiting
-                .pop_front_if(|parked| parked.since < oldest || self.try_to_publish(parked, io))
-                .is_some()
-            {}
-            !waiting.is_empty()
-        });
+        topics.retain(|_, waiting| self.retry_in_order(waiting, io));
         self.pubsub.topics.parked = topics;
+    }
+
+    /// Tries the parked publishes of one topic again.
+    pub(super) fn retry_parked_at(&mut self, topic: &str, io: &mut Io<'_>) {
+        if let Some((topic, mut waiting)) = self.pubsub.topics.parked.remove_entry(topic)
+            && self.retry_in_order(&mut waiting, io)
+        {
+            self.pubsub.topics.parked.insert(topic, waiting);
+        }
+    }
+
+    /// Returns whether some still wait. One that is older than `forward_timeout` has been refused by its session's shard.
+    fn retry_in_order(&mut self, waiting: &mut VecDeque<Parked>, io: &mut Io<'_>) -> bool {
+        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
+        while waiting
+            .pop_front_if(|parked| parked.since < oldest || self.try_to_publish(parked, io))
+            .is_some()
+        {}
+        !waiting.is_empty()
     }
 }
