@@ -134,14 +134,18 @@ impl<H: Hooks> Router<'_, H> {
         (answer, late): (Effect, Effect),
         io: &mut Io<'_>,
     ) {
-        self.engine.revocations.waiting.push_back(Waiting {
-            again: Some(after.keys().copied().collect()),
-            after,
-            since: io.elapsed,
-            answer,
-            late,
-        });
-        self.release_answers(io);
+        let again = Some(after.keys().copied().collect());
+        self.release_or_keep(
+            Waiting {
+                after,
+                again,
+                since: io.elapsed,
+                answer,
+                late,
+            },
+            io,
+        );
+        self.perform_ready(io);
     }
 
     /// Releases the answers whose durable effects are done.
@@ -149,24 +153,28 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.revocations.waiting.is_empty() {
             return;
         }
-        for mut waiting in std::mem::take(&mut self.engine.revocations.waiting) {
-            let engine = &*self.engine;
-            let is_awaited = |shard: &ShardId, number: &mut u64| !engine.has_done(*shard, *number);
-            waiting.after.retain(is_awaited);
-            if waiting.after.is_empty()
-                && let Some(shards) = waiting.again.take()
-            {
-                let latest = shards.into_iter().map(|shard| (shard, engine.last_durable(shard, io)));
-                waiting.after.extend(latest);
-                waiting.after.retain(is_awaited);
-            }
-            if waiting.after.is_empty() {
-                self.engine.ready.push_back(waiting.answer);
-            } else {
-                self.engine.revocations.waiting.push_back(waiting);
-            }
+        for waiting in std::mem::take(&mut self.engine.revocations.waiting) {
+            self.release_or_keep(waiting, io);
         }
         self.perform_ready(io);
+    }
+
+    fn release_or_keep(&mut self, mut waiting: Waiting, io: &Io<'_>) {
+        let engine = &*self.engine;
+        let is_awaited = |shard: &ShardId, number: &mut u64| !engine.has_done(*shard, *number);
+        waiting.after.retain(is_awaited);
+        if waiting.after.is_empty()
+            && let Some(shards) = waiting.again.take()
+        {
+            let latest = shards.into_iter().map(|shard| (shard, engine.last_durable(shard, io)));
+            waiting.after.extend(latest);
+            waiting.after.retain(is_awaited);
+        }
+        if waiting.after.is_empty() {
+            self.engine.ready.push_back(waiting.answer);
+        } else {
+            self.engine.revocations.waiting.push_back(waiting);
+        }
     }
 
     /// Replaces answers that have waited for `forward_timeout`: a shard may be without a leader for long.

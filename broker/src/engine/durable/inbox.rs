@@ -30,6 +30,8 @@ pub(in super::super) struct Inbox {
     at_once: VecDeque<u64>,
     /// Effects without a row that edges or clients have yet to confirm, in order. At most the window of their shard.
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
+    /// The last effect that MQTT clients have confirmed, while no row says that it is done.
+    pub(super) unnoted: Option<u64>,
 }
 
 impl Inbox {
@@ -114,6 +116,7 @@ impl<H: Hooks> Router<'_, H> {
                     .durable_arrives(&mut transaction, (from, number), effect, io);
             }
         }
+        self.engine.peers.entry(from).inbox.unnoted = None;
         self.finish(transaction, io);
     }
 

@@ -10,7 +10,7 @@ use super::super::{Io, Transaction};
 use super::LastRow;
 use crate::engine::hooks::{Clients, Nodes, Notified};
 use crate::engine::session::Receipt;
-use crate::engine::{Hooks, Router};
+use crate::engine::{Engine, Hooks, Router};
 use crate::link::{Durable, SessionId, ShardId};
 use heronry_rows::Timestamp;
 
@@ -108,8 +108,9 @@ impl<H: Hooks> Router<'_, H> {
         let unconfirmed = &mut self.engine.peers.known.entry(from).or_default().inbox.unconfirmed;
         let count = unconfirmed.iter().take_while(|waiting| waiting.sessions == 0).count();
         for confirmed in unconfirmed.drain(..count).collect::<Vec<_>>() {
-            if let Delivered::Notification(_, notification) = confirmed.delivered {
-                self.nodes().confirmed(&notification, io);
+            match confirmed.delivered {
+                Delivered::Notification(_, notification) => self.nodes().confirmed(&notification, io),
+                Delivered::Message(_) => self.engine.peers.entry(from).inbox.unnoted = Some(confirmed.number),
             }
         }
         if count > 0 {
@@ -132,6 +133,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             if !transaction.writes.is_empty() || !transaction.effects.is_empty() || unconfirmed.is_empty() {
                 transaction.put(self.engine.inbox_last_key(from), &LastRow { number: waiting.number });
+                self.engine.peers.entry(from).inbox.unnoted = None;
                 self.engine.finish(transaction, io);
             }
         }
@@ -152,6 +154,20 @@ impl<H: Hooks> Router<'_, H> {
         let last = self.engine.peers.known.get(&from).and_then(|peer| peer.inbox.last);
         if let Some(number) = self.first_unconfirmed(from).map(|first| first - 1).or(last) {
             self.engine.done_through(from, number, io);
+        }
+    }
+}
+
+impl Engine {
+    /// Notes the effects that MQTT clients have confirmed, in a transaction that changes who would get them. If both
+    /// shards lose their leaders, effects without a note are done again.
+    pub(crate) fn note_confirmed(&mut self, transaction: &mut Transaction) {
+        let peers = self.peers.known.iter_mut();
+        let unnoted: Vec<_> = peers
+            .filter_map(|(from, peer)| Some((*from, peer.inbox.unnoted.take()?)))
+            .collect();
+        for (from, number) in unnoted {
+            transaction.put(self.inbox_last_key(from), &LastRow { number });
         }
     }
 }

@@ -53,8 +53,8 @@ pub(crate) enum Task {
     Step(FrameRef, Reason),
     /// A connection's messages with QoS 0 that waited for a commit have left.
     Sent(String),
-    /// This client's will, in the durable effect with this number, is on its way to subscribers.
-    WillReturned(String, u64),
+    /// This will of a client is on its way to subscribers.
+    WillReturned(String, rows::WillRow),
     /// No message that is older than the values of this page can follow them.
     Page(Box<Page>),
     /// A row of a session's queue is committed.

@@ -117,7 +117,7 @@ pub(super) struct SequencedRow {
 
 /// A will on its way to its topic and back.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(super) struct WillRow {
+pub(crate) struct WillRow {
     #[prost(uint32, tag = "1")]
     pub(super) shard: u32,
     /// The number of its durable effect for that shard.

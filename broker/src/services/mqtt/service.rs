@@ -60,7 +60,7 @@ impl Service for MqttService<'_> {
             Task::SendQueue(client) => self.send_queue(&client, io),
             Task::DeliverOnce(deliver, origin) => self.deliver_after_waiting(&deliver, origin, io),
             Task::Sent(client) => self.advance_frames(&client, io),
-            Task::WillReturned(client, number) => self.will_is_published(&client, number, io),
+            Task::WillReturned(client, will) => self.will_is_published(&client, will, io),
             Task::Page(page) => self.deliver_page(*page, io),
             Task::Expel(account, why) => {
                 self.disconnect_clients(&account.into(), why, io);

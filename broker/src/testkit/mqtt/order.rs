@@ -2,7 +2,7 @@
 
 use super::faults::{leader_fails, take_steps};
 use super::*;
-use crate::testkit::Seed;
+use crate::testkit::{Fault, Seed};
 
 impl World {
     /// A topic in each shard.
@@ -242,4 +242,25 @@ fn below_level_11_the_topic_delivers_and_nothing_new_is_written() {
         world.reconnect(client);
         assert_eq!(numbers(&world.got(client)), [1, 2, 3, 4]);
     }
+}
+
+#[test]
+fn a_restart_does_not_bring_older_messages_to_a_new_subscriber() {
+    let mut world = world_of(Topology::Alone, 1);
+    world.subscriber("bob/neighbour", "t", 1);
+    let meter = world.client("ann/meter");
+    ["1", "2"]
+        .into_iter()
+        .for_each(|value| world.publish(meter, retained("t", value)));
+    let panel = world.subscriber("bob/panel", "t", 1);
+    assert!(world.rows_in(Table::Outbox) > 0);
+    world.fault(Fault::Node {
+        node: 0,
+        keep_messages: false,
+        keep_batches: true,
+    });
+    world.restart_edges();
+    world.calm();
+    assert!(world.reconnect(panel));
+    assert_eq!(world.got(panel), ["t 2"]);
 }

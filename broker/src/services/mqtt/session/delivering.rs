@@ -283,6 +283,7 @@ impl MqttService<'_> {
                 self.queue_for_client(&mut batch, client, row, for_many, io);
                 if batch.is_full() {
                     let client = client.clone();
+                    self.engine.note_confirmed(&mut batch.transaction);
                     batch
                         .transaction
                         .put(progress_key.clone(), &ProgressRow { number, client, rows });

@@ -249,6 +249,7 @@ impl MqttService<'_> {
         };
         client.state = State::Disconnected;
         let mut transaction = transaction_of(name);
+        self.engine.note_confirmed(&mut transaction);
         transaction.cause(client.notice(Notice::Closed(ending.reason.0.into())));
         let mut row: SessionRow = self
             .engine

@@ -57,6 +57,11 @@ pub(crate) struct Page {
 }
 
 impl Retrieval {
+    /// Whether there is a page to ask for.
+    pub(super) fn has_pages(&self) -> bool {
+        !self.pages.is_empty()
+    }
+
     /// The first frame of the connection is a SUBSCRIBE, which is answered right before the values of the next round.
     pub(super) fn delay_suback(&mut self) {
         self.before_suback = Some(Vec::new());

@@ -52,7 +52,11 @@ pub(crate) fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
 
 /// Whether all open frames of a client are publishes that need no row.
 fn only_publishes(mqtt: &Mqtt, client: &str) -> bool {
-    let client = mqtt.sessions.clients.get(client);
+    let client = mqtt
+        .sessions
+        .clients
+        .get(client)
+        .filter(|_| !mqtt.sessions.sequencer.flushes_for(client));
     client.is_some_and(|client| {
         client
             .frames

@@ -66,6 +66,11 @@ struct Flush {
 }
 
 impl Sequencer {
+    /// Whether another shard waits for this client's turns.
+    pub(super) fn flushes_for(&self, client: &str) -> bool {
+        self.flushes.contains_key(client)
+    }
+
     pub(super) fn is_strained(&self) -> bool {
         !self.strained.is_empty()
     }
@@ -184,14 +189,19 @@ impl MqttService<'_> {
         });
     }
 
-    /// The answer that a former leader has committed for a repeated frame with QoS 0 or 1.
+    /// The answer that a former leader has committed for a repeated frame.
     fn former_answer(&self, publish: &Publish, io: &Io<'_>) -> Option<Reason> {
-        if !publish.repeat || publish.message.qos == 2 {
+        if !publish.repeat {
             return None;
         }
-        let (last, _) = noted_frames(self.engine, publish, false, io).pop_last()?;
-        let refusal = || noted_frames(self.engine, publish, true, io).remove(&publish.frame);
-        (publish.frame <= last).then(|| refusal().map_or(Reason::SUCCESS, |code| Reason(code as u8)))
+        let refusal = noted_frames(self.engine, publish, true, io).remove(&publish.frame);
+        let is_published = || {
+            let last = noted_frames(self.engine, publish, false, io).pop_last();
+            publish.message.qos < 2 && last.is_some_and(|(last, _)| publish.frame <= last)
+        };
+        refusal
+            .map(|code| Reason(code as u8))
+            .or_else(|| is_published().then_some(Reason::SUCCESS))
     }
 
     /// Takes the answer of a topic.
@@ -420,9 +430,11 @@ impl Turning<'_> {
         transaction
     }
 
-    /// Notes the answer to a frame with QoS 1 for the next leader. A lone node has none that a connection would reach.
+    /// Notes the answer to a frame for the next leader. A lone node has none that a connection would reach.
     fn note_frame(&mut self, transaction: &mut Transaction, publish: &Publish, reason: Reason, io: &Io<'_>) {
-        if publish.message.qos != 1 || !publish.is_sequenced || self.engine.is_alone() {
+        // The packet identifier of QoS 2 shows that it is published.
+        let is_noted = publish.message.qos == 1 || (publish.message.qos == 2 && reason.is_error());
+        if !is_noted || !publish.is_sequenced || self.engine.is_alone() {
             return;
         }
         self.client.has_sequenced = true;

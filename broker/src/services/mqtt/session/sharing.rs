@@ -12,8 +12,7 @@ use crate::engine::{Io, Loss, Transaction};
 use crate::levels;
 use crate::mqtt::MqttService;
 use crate::mqtt::rows::{Position, QueueRow};
-use crate::pubsub::topic::peer::{EffectBody, HandOn, Publication};
-use crate::pubsub::topic::rows::RouteRow;
+use crate::pubsub::topic::peer::{EffectBody, HandOn, Publication, Share};
 
 /// How long a member keeps its messages while it is away or acknowledges nothing.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -31,8 +30,8 @@ pub(super) struct Watch {
     is_busy: bool,
     /// Rows up to this `seq` are handed on, or stay.
     looked_at: u64,
-    /// The count of changes of members at which no other one was ready.
-    alone_at: Option<u64>,
+    /// The group of the next row, if that had no other member that was ready.
+    alone_in: Option<Share>,
 }
 
 impl Sessions {
@@ -63,7 +62,7 @@ impl Watch {
             (client.connection + queue.first_seq(), queue.in_flight.len())
         });
         if progress != self.progress.0 {
-            (self.progress, self.looked_at) = ((progress, elapsed), 0);
+            (self.progress, self.looked_at, self.alone_in) = ((progress, elapsed), 0, None);
         }
         (is_full || client.state == State::Disconnected) && elapsed >= self.progress.1 + PATIENCE
     }
@@ -76,7 +75,7 @@ impl MqttService<'_> {
             return;
         }
         let Sessions { watched, clients, .. } = &mut self.mqtt.sessions;
-        let (mut changed, mut stalled, changes) = (Vec::new(), Vec::new(), self.pubsub.topics.routes.member_changes);
+        let (mut changed, mut stalled, routes) = (Vec::new(), Vec::new(), &self.pubsub.topics.routes);
         watched.retain(|name, watch| {
             let Some(client) = clients.get(name) else { return false };
             let was_busy = watch.is_busy;
@@ -84,7 +83,13 @@ impl MqttService<'_> {
                 .queue
                 .as_ref()
                 .is_some_and(|queue| queue.last.seq > watch.looked_at);
-            if watch.update(client, io.elapsed) && has_more && watch.alone_at != Some(changes) {
+            if watch.update(client, io.elapsed)
+                && has_more
+                && watch
+                    .alone_in
+                    .as_ref()
+                    .is_none_or(|share| routes.has_other_ready(share, name))
+            {
                 stalled.push(name.clone());
             }
             if watch.is_busy != was_busy && client.has_connection() {
@@ -112,7 +117,7 @@ impl MqttService<'_> {
         }
         let queue = client.queue.as_deref()?;
         let (mut cursor, committed) = (queue.cursor, queue.committed);
-        let (mut looked_at, mut alone_at) = (watch.looked_at.max(cursor.seq), None);
+        let (mut looked_at, mut alone_in) = (watch.looked_at.max(cursor.seq), None);
         let mut rows = read_queue(self.engine, name, looked_at, ROWS.0, io)?;
         rows.retain(|(position, _)| position.seq <= committed);
         *budget = budget.saturating_sub(rows.len().max(1));
@@ -124,8 +129,8 @@ impl MqttService<'_> {
                 .as_ref()
                 .filter(|share| !share.has_returned && may_move(&row, position, sent))
             {
-                if !routes.other_member(share, name).is_some_and(RouteRow::is_ready) {
-                    alone_at = Some(routes.member_changes);
+                if !routes.has_other_ready(share, name) {
+                    alone_in = Some(share.clone());
                     break;
                 }
                 self.hand_on_row(&mut batch, name, position, row, io);
@@ -141,9 +146,10 @@ impl MqttService<'_> {
         let queue = client.queue.as_mut()?;
         queue.cursor = cursor;
         watch.progress.0 = (client.connection + queue.first_seq(), queue.in_flight.len());
-        (watch.looked_at, watch.alone_at) = (looked_at, alone_at);
         client.queue.take_if(|queue| queue.is_empty());
-        (has_more && alone_at.is_none()).then_some(())
+        let is_stopped = alone_in.is_some();
+        (watch.looked_at, watch.alone_in) = (if has_more || is_stopped { looked_at } else { committed }, alone_in);
+        (has_more && !is_stopped).then_some(())
     }
 
     /// A member's session ends: its queue is handed on as far as there are other members, and the rest is lost.
@@ -164,7 +170,7 @@ impl MqttService<'_> {
                 let other = row
                     .share
                     .as_ref()
-                    .and_then(|share| self.pubsub.topics.routes.other_member(share, name));
+                    .filter(|share| self.pubsub.topics.routes.other_member(share, name).is_some());
                 if other.is_some() && may_move(&row, position, sent) {
                     self.hand_on_row(&mut batch, name, position, row, io);
                 } else {

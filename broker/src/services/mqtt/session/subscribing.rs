@@ -172,7 +172,11 @@ impl MqttService<'_> {
         let Some(frames) = &mut client.frames else { return };
         frames.postpone(frame, done);
         let may_wait = !was_retrieving && frames.running() <= POSTPONED_MAX && client.state == State::Connected;
-        match client.retrieval.as_mut().filter(|_| may_wait) {
+        match client
+            .retrieval
+            .as_mut()
+            .filter(|retrieval| may_wait && retrieval.has_pages())
+        {
             Some(retrieval) => retrieval.delay_suback(),
             None => self.answer_first_frame(name),
         }
@@ -240,9 +244,14 @@ impl MqttService<'_> {
             Some(row) => transaction.put(subscription_key(self.engine, name, filter), &row),
             None => transaction.delete(subscription_key(self.engine, name, filter)),
         }
+        self.engine.note_confirmed(&mut transaction);
         if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
             let options = row.map(|row| row.options);
-            if let Some(retrieval) = client.retrieval.as_mut().filter(|_| row.is_none()) {
+            if let Some(retrieval) = client
+                .retrieval
+                .as_mut()
+                .filter(|_| row.is_none() && scope.group.is_none())
+            {
                 retrieval.cancel(&scope.filter);
             }
             // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
@@ -303,7 +312,8 @@ impl MqttService<'_> {
             is_busy: connected && scope.group.is_some() && self.mqtt.sessions.is_busy(name),
         });
         // A member's shard needs to know whether there are others.
-        let everywhere = scope.group.map(|_| 0..self.engine.config().map.shards());
+        let is_everywhere = scope.group.is_some() && self.engine.feature_level() >= crate::levels::HANDING_ON;
+        let everywhere = is_everywhere.then(|| 0..self.engine.config().map.shards());
         for to in everywhere.unwrap_or_else(|| scope.shards.clone()).map(ShardId) {
             let route = EffectBody::Route(Route { key: key.clone(), row });
             self.engine.enqueue_effect(transaction, to, route.into(), io);

@@ -60,9 +60,9 @@ impl Wills {
             .max()
     }
 
-    /// Whether the durable effect with this number has a client's latest will.
-    fn is_last(&self, name: &str, number: u64) -> bool {
-        self.returning.get(name).is_some_and(|(will, _)| will.number == number)
+    /// Whether this is a client's latest will.
+    fn is_last(&self, name: &str, will: WillRow) -> bool {
+        self.returning.get(name).is_some_and(|(last, _)| *last == will)
     }
 }
 
@@ -205,18 +205,25 @@ impl MqttService<'_> {
         Returned { will, routing }: Returned,
         io: &mut Io<'_>,
     ) {
-        let (name, number) = (will.publisher.clone(), will.frame);
+        let (name, shard) = (
+            will.publisher.clone(),
+            self.engine.config().shard_of(&will.topic).0.into(),
+        );
+        let row = WillRow {
+            shard,
+            number: will.frame,
+        };
         self.topics().send_routed(transaction, will, routing, io);
-        if self.mqtt.sessions.wills.is_last(&name, number) {
+        if self.mqtt.sessions.wills.is_last(&name, row) {
             transaction.delete(will_key(self.engine.id(), &name));
         }
-        transaction.cause(Task::WillReturned(name, number));
+        transaction.cause(Task::WillReturned(name, row));
     }
 
     /// Lets the requests begin that have waited for a will.
-    pub(in crate::services::mqtt) fn will_is_published(&mut self, name: &str, number: u64, io: &mut Io<'_>) {
+    pub(in crate::services::mqtt) fn will_is_published(&mut self, name: &str, will: WillRow, io: &mut Io<'_>) {
         let wills = &mut self.mqtt.sessions.wills;
-        if wills.is_last(name, number)
+        if wills.is_last(name, will)
             && let Some((_, calls)) = wills.returning.remove(name)
         {
             for call in calls {

@@ -24,12 +24,8 @@ impl RouteRow {
         ShardId(self.shard as u16)
     }
 
-    /// Whether a member is connected and has room in its window.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.rank() == 0
-    }
-
-    fn rank(&self) -> usize {
+    /// 0 for a member that is ready, 1 if it is busy, 2 if it is away.
+    pub(super) fn rank(&self) -> usize {
         if self.connected { self.is_busy.into() } else { 2 }
     }
 }

@@ -28,8 +28,6 @@ pub(crate) struct Routes {
     plain: Index<ShardId>,
     /// By filter and group.
     shared: Index<Group>,
-    /// How often a member of a group has changed.
-    pub(crate) member_changes: u64,
 }
 
 impl Routes {
@@ -45,7 +43,6 @@ impl Routes {
         let mut group = self.shared.get_mut(name).map(std::mem::take).unwrap_or_default();
         group.set(client, row);
         self.shared.set(name, Some(group).filter(|group| !group.is_empty()));
-        self.member_changes += 1;
     }
 
     /// The members of the shared subscriptions that match a topic, each with the key of its group.
@@ -58,6 +55,11 @@ impl Routes {
     pub(crate) fn other_member(&self, share: &Share, client: &str) -> Option<&RouteRow> {
         let mut members = self.shared.get(&share.group)?.members();
         members.find(|(other, _)| *other != client).map(|(_, row)| row)
+    }
+
+    /// Whether another member of a group than this one is connected and has room in its window.
+    pub(crate) fn has_other_ready(&self, share: &Share, client: &str) -> bool {
+        self.other_member(share, client).is_some_and(|row| row.rank() == 0)
     }
 
     /// The shards that may get a topic's messages, perhaps repeated.
