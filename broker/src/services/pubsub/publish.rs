@@ -53,9 +53,7 @@ impl Evaluation<'_> {
             }
         }
         let published = self.put_items(&mut node, affiliation, items)?;
-        if self.topic.unwritten.is_none() {
-            self.put_state(&node);
-        }
+        self.put_state_if_needed(&mut node)?;
         let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
         // §7.1.2 requires ids only for items that came without one, but some clients always expect them.
         let ids = published

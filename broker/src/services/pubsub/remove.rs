@@ -48,7 +48,7 @@ impl Evaluation<'_> {
         if notify || node.config.notify_retract {
             self.notify_retracted(&mut node, ids);
         }
-        self.put_state(&node);
+        self.put_state_if_needed(&mut node)?;
         Ok(None)
     }
 

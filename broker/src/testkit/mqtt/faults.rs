@@ -32,7 +32,7 @@ fn reconnect_all(world: &mut World) {
 }
 
 /// Publishes numbers to several topics while `trouble` strikes, and returns them as they are to be got.
-fn publish_through(
+pub(super) fn publish_through(
     world: &mut World,
     seed: u64,
     qos: u8,

@@ -178,6 +178,56 @@ fn without_history_the_retained_value_is_the_latest_one() {
 }
 
 #[test]
+fn without_history_a_node_ends_with_its_retained_value() {
+    let mut world = world_that_keeps_nothing();
+    let (publisher, subscriber) = (world.client("ann/c"), world.subscriber("bob/c", "t", 1));
+    for qos in [Some(0), Some(1), Some(2), None] {
+        let value = |payload| Publish {
+            retain: true,
+            ..message("t", payload, qos.unwrap_or(1))
+        };
+        world.publish(publisher, value("kept"));
+        world.publish(publisher, message("t", "passing", 1));
+        assert_eq!(world.got(subscriber), ["t kept", "t passing"]);
+        assert_eq!(world.rows_in(Table::PubsubNode), 1);
+        if qos.is_some() {
+            world.publish(publisher, value(""));
+            assert_eq!(world.got(subscriber), ["t "]);
+        } else {
+            world.pubsub("cy", "set", "<retract node='t'><item id='current'/></retract>");
+        }
+        assert_eq!(world.rows_of_topics(), 0, "QoS {qos:?}");
+    }
+}
+
+#[test]
+fn a_topic_that_only_had_history_ends_with_it() {
+    let mut world = world();
+    let client = world.subscriber("ann/c", "t", 1);
+    world.publish(client, message("t", "1", 1));
+    world.apply_policy(KEEP_NOTHING);
+    world.publish(client, message("t", "2", 1));
+    assert_eq!(world.got(client), ["t 1", "t 2"]);
+    assert_eq!(world.rows_of_topics(), 0);
+}
+
+#[test]
+fn without_history_messages_arrive_once_and_in_order_while_leaders_fail() {
+    for seed in 0..40 {
+        let (mut world, qos) = (world_of(Topology::Apart, seed), 1 + (seed % 2) as u8);
+        world.drain();
+        world.apply_policy(KEEP_NOTHING);
+        let clients =
+            [("bob/c", "t/+"), ("dan/c", "$share/g/t/#")].map(|(name, filter)| world.subscriber(name, filter, qos));
+        let sent = faults::publish_through(&mut world, seed, qos, (12, 0), faults::leader_fails);
+        for client in clients {
+            assert_eq!(world.got(client), sent, "seed {seed}");
+        }
+        assert_eq!(world.rows_of_topics(), 0, "seed {seed}");
+    }
+}
+
+#[test]
 fn without_history_xmpp_subscribers_get_every_message() {
     let mut world = world_that_keeps_nothing();
     let client = world.client("ann/c");
@@ -219,6 +269,7 @@ fn a_topic_without_a_node_has_the_rights_of_a_new_one() {
 fn an_existing_topic_follows_each_policy_from_its_next_publish_on() {
     let mut world = world();
     let client = world.subscriber("ann/c", "t", 1);
+    world.pubsub("ann", "set", "<create node='t'/>");
     (0..100).for_each(|_| world.publish(client, message("t", "m", 1)));
     for (keep, qos, history) in [(3, 1, 3), (0, 0, 0), (0, 1, 0), (200, 1, 1), (0, 2, 0), (2, 0, 1)] {
         world.apply_policy(&format!("[[topics]]\nfilter = 't'\nkeep = {keep}"));

@@ -8,6 +8,7 @@ use crate::pubsub::payload::NewItem;
 use crate::pubsub::rows::StateRow;
 use crate::pubsub::{Config, Evaluation, Node, NodeRow, attachments};
 use heronry_xmpp::sasl::is_anonymous;
+use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::Form;
 use heronry_xmpp::xep::payload::{Payload, RETAINED_ITEM};
 
@@ -28,11 +29,6 @@ impl Evaluation<'_> {
             || config.takes_children()
             || config.publish_node_full() == WhenFull::Reject;
         (!is_own).then(|| keep.min(self.limits().items_per_node_max).into())
-    }
-
-    /// Whether the policy says `keep = 0` of this name.
-    fn is_transit(&self) -> bool {
-        self.keep_by_name() == Some(0)
     }
 
     /// Whether a node has no items, and is to get none.
@@ -89,7 +85,7 @@ impl Evaluation<'_> {
     /// The node that a publish would create, if that may stay unwritten because of `keep = 0`. It stands for the rights
     /// at a topic that has no node.
     pub(crate) fn unwritten_node(&self) -> Option<Node> {
-        let creator = self.is_transit().then(|| self.origin.to_bare())?;
+        let creator = (self.keep_by_name() == Some(0)).then(|| self.origin.to_bare())?;
         (!is_anonymous(&creator)).then(|| Node {
             row: NodeRow {
                 creator: creator.to_string(),
@@ -103,6 +99,15 @@ impl Evaluation<'_> {
                 ..StateRow::default()
             },
         })
+    }
+
+    /// Stores the state of a node whose values have changed, unless the topic needs no node now.
+    pub(crate) fn put_state_if_needed(&mut self, node: &mut Node) -> Result<(), StanzaError> {
+        self.tracker().discard_if_empty(node)?;
+        if self.topic.unwritten.is_none() {
+            self.put_state(node);
+        }
+        Ok(())
     }
 
     /// Whether one of these items would become the retained value of a topic.

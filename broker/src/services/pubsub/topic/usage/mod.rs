@@ -135,6 +135,7 @@ impl Node {
             && state.subscriptions + state.pending == 0
             && state.affiliations == row.owners.len() as u64
             && row.owners.iter().all(|owner| *owner == row.creator)
+            && row.has_own_max_items != Some(true)
             && row.parents.is_empty()
             && row.chain.is_none()
     }

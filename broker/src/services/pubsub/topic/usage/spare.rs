@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Removed, Tracker};
+use crate::engine::Creators;
 use crate::pubsub::index::spare_prefix;
 use crate::pubsub::rows::{affiliation_key, item_key, order_key, order_prefix, read_order};
 use crate::pubsub::{Evaluation, Node, NodeAddress, NodeCountRow, NodeId, entity_key, node_count_key};
@@ -75,6 +76,18 @@ impl Tracker<'_, '_> {
             }
         }
         Ok(!candidates.topics.is_empty())
+    }
+
+    /// Deletes an implicit topic that only its retained value kept, because the policy says `keep = 0`. That is not done
+    /// where a topic without a node would have other rights. The caller stores the state of a node that stays.
+    pub(crate) fn discard_if_empty(&mut self, node: &mut Node) -> Result<(), StanzaError> {
+        let config = self.cx.config;
+        let is_open_without = config.topics_are_open && config.pubsub_creators != Creators::Admins;
+        if self.cx.keeps_nothing(node) && is_open_without && node.is_implicit() && self.cx.retained_row()?.is_none() {
+            self.discard(node)?;
+            self.cx.topic.unwritten = Some(self.cx.unwritten_node().ok_or_else(StanzaError::forbidden)?);
+        }
+        Ok(())
     }
 
     /// Deletes an implicit topic.
