@@ -30,7 +30,7 @@ use heronry_xmpp::xml::{Element, Limits, StreamPrefixes};
 const USERS: [&str; 6] = ["ann", "bob", "cy", "dan", "eve", "fay"];
 
 /// The tables that these tests back up and restore.
-pub(super) const TABLES: [Table; 8] = [
+pub(super) const TABLES: [Table; 9] = [
     Table::MqttSession,
     Table::MqttSubscription,
     Table::MqttQueue,
@@ -38,6 +38,7 @@ pub(super) const TABLES: [Table; 8] = [
     Table::MqttRoute,
     Table::MqttRetained,
     Table::MqttProgress,
+    Table::MqttSequenced,
     Table::MqttPayload,
 ];
 
