@@ -36,32 +36,51 @@ pub(super) enum Parcel {
 
 /// All links between all parties.
 #[derive(Debug, Default)]
-pub(super) struct Network(BTreeMap<(Party, Party), VecDeque<Parcel>>);
+pub(super) struct Network {
+    /// Each parcel has its number among all.
+    links: BTreeMap<(Party, Party), VecDeque<(u64, Parcel)>>,
+    sent: u64,
+    /// A shard gets the parcels of all shards in the order in which they were sent, as within one process.
+    pub(super) has_one_inbox: bool,
+}
 
 impl Network {
     pub(super) fn send(&mut self, from: Party, to: Party, parcel: Parcel) {
-        self.0.entry((from, to)).or_default().push_back(parcel);
+        self.sent += 1;
+        self.links.entry((from, to)).or_default().push_back((self.sent, parcel));
     }
 
     /// The links on which something is under way.
     pub(super) fn busy(&self) -> impl Iterator<Item = (Party, Party)> + '_ {
-        self.0
-            .iter()
-            .filter(|(_, parcels)| !parcels.is_empty())
-            .map(|(link, _)| *link)
+        let fronts = || {
+            self.links
+                .iter()
+                .filter_map(|(link, parcels)| Some((*link, parcels.front()?.0)))
+        };
+        let inbox = |link: (Party, Party)| {
+            matches!(link, (Party::Shard(_), Party::Shard(_)))
+                .then_some(link.1)
+                .filter(|_| self.has_one_inbox)
+        };
+        let is_next = move |(link, number): &(_, u64)| {
+            inbox(*link).is_none()
+                || !fronts().any(|(other, earlier)| inbox(other) == inbox(*link) && earlier < *number)
+        };
+        fronts().filter(is_next).map(|(link, _)| link)
     }
 
     pub(super) fn receive(&mut self, link: (Party, Party)) -> Option<Parcel> {
-        self.0.get_mut(&link)?.pop_front()
+        Some(self.links.get_mut(&link)?.pop_front()?.1)
     }
 
     /// Nothing reaches this party any more; what it has sent arrives only if `keep`.
     pub(super) fn dies(&mut self, party: Party, keep: bool) {
-        self.0.retain(|(from, to), _| *to != party && (keep || *from != party));
+        self.links
+            .retain(|(from, to), _| *to != party && (keep || *from != party));
     }
 
     /// What `from` has sent is lost.
     pub(super) fn forget_from(&mut self, party: Party) {
-        self.0.retain(|(from, _), _| *from != party);
+        self.links.retain(|(from, _), _| *from != party);
     }
 }

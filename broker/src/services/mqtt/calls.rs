@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::MqttService;
 use super::session::FrameRef;
-use crate::engine::{Io, RefusalReason};
+use crate::engine::{Engine, Io, RefusalReason};
 use crate::link::ShardId;
 use crate::pubsub::topic::peer::{PeerBody, Publish, Reply};
 use heronry_mqtt::Reason;
@@ -88,6 +88,30 @@ impl Calls {
         self.add(call, true, io)
     }
 
+    /// Asks a topic's shard about a message, and returns the number of the call.
+    pub(super) fn ask_topic(
+        &mut self,
+        engine: &mut Engine,
+        to: ShardId,
+        publish: &Publish,
+        frame_ref: FrameRef,
+        io: &mut Io<'_>,
+    ) -> u64 {
+        let (query, part) = (Query::Publish, 0);
+        let number = self.add(
+            Call {
+                to,
+                query,
+                frame_ref,
+                part,
+            },
+            false,
+            io,
+        );
+        send_query(engine, to, number, PeerBody::Publish(publish.clone()));
+        number
+    }
+
     fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
         let last = self.last.get_or_insert_with(|| {
             let mut start = [0; 8];
@@ -117,29 +141,6 @@ impl MqttService<'_> {
         self.mqtt.calls.held.entry(to).or_default().push_back((after, number));
     }
 
-    /// Asks a topic's shard about a message, and returns the number of the call.
-    pub(super) fn ask_topic(&mut self, to: ShardId, publish: &Publish, frame_ref: FrameRef, io: &mut Io<'_>) -> u64 {
-        let (query, part) = (Query::Publish, 0);
-        let number = self.mqtt.calls.add(
-            Call {
-                to,
-                query,
-                frame_ref,
-                part,
-            },
-            false,
-            io,
-        );
-        self.send_query(to, number, PeerBody::Publish(publish.clone()));
-        number
-    }
-
-    fn send_query(&mut self, to: ShardId, number: u64, query: PeerBody) {
-        if to == self.engine.id() || self.engine.peers().is_led(to) {
-            self.engine.defer(query.to(to, number));
-        }
-    }
-
     /// Sends a call that was held, or sends one again.
     fn send_call(&mut self, number: u64) {
         let Some(Pending { call, is_held, .. }) = self.mqtt.calls.open.get_mut(&number) else {
@@ -156,7 +157,7 @@ impl MqttService<'_> {
             Query::Other(query) => Some(PeerBody::clone(query)),
         };
         match (call.to, query) {
-            (to, Some(query)) => self.send_query(to, number, query),
+            (to, Some(query)) => send_query(self.engine, to, number, query),
             (_, None) => self
                 .engine
                 .defer(PeerBody::Reply(Reply::default()).to(self.engine.id(), number)),
@@ -228,5 +229,12 @@ impl MqttService<'_> {
             self.mqtt.calls.silent.extend(silent);
         }
         self.release_calls();
+    }
+}
+
+/// Sends a query, unless its shard has no leader.
+fn send_query(engine: &mut Engine, to: ShardId, number: u64, query: PeerBody) {
+    if to == engine.id() || engine.peers().is_led(to) {
+        engine.defer(query.to(to, number));
     }
 }

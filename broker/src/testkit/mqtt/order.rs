@@ -264,3 +264,32 @@ fn a_restart_does_not_bring_older_messages_to_a_new_subscriber() {
     assert!(world.reconnect(panel));
     assert_eq!(world.got(panel), ["t 2"]);
 }
+
+#[test]
+fn the_shortcut_of_a_lone_node_keeps_the_order_when_the_topic_or_the_connection_changes() {
+    for seed in 0..60 {
+        let (mut world, mut draw) = (world_of(Topology::Alone, seed), Seed::new(seed));
+        let (watcher, topics) = (world.subscriber("bob/c", "#", 0), world.topic_of_each_shard());
+        let (device, mut topic) = (world.client("ann/c"), &topics[0]);
+        for number in 0..90 {
+            if draw.below(20) == 0 {
+                topic = &topics[draw.below(3)];
+            }
+            let retain = draw.below(15) == 0;
+            world.send_publish(
+                device,
+                Publish {
+                    retain,
+                    ..message(topic, &number.to_string(), 0)
+                },
+            );
+            take_steps(&mut world, &mut draw, 3);
+            if number % 30 == 29 {
+                world.mqtt_send(device, Packet::Disconnect(heronry_mqtt::Outcome::default()));
+                assert!(world.until(0, |world| world.clients[device].edge.is_none()));
+                world.mqtt_connect(device);
+            }
+        }
+        assert_eq!(numbers(&world.got(watcher)), Vec::from_iter(0..90), "seed {seed}");
+    }
+}

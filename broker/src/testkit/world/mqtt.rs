@@ -77,6 +77,7 @@ impl Client {
 impl World {
     /// A client opens a socket with the certificate of its account, and sends its CONNECT and what is unanswered.
     pub(in crate::testkit) fn mqtt_connect(&mut self, number: usize) {
+        self.network.has_one_inbox = self.shard_config.alone;
         let edges = self.edges.iter().flatten().count();
         let edge = self.edges.iter_mut().flatten().nth(number % edges).expect("an edge");
         let client = &mut self.clients[number];

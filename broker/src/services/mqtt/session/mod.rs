@@ -3,7 +3,7 @@
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
 //! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out,
-//! and `sequencing` sends its messages on in that order. `delivering` finds a message's subscribers, and `queue` has
+//! and `sequencing` sends its messages on in that order, or by a `shortcut`. `delivering` finds a message's subscribers, and `queue` has
 //! their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`. `sharing` hands them on
 //! within a group, and `retained` fetches retained values.
 //! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
@@ -26,6 +26,7 @@ mod routine;
 mod rowless;
 mod sequencing;
 mod sharing;
+mod shortcut;
 mod subscribing;
 mod takeover;
 mod wills;
@@ -102,6 +103,7 @@ pub(super) struct Client {
     has_sequenced: bool,
     /// The refusal that ends its connection. No later publish is taken.
     refusal: Option<heronry_mqtt::Reason>,
+    shortcut: shortcut::Shortcut,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
     frames: Option<Box<frames::Frames>>,

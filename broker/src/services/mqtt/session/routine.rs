@@ -26,7 +26,7 @@ pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
     let Ok(Target::Topic(topic)) = target_of(engine, &request.client, message) else {
         return false;
     };
-    only_publishes(mqtt, &request.client)
+    only_publishes(mqtt, &request.client, Some(&topic))
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub
                 .topics
@@ -40,18 +40,18 @@ pub(crate) fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
         Some(PeerBody::Publish(publish)) => pubsub
             .topics
             .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)
-            .is_some(),
+            .is_some_and(|_| !publish.is_fence),
         Some(PeerBody::Reply(_)) => mqtt
             .calls
             .publisher(message.call)
-            .is_some_and(|client| only_publishes(mqtt, client)),
+            .is_some_and(|client| only_publishes(mqtt, client, None)),
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
         _ => false,
     }
 }
 
-/// Whether all open frames of a client are publishes that need no row.
-fn only_publishes(mqtt: &Mqtt, client: &str) -> bool {
+/// Whether all open frames of a client are publishes that need no row, and one to `topic` needs no fence.
+fn only_publishes(mqtt: &Mqtt, client: &str, topic: Option<&str>) -> bool {
     let client = mqtt
         .sessions
         .clients
@@ -62,5 +62,6 @@ fn only_publishes(mqtt: &Mqtt, client: &str) -> bool {
             .frames
             .as_ref()
             .is_none_or(|frames| frames.are_direct() && frames.turns.are_volatile())
+            && topic.is_none_or(|topic| !client.shortcut.leads_elsewhere(topic))
     })
 }

@@ -149,15 +149,15 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let refusal = topic.as_ref().err().copied();
-        let publish = Publish {
+        let mut publish = Publish {
             topic: topic.unwrap_or_default(),
-            publisher: frame_ref.client.clone(),
+            publisher: frame_ref.client,
             message: packet.message,
             connection: frame_ref.connection,
             frame: frame_ref.frame,
             repeat,
             is_sequenced: self.engine.feature_level() >= levels::SEQUENCER,
-            at: None,
+            ..Publish::default()
         };
         let to = self.engine.config().shard_of(&publish.topic);
         let mut known = refusal.or_else(|| self.former_answer(&publish, io));
@@ -165,13 +165,68 @@ impl MqttService<'_> {
             io.count_refusal(RefusalReason::ForwardTimeout);
             known = Some(Reason::UNSPECIFIED_ERROR);
         }
-        let call = match known {
-            Some(_) if publish.frame == 0 => return,
-            Some(_) => self.mqtt.calls.last(),
-            None => self.ask_topic(to, &publish, frame_ref, io),
-        };
+        if known.is_none() && publish.is_sequenced {
+            self.choose_way(&mut publish, io);
+        }
+        match known {
+            Some(_) if publish.frame == 0 => {}
+            None if publish.frame == 0 && !publish.is_sequenced => {
+                self.engine.defer(PeerBody::Publish(publish).to(to, 0))
+            }
+            _ => self.add_turn(to, publish, (packet.id, packet.is_strict), known, io),
+        }
+    }
+
+    /// Has a message take the shortcut, or follow those that have.
+    fn choose_way(&mut self, publish: &mut Publish, io: &mut Io<'_>) {
         let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
             return;
+        };
+        let is_first = client
+            .frames
+            .as_ref()
+            .is_none_or(|frames| frames.turns.are_over(self.engine.pipeline()));
+        let is_possible = self.engine.is_alone() && publish.message.is_volatile();
+        if let Some(topic) = client.shortcut.choose(publish, is_possible, is_first) {
+            self.fence(&publish.publisher, publish.connection, topic, io);
+        }
+    }
+
+    /// Has the later turns of a connection wait until a topic has delivered what it has been sent.
+    pub(super) fn fence(&mut self, name: &str, connection: u64, topic: Box<str>, io: &mut Io<'_>) {
+        let to = self.engine.config().shard_of(&topic);
+        let fence = Publish {
+            topic: topic.into(),
+            publisher: name.to_owned(),
+            connection,
+            is_fence: true,
+            ..Publish::default()
+        };
+        self.add_turn(to, fence, (0, false), None, io);
+    }
+
+    /// Adds a turn, and asks its topic's shard unless the answer is known.
+    fn add_turn(
+        &mut self,
+        to: ShardId,
+        publish: Publish,
+        (id, is_strict): (u32, bool),
+        known: Option<Reason>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
+            return;
+        };
+        let calls = &mut self.mqtt.calls;
+        let call = match known {
+            Some(_) => calls.last(),
+            None => calls.ask_topic(
+                self.engine,
+                to,
+                &publish,
+                client.frame_ref(&*publish.publisher, publish.frame),
+                io,
+            ),
         };
         let (turns, is_volatile) = (
             &mut client.frames.get_or_insert_default().turns,
@@ -181,9 +236,9 @@ impl MqttService<'_> {
         turns.open.push_back(Turn {
             call,
             publish,
-            id: packet.id,
-            is_strict: packet.is_strict,
-            is_dispensable: is_volatile && self.mqtt.calls.is_silent(to),
+            id,
+            is_strict,
+            is_dispensable: is_volatile && calls.is_silent(to),
             since: io.elapsed,
             answer: known.map(|reason| if reason.is_error() { Err(reason) } else { Ok(None) }),
         });

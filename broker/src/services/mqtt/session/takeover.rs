@@ -14,7 +14,7 @@ use crate::mqtt::MqttService;
 use crate::mqtt::rows::{SessionRow, session_key};
 use heronry_mqtt::Reason;
 
-/// A connection with a will whose edge has been asked whether it lasts.
+/// A connection with a will, or with requests before its DISCONNECT, whose edge has been asked whether it lasts.
 #[derive(Debug)]
 pub(super) struct Check {
     /// The connections that want its session. The limits of their edges bound them.
@@ -41,7 +41,15 @@ impl MqttService<'_> {
         if !(client.has_connection() || has_will || connect.clean_start) {
             return false;
         }
-        if !(client.has_connection() && has_will && self.engine.feature_level() >= crate::levels::MQTT_CHECK) {
+        // Messages with QoS 0 before a DISCONNECT would end with their connection.
+        let is_leaving = client
+            .frames
+            .as_ref()
+            .is_some_and(|frames| frames.disconnect().is_some());
+        if !(client.has_connection()
+            && (has_will || is_leaving)
+            && self.engine.feature_level() >= crate::levels::MQTT_CHECK)
+        {
             self.engine.defer(notice_to(new.0, new.1, Notice::InUse(())));
             return true;
         }

@@ -63,7 +63,7 @@ impl PeerMessage {
     /// For traces: the publisher, the qualified topic and the message, if it carries any.
     pub(crate) fn carried(&self) -> Option<(&str, &str, &Message)> {
         match self.body.as_ref()? {
-            PeerBody::Publish(publish) => Some(publish.carried()),
+            PeerBody::Publish(publish) if !publish.is_fence => Some(publish.carried()),
             PeerBody::Deliver(deliver) => deliver.carried(),
             _ => None,
         }
@@ -99,6 +99,9 @@ pub(crate) struct Publish {
     /// In the effect that stores a delivered message with QoS 2: its [`Routing::at`].
     #[prost(uint64, optional, tag = "8")]
     pub(crate) at: Option<u64>,
+    /// It is no message, and is only answered, behind the earlier ones for its topic. A lone node sends it to itself.
+    #[prost(bool, tag = "9")]
+    pub(crate) is_fence: bool,
 }
 
 impl Publish {
@@ -247,7 +250,7 @@ impl Deliver {
 
     /// The service, which is the entity whose batches keep deliveries in order.
     pub(crate) fn service(&self) -> &str {
-        self.publication.topic.split('/').next().unwrap_or_default()
+        account_of(&self.publication.topic)
     }
 
     pub(crate) fn transaction(&self) -> Transaction {
@@ -421,7 +424,9 @@ impl PubsubService<'_> {
 
 /// The bare JID in a client's full JID.
 pub(crate) fn account_of(client: &str) -> &str {
-    client.split_once('/').map_or(client, |(account, _)| account)
+    // For a few bytes this is faster than a search for a character.
+    let end = client.bytes().position(|byte| byte == b'/');
+    end.and_then(|end| client.get(..end)).unwrap_or(client)
 }
 
 /// The id that stands for a connection where the engine expects a session. XMPP sessions count from 1.

@@ -50,7 +50,9 @@ type Taken = Option<(Arc<Access>, u64)>;
 impl PubsubService<'_> {
     /// A message from a session of `from`, which waits for a reply unless `call` is 0.
     pub(crate) fn topic_takes(&mut self, from: ShardId, call: u64, publish: Publish, io: &mut Io<'_>) {
-        if let Some(access) = self.unstored_access(&publish, io) {
+        if !publish.is_fence
+            && let Some(access) = self.unstored_access(&publish, io)
+        {
             return self.pass_on(from, call, publish, &access, io);
         }
         let parked = Parked {
@@ -94,6 +96,7 @@ impl PubsubService<'_> {
         }
         let mut transaction = Transaction::of_node(&address);
         let taken = match publish.message.qos {
+            _ if publish.is_fence => Ok(None),
             2 => self.promise_item(&mut transaction, &address, (from, publish), io),
             _ => self.store_once(&mut transaction, &address, (from, publish), io),
         };
