@@ -140,7 +140,9 @@ class Bench:
         return self.result(server, scenario, self.size.sensors + subscribers)
 
     def bridge(self, server: str, qos: int, topics: int) -> dict[str, Any]:
-        return self.result(server, f"mqtt --wildcard --pairs 1 --window 256 --qos {qos} --topics {topics} {self.timing}", 2)
+        # The longer warm-up creates the topics.
+        timing = f"--warm-up {6 * self.size.warm_up} --duration {self.size.duration}"
+        return self.result(server, f"mqtt --wildcard --pairs 1 --window 256 --qos {qos} --topics {topics} {timing}", 2)
 
     def log_entries(self, server: str) -> dict[str, Any]:
         """With `entries_per_message`. The load outlasts the time in which they are counted."""

@@ -34,6 +34,9 @@ LONE = [
     (f"things --users {{some}} --things {{many}} --searches 20 --decisions {{many}} {SCRAM}", "none"),
     (f"mqtt --pairs 20 {TIMED}", "none"),
     (f"mqtt --pairs {{some}} --qos 1 {TIMED}", "direct"),
+    (f"mqtt --wildcard --pairs 4 --window 32 --topics {{some}} {TIMED}", "none"),
+    (f"mqtt --wildcard --pairs {{some}} --subscribers 4 --qos 1 --shared {TIMED}", "none"),
+    (f"mqtt --pairs 1 --subscribers {{some}} --qos 1 {TIMED}", "none"),
 ]
 
 

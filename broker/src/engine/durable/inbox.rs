@@ -32,6 +32,8 @@ pub(in super::super) struct Inbox {
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
     /// The last effect that MQTT clients have confirmed, while no row says that it is done.
     pub(super) unnoted: Option<u64>,
+    /// When they have last confirmed one.
+    pub(super) confirmed_at: Duration,
 }
 
 impl Inbox {

@@ -24,6 +24,9 @@ pub(in super::super) const SESSION: SessionId = SessionId {
 /// How long an edge may take to confirm. The next tick after that writes the rows.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// How long an MQTT message may wait while its clients keep confirming earlier ones. Rows would only slow them down.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// An effect that is on its way to edges or clients.
 #[derive(Debug)]
 pub(super) struct Unconfirmed {
@@ -110,7 +113,10 @@ impl<H: Hooks> Router<'_, H> {
         for confirmed in unconfirmed.drain(..count).collect::<Vec<_>>() {
             match confirmed.delivered {
                 Delivered::Notification(_, notification) => self.nodes().confirmed(&notification, io),
-                Delivered::Message(_) => self.engine.peers.entry(from).inbox.unnoted = Some(confirmed.number),
+                Delivered::Message(_) => {
+                    let inbox = &mut self.engine.peers.entry(from).inbox;
+                    (inbox.unnoted, inbox.confirmed_at) = (Some(confirmed.number), io.elapsed);
+                }
             }
         }
         if count > 0 {
@@ -142,7 +148,14 @@ impl<H: Hooks> Router<'_, H> {
     /// An edge that hangs must not keep another shard's window shut.
     pub(in super::super) fn commit_overdue_notifications(&mut self, io: &mut Io<'_>) {
         let overdue = self.engine.peers.known.iter().filter_map(|(from, peer)| {
-            (peer.inbox.unconfirmed.front()?.since + CONFIRM_TIMEOUT < io.elapsed).then_some(*from)
+            let first = peer.inbox.unconfirmed.front()?;
+            let deadline = match first.delivered {
+                Delivered::Notification(..) => first.since + CONFIRM_TIMEOUT,
+                Delivered::Message(_) => {
+                    (first.since.max(peer.inbox.confirmed_at) + CONFIRM_TIMEOUT).min(first.since + BUSY_TIMEOUT)
+                }
+            };
+            (deadline < io.elapsed).then_some(*from)
         });
         for from in overdue.collect::<Vec<_>>() {
             self.commit_unconfirmed(from, io);

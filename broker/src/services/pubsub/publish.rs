@@ -102,7 +102,9 @@ impl Evaluation<'_> {
                 None => self.unused_id(node, position)?,
             };
             if items.len() - position <= items_max {
-                self.put_item(node, affiliation, &id, &row)?;
+                // An id that the service has chosen is unused.
+                let former = item.id.as_ref().map(|id| self.item(node, id)).transpose()?.flatten();
+                self.put_item(node, affiliation, (&id, &row), former)?;
             }
             published.push((id, row));
         }
@@ -244,23 +246,24 @@ impl Evaluation<'_> {
             at: self.now.0,
             place: place(node.state.sequence + 1, 0),
         };
-        self.put_item(node, Affiliation::Owner, id, &row)?;
+        let former = self.item(node, id)?;
+        self.put_item(node, Affiliation::Owner, (id, &row), former)?;
         self.evict(node, 1)?;
         self.notify_published(node, &[(id.to_owned(), row)]);
         Ok(())
     }
 
-    /// Stores an item, replacing one with its id. Only owners and publishers may replace the item of another entity.
+    /// Stores an item in place of the `former` one with its id. Only owners and publishers may replace the item of another entity.
     fn put_item(
         &mut self,
         node: &mut Node,
         affiliation: Affiliation,
-        id: &str,
-        row: &ItemRow,
+        (id, row): (&str, &ItemRow),
+        former: Option<ItemRow>,
     ) -> Result<(), StanzaError> {
         let (incarnation, generation) = (node.incarnation(), node.state.generation);
         let mut created = None;
-        match self.item(node, id)? {
+        match former {
             Some(former) => {
                 let own = former.publisher == row.publisher;
                 if !own && !matches!(affiliation, Affiliation::Owner | Affiliation::Publisher) {
