@@ -47,6 +47,7 @@ impl Service for MqttService<'_> {
         self.expire_calls(io);
         self.expire_clients(io);
         self.tick_sequencer(io);
+        self.tick_flushes(io);
         self.tick_retrievals(io);
         self.watch_members(io);
         self.sweep_payloads(io);

@@ -253,7 +253,8 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Stores an item in place of the `former` one with its id. Only owners and publishers may replace the item of another entity.
+    /// Stores an item in place of the `former` one with its id. Only owners and publishers may replace the item of
+    /// another entity.
     fn put_item(
         &mut self,
         node: &mut Node,

@@ -1,5 +1,5 @@
-//! Faults at random steps: nothing acknowledged is lost, QoS 2 arrives once, order holds across topics, and the death of a leader closes no
-//! socket.
+//! Faults at random steps: nothing acknowledged is lost, QoS 2 arrives once, order holds across topics, and the death
+//! of a leader closes no socket.
 
 use super::*;
 use crate::testkit::room_tests::fault;

@@ -103,7 +103,7 @@ fn a_new_leader_neither_overfills_the_window_nor_reuses_an_identifier() {
                 0 => leader_fails(&mut world, &mut draw),
                 1 | 2 => world.pass(Duration::from_millis(250)),
                 3 | 4 if !open.is_empty() => {
-                    world.mqtt_send(client, Packet::PubAck(heronry_mqtt::Ack::new(open.remove(0))))
+                    world.mqtt_send(client, Packet::PubAck(heronry_mqtt::Ack::new(open.remove(0))));
                 }
                 _ => {}
             }

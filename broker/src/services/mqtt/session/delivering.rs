@@ -140,8 +140,8 @@ impl MqttService<'_> {
         recipients
     }
 
-    /// A message with QoS 0 does not overtake those whose rows are being committed. It has an origin if it is of a durable
-    /// effect that a next leader may get again.
+    /// A message with QoS 0 does not overtake those whose rows are being committed. It has an origin if it is of a
+    /// durable effect that a next leader may get again.
     pub(in crate::services::mqtt) fn volatile_delivery_arrives(
         &mut self,
         deliver: Deliver,
@@ -308,8 +308,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Delivers messages outside of a durable effect, each to one client, and returns whether any could be taken. Rows that
-    /// do not fit into the transaction go into batches before it. With QoS 0 delivery waits for no commit.
+    /// Delivers messages outside of a durable effect, each to one client, and returns whether any could be taken. Rows
+    /// that do not fit into the transaction go into batches before it. With QoS 0 delivery waits for no commit.
     pub(super) fn deliver_to_clients(
         &mut self,
         transaction: &mut Transaction,

@@ -41,7 +41,7 @@ impl Clients for MqttService<'_> {
     }
 
     fn effects_done(&mut self) {
-        if self.mqtt.calls.holds_any() || self.mqtt.sessions.sequencer.is_strained() {
+        if self.mqtt.calls.holds_any() || !self.mqtt.sessions.strained.is_empty() {
             self.engine.defer(Task::EffectsDone);
         }
     }

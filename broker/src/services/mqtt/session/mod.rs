@@ -2,15 +2,16 @@
 //! `account/client identifier`. It is in the shard of its account, unless that is a `fleet`.
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
-//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out,
-//! and `sequencing` sends its messages on in that order, or by a `shortcut`. `delivering` finds a message's subscribers, and `queue` has
-//! their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`. `sharing` hands them on
-//! within a group, and `retained` fetches retained values.
-//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
+//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out, and
+//! `sequencing` sends its messages on in that order, or by a `shortcut`. `delivering` finds a message's subscribers,
+//! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
+//! `sharing` hands them on within a group, and `retained` fetches retained values, for which `flushing` keeps the
+//! order. `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 
 mod delivering;
 mod fleet;
+mod flushing;
 mod frames;
 mod hooks;
 mod in_turn;
@@ -31,13 +32,13 @@ mod subscribing;
 mod takeover;
 mod wills;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::rows::SessionRow;
 use crate::engine::{Config, Effect, Transaction};
 use crate::link::mqtt::{Notice, Options};
-use crate::link::{Conn, EdgeId, NodeId, ToEdge};
+use crate::link::{Conn, EdgeId, NodeId, ShardId, ToEdge};
 use crate::pubsub::topic::credit::Credit;
 use crate::pubsub::topic::index::{Index, is_private, with_prefix};
 use crate::pubsub::topic::peer::account_of;
@@ -69,7 +70,10 @@ pub(crate) struct Sessions {
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,
     fleets: fleet::Fleets,
-    sequencer: sequencing::Sequencer,
+    /// The clients whose first publish waits for room in the outbox for a shard.
+    strained: BTreeMap<ShardId, VecDeque<String>>,
+    /// By the client whose publishes they wait for. The pages that other shards have open bound them.
+    flushes: BTreeMap<String, Vec<flushing::Flush>>,
     /// New subscriptions before their SUBACK, as keys of `subscriptions`, and since when. They get only messages with
     /// RETAIN, so that no other comes before the retained value of its topic.
     opening: BTreeMap<Box<str>, Duration>,

@@ -30,7 +30,8 @@ const INTERVAL: (u64, u64) = (SECOND, 24 * 3600 * SECOND);
 /// Payloads and holders that one tick looks at.
 const SWEPT: (usize, usize) = (512, 8192);
 
-/// The first byte of a key after the table: a payload by its id, a list of its holders by id and stamp, or its deadline.
+/// The first byte of a key after the table: a payload by its id, a list of its holders by id and stamp, or its
+/// deadline.
 const PAYLOAD: u8 = b'p';
 const HOLDERS: u8 = b'h';
 const DEADLINE: u8 = b'd';
@@ -243,8 +244,8 @@ impl MqttService<'_> {
         None
     }
 
-    /// Restores a row of a shared payload. Every shard gets it, and removes it if none of its own queues needs it. `None`:
-    /// the row is damaged.
+    /// Restores a row of a shared payload. Every shard gets it, and removes it if none of its own queues needs it.
+    /// `None`: the row is damaged.
     pub(in crate::services::mqtt) fn restore_payload(
         &mut self,
         former: &Key,

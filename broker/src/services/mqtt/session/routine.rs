@@ -56,7 +56,7 @@ fn only_publishes(mqtt: &Mqtt, client: &str, topic: Option<&str>) -> bool {
         .sessions
         .clients
         .get(client)
-        .filter(|_| !mqtt.sessions.sequencer.flushes_for(client));
+        .filter(|_| !mqtt.sessions.flushes.contains_key(client));
     client.is_some_and(|client| {
         client
             .frames

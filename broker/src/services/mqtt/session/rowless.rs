@@ -1,5 +1,5 @@
-//! Deliveries without a row: a message with QoS 1 for connected clients is queued in memory, while the outbox that it has
-//! come from keeps it (`docs/decisions/0034-path-of-a-publish.md`).
+//! Deliveries without a row: a message with QoS 1 for connected clients is queued in memory, while the outbox that it
+//! has come from keeps it (`docs/decisions/0034-path-of-a-publish.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,8 +45,8 @@ impl Client {
 }
 
 impl MqttService<'_> {
-    /// Queues the message of a durable effect in memory, and returns the clients that have to confirm it. `None`: it needs
-    /// rows, because it has QoS 2, or some client gets it twice, is away, or has a backlog.
+    /// Queues the message of a durable effect in memory, and returns the clients that have to confirm it. `None`: it
+    /// needs rows, because it has QoS 2, or some client gets it twice, is away, or has a backlog.
     pub(super) fn deliver_without_rows(
         &mut self,
         source: (ShardId, u64),
@@ -130,8 +130,8 @@ impl MqttService<'_> {
         self.keep_in_rows(clients, io);
     }
 
-    /// Writes the rows of all deliveries that these clients have without one, in batches of their own. A next leader may
-    /// find some of the rows and get their effects again; the edge drops those repeats.
+    /// Writes the rows of all deliveries that these clients have without one, in batches of their own. A next leader
+    /// may find some of the rows and get their effects again; the edge drops those repeats.
     pub(super) fn keep_in_rows<'n>(&mut self, clients: impl IntoIterator<Item = &'n str>, io: &mut Io<'_>) {
         let mut batch = Batch::new();
         for name in clients {

@@ -5,19 +5,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::publishing::note_received;
-use super::{Client, FrameRef, Sessions, State, transaction_of};
+use super::{Client, FrameRef, Sessions, transaction_of};
 use crate::engine::{BatchNo, Effect, Engine, Io, Pipeline, RefusalReason, Transaction};
 use crate::levels;
 use crate::link::ShardId;
-use crate::link::mqtt::{self as link, FRAMES_MAX, SECOND};
+use crate::link::mqtt::{self as link, FRAMES_MAX};
 use crate::mqtt::rows::{SequencedRow, sequenced_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
 use crate::pubsub::{Pubsub, PubsubService};
 use heronry_mqtt::Reason;
-
-/// Microseconds of a new term in which edges repeat the frames of their connections.
-const REPEAT_TIME: u64 = SECOND;
 
 /// The publishes of a connection that are not sent on yet, in order. Its edge bounds their number.
 #[derive(Debug, Default)]
@@ -47,38 +44,14 @@ struct Turn {
     answer: Option<Result<Option<Routing>, Reason>>,
 }
 
-/// What waits for the turns of clients, and what those wait for besides their topics.
-#[derive(Debug, Default)]
-pub(super) struct Sequencer {
-    /// The clients whose first turn waits for room in the outbox for a shard.
-    strained: BTreeMap<ShardId, VecDeque<String>>,
-    /// By the client that they wait for. The pages that other shards have open bound them.
-    flushes: BTreeMap<String, Vec<Flush>>,
-}
-
-/// A [`PeerBody::Flush`] that is not answered.
-#[derive(Debug)]
-struct Flush {
-    from: ShardId,
-    call: u64,
-    /// It waits for the turns up to this call; `None` while the edge may be repeating frames.
-    through: Option<u64>,
-}
-
-impl Sequencer {
-    /// Whether another shard waits for this client's turns.
-    pub(super) fn flushes_for(&self, client: &str) -> bool {
-        self.flushes.contains_key(client)
-    }
-
-    pub(super) fn is_strained(&self) -> bool {
-        !self.strained.is_empty()
-    }
-}
-
 impl Turns {
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
+    }
+
+    /// The call of the first one.
+    pub(super) fn first_call(&self) -> Option<u64> {
+        self.open.front().map(|turn| turn.call)
     }
 
     /// Whether none needs a row.
@@ -138,8 +111,8 @@ impl Sessions {
 }
 
 impl MqttService<'_> {
-    /// Asks the qualified topic about a message. One that is refused, or was published under a former leader, only waits
-    /// for its turn.
+    /// Asks the qualified topic about a message. One that is refused, or was published under a former leader, only
+    /// waits for its turn.
     pub(super) fn begin_turn(
         &mut self,
         frame_ref: FrameRef,
@@ -171,7 +144,7 @@ impl MqttService<'_> {
         match known {
             Some(_) if publish.frame == 0 => {}
             None if publish.frame == 0 && !publish.is_sequenced => {
-                self.engine.defer(PeerBody::Publish(publish).to(to, 0))
+                self.engine.defer(PeerBody::Publish(publish).to(to, 0));
             }
             _ => self.add_turn(to, publish, (packet.id, packet.is_strict), known, io),
         }
@@ -285,7 +258,12 @@ impl MqttService<'_> {
 
     /// Takes a client's turns that are due.
     pub(super) fn take_turns(&mut self, name: &str, io: &mut Io<'_>) {
-        let Sessions { clients, sequencer, .. } = &mut self.mqtt.sessions;
+        let Sessions {
+            clients,
+            strained,
+            flushes,
+            ..
+        } = &mut self.mqtt.sessions;
         let Some(client) = clients.get_mut(name) else { return };
         let timeout = self.engine.config().limits.forward_timeout;
         let mut turning = Turning {
@@ -298,7 +276,7 @@ impl MqttService<'_> {
         {
             match turn.strained_by(turning.engine, io.elapsed) {
                 Some(shard) if io.elapsed < turn.since + timeout => {
-                    sequencer.strained.entry(shard).or_default().push_back(name.to_owned());
+                    strained.entry(shard).or_default().push_back(name.to_owned());
                     turning.put_back(turn);
                     break;
                 }
@@ -310,26 +288,22 @@ impl MqttService<'_> {
             }
             turning.take(turn, io);
         }
-        if !sequencer.flushes.is_empty() {
+        if !flushes.is_empty() {
             self.answer_flushes(name, io);
         }
     }
 
     /// Goes on with the clients that have waited for an outbox which has room now.
     pub(in crate::services::mqtt) fn relieve_strained(&mut self, io: &mut Io<'_>) {
-        for shard in Vec::from_iter(self.mqtt.sessions.sequencer.strained.keys().copied()) {
+        for shard in Vec::from_iter(self.mqtt.sessions.strained.keys().copied()) {
             while !is_full(self.engine, shard, io.elapsed)
-                && let Some(clients) = self.mqtt.sessions.sequencer.strained.get_mut(&shard)
+                && let Some(clients) = self.mqtt.sessions.strained.get_mut(&shard)
                 && let Some(name) = clients.pop_front()
             {
                 self.try_again(&name, io);
             }
         }
-        self.mqtt
-            .sessions
-            .sequencer
-            .strained
-            .retain(|_, clients| !clients.is_empty());
+        self.mqtt.sessions.strained.retain(|_, clients| !clients.is_empty());
     }
 
     fn try_again(&mut self, name: &str, io: &mut Io<'_>) {
@@ -340,60 +314,10 @@ impl MqttService<'_> {
         }
     }
 
-    /// Refuses publishes that have waited too long for an outbox, and answers the flushes of connections that have ended
-    /// or resumed.
+    /// Refuses publishes that have waited too long for an outbox.
     pub(in crate::services::mqtt) fn tick_sequencer(&mut self, io: &mut Io<'_>) {
-        for name in std::mem::take(&mut self.mqtt.sessions.sequencer.strained)
-            .into_values()
-            .flatten()
-        {
+        for name in std::mem::take(&mut self.mqtt.sessions.strained).into_values().flatten() {
             self.try_again(&name, io);
-        }
-        for name in Vec::from_iter(self.mqtt.sessions.sequencer.flushes.keys().cloned()) {
-            self.answer_flushes(&name, io);
-        }
-    }
-
-    /// Takes a [`PeerBody::Flush`].
-    pub(super) fn flush_asked(&mut self, from: ShardId, call: u64, name: &str, io: &mut Io<'_>) {
-        let flushes = self.mqtt.sessions.sequencer.flushes.entry(name.to_owned()).or_default();
-        flushes.push(Flush {
-            from,
-            call,
-            through: None,
-        });
-        self.answer_flushes(name, io);
-    }
-
-    fn answer_flushes(&mut self, name: &str, io: &mut Io<'_>) {
-        let Sessions {
-            clients,
-            sequencer,
-            wills,
-            ..
-        } = &mut self.mqtt.sessions;
-        let client = clients.get(name).filter(|client| client.has_connection());
-        let is_early = io.now.0 < wills.term_began + REPEAT_TIME;
-        let may_repeat =
-            |client: &Client| client.state == State::Inherited || (is_early && client.connection < wills.term_began);
-        let flushes = sequencer.flushes.get_mut(name);
-        let Some(flushes) = flushes.filter(|_| !client.is_some_and(|client| may_repeat(client))) else {
-            return;
-        };
-        let first = client.and_then(|client| Some(client.frames.as_ref()?.turns.open.front()?.call));
-        let is_due = |flush: &mut Flush| {
-            let through = *flush.through.get_or_insert(self.mqtt.calls.last());
-            first.is_none_or(|first| first > through)
-        };
-        for Flush { from, call, .. } in flushes.extract_if(.., is_due) {
-            let reply = || PeerBody::Reply(Reply::default()).to(from, call);
-            let outbox = BTreeMap::from([(from, self.engine.last_durable(from, io))]);
-            let mut transaction = Transaction::of_shard();
-            transaction.cause(Effect::AfterEffects(outbox, Box::new((reply(), reply()))));
-            self.engine.finish(transaction, io);
-        }
-        if flushes.is_empty() {
-            sequencer.flushes.remove(name);
         }
     }
 }

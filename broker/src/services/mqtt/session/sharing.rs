@@ -106,8 +106,8 @@ impl MqttService<'_> {
         }
     }
 
-    /// Hands on the next rows of a member that has stalled: those that are not sent, and all if it is away. `None`: there
-    /// is nothing more to do now.
+    /// Hands on the next rows of a member that has stalled: those that are not sent, and all if it is away. `None`:
+    /// there is nothing more to do now.
     fn hand_on_slice(&mut self, name: &str, budget: &mut usize, io: &mut Io<'_>) -> Option<()> {
         let Sessions { watched, clients, .. } = &mut self.mqtt.sessions;
         let (client, watch) = (clients.get_mut(name)?, watched.get(name)?);

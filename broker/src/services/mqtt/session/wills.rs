@@ -33,11 +33,13 @@ pub(super) struct Wills {
     pub(super) term_began: u64,
     /// Each client's will that has not returned from its topic, with the calls of the connections that wait for it.
     returning: BTreeMap<Box<str>, (WillRow, Vec<u64>)>,
-    /// Below feature level 11, each client's will that its topic may not have taken yet: the shard and the number of its durable effect.
+    /// Below feature level 11, each client's will that its topic may not have taken yet: the shard and the number of
+    /// its durable effect.
     under_way: BTreeMap<Box<str>, (ShardId, u64)>,
     /// The keys of `under_way`, in the order in which ticks look at them.
     to_look_at: VecDeque<Box<str>>,
-    /// Likewise, the last durable effects of former leaders, some of which may be wills. They count for `forward_timeout`.
+    /// Likewise, the last durable effects of former leaders, some of which may be wills. They count for
+    /// `forward_timeout`.
     inherited: Vec<(ShardId, u64)>,
     /// When a connection last began with the will of this digest, in two generations. A client that returns under
     /// another identifier is recognized by it.

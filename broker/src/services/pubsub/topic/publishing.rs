@@ -284,7 +284,8 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Returns whether some still wait. One that is older than `forward_timeout` has been refused by its session's shard.
+    /// Returns whether some still wait. One that is older than `forward_timeout` has been refused by its session's
+    /// shard.
     fn retry_in_order(&mut self, waiting: &mut VecDeque<Parked>, io: &mut Io<'_>) -> bool {
         let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
         while waiting

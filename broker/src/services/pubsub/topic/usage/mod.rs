@@ -299,7 +299,7 @@ impl Tracker<'_, '_> {
             used_at: self
                 .cx
                 .newest_item(node)?
-                .map_or(node.incarnation(), |(_, item)| item.at),
+                .map_or_else(|| node.incarnation(), |(_, item)| item.at),
             is_declared: was_empty || node.row.config_within(self.cx.limits()) != default,
             has_acknowledged: true,
             ..UsageRow::default()

@@ -78,8 +78,8 @@ impl Tracker<'_, '_> {
         Ok(!candidates.topics.is_empty())
     }
 
-    /// Deletes an implicit topic that only its retained value kept, because the policy says `keep = 0`. That is not done
-    /// where a topic without a node would have other rights. The caller stores the state of a node that stays.
+    /// Deletes an implicit topic that only its retained value kept, because the policy says `keep = 0`. That is not
+    /// done where a topic without a node would have other rights. The caller stores the state of a node that stays.
     pub(crate) fn discard_if_empty(&mut self, node: &mut Node) -> Result<(), StanzaError> {
         let config = self.cx.config;
         let is_open_without = config.topics_are_open && config.pubsub_creators != Creators::Admins;
