@@ -36,6 +36,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a batch of an import may take: the disk is busy with those before it.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long it may take to end all clients of an account, which may be a fleet in all shards.
+const FLEET_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// How much longer a node waits for another's answer than that waits for its shard.
 const WAY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -326,10 +329,8 @@ impl Accounts {
 const fn timeout_of(request: &Administer) -> Duration {
     match request {
         Administer::Import { .. } | Administer::Restore(_) => IMPORT_TIMEOUT,
+        Administer::SetKeys(_) | Administer::Delete(_) | Administer::Disable(_) => FLEET_TIMEOUT,
         Administer::Add(_)
-        | Administer::SetKeys(_)
-        | Administer::Delete(_)
-        | Administer::Disable(_)
         | Administer::Keys(_)
         | Administer::Enable(_)
         | Administer::IsActive { .. }

@@ -10,6 +10,7 @@ use super::event::{item_element, items_event, retract_element};
 use super::items::end_of_item;
 use super::payload::NewItem;
 use super::rows::{Affiliation, ItemRow, item_key, order_key, order_prefix, order_value, place, place_in, read_order};
+use crate::engine::Creators;
 use crate::pubsub::attachments;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::social_feed;
@@ -179,10 +180,11 @@ impl Evaluation<'_> {
         if unwritten.is_some() || self.makes_topic(items) {
             config = self.topic_config(config);
         }
-        let mut is_declared = false;
+        // Its users could not make it again.
+        let mut is_declared = self.config.pubsub_creators == Creators::Admins;
         if let Some(form) = preconditions {
             // Unknown fields are refused here, too.
-            is_declared = !config.meets(form, self.limits()).map_err(improper)?;
+            is_declared |= !config.meets(form, self.limits()).map_err(improper)?;
             config = config.with_submitted(form, self.limits()).map_err(improper)?;
         }
         let mut node = self.new_node(config)?;

@@ -68,7 +68,7 @@ impl Evaluation<'_> {
             return Err(errors::unsupported("persistent-items").into());
         }
         self.purge_node(&mut node)?;
-        self.put_state(&node);
+        self.put_state_if_needed(&mut node)?;
         Ok(None)
     }
 

@@ -469,3 +469,16 @@ fn an_open_topic_outlives_its_creator_and_has_no_owner() {
     world.succeed("cy", "owner", &delete);
     assert_eq!(world.existing(&t), [3, 4]);
 }
+
+#[test]
+fn a_topic_that_only_administrators_could_make_again_is_not_evicted() {
+    let mut world = world();
+    world.configure(|config| {
+        (config.pubsub_creators, config.admins) = (crate::shard::Creators::Admins, vec!["ann@example.org".into()]);
+        config.limits.pubsub.nodes_per_shard_max = 1;
+    });
+    let (admin, device) = (world.client("ann/c"), world.client("bob/c"));
+    (0..20).for_each(|number| world.publish(admin, message(&format!("t/{number}"), "x", 1)));
+    world.publish(device, message("t/0", "x", 1));
+    assert_eq!(world.reason(device), Reason::SUCCESS);
+}

@@ -259,7 +259,17 @@ impl<H: Hooks> Router<'_, H> {
                 let mut transaction = Transaction::of(&account);
                 let result = self.end_session(&mut transaction, &account, &resource, io);
                 let is_fleet = self.hooks.client_index().is_fleet(account.as_str());
-                self.answer_operator(transaction, ticket, result, is_fleet, io);
+                let host = is_fleet.then(|| self.engine.config.shard_of(&format!("{account}/{resource}")));
+                let after = host
+                    .map(|host| (host, self.engine.last_durable(host, io)))
+                    .into_iter()
+                    .collect();
+                let late = Effect::Administered(ticket, Administered::Unavailable);
+                transaction.cause(Effect::AfterEffects(
+                    after,
+                    Box::new((Effect::Administered(ticket, result), late)),
+                ));
+                self.finish(transaction, io);
             }
             Administer::Import { accounts, existing } => self.import(ticket, &accounts, existing, io),
             request => {

@@ -400,7 +400,7 @@ impl MqttService<'_> {
     /// published.
     pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
         let mut ending = Ending::forced(Reason::NOT_AUTHORIZED, "account-removed");
-        ending.wish.discard_will = true;
+        (ending.wish.discard_will, ending.wish.session_expiry) = (true, Some(0));
         for name in self.clients_at(jid) {
             self.disconnect_client(&name, ending, io);
             if self.take_disconnected(&name, io).is_some() {

@@ -38,6 +38,11 @@ impl Accounts {
         Self { only, listed }
     }
 
+    /// Whether it is limited to listed accounts other than this one.
+    pub(super) fn is_of_others(&self, account: &str) -> bool {
+        self.only && !self.listed.is_empty() && !self.lists(account)
+    }
+
     pub(super) fn is_everybody(&self) -> bool {
         !self.only && self.listed.is_empty()
     }

@@ -163,11 +163,10 @@ impl Evaluation<'_> {
 
     /// Sets or deletes the retained value for a message with QoS 2, whose item follows later.
     pub(super) fn retain_ahead(&mut self, item: &NewItem, message: &Message) -> Result<(), Refusal> {
-        let (node, _) = self.node_to_publish_to(std::slice::from_ref(item), None)?;
+        let (mut node, _) = self.node_to_publish_to(std::slice::from_ref(item), None)?;
         if self.topic.unwritten.is_some() {
             return Ok(());
         }
-        self.put_state(&node);
         let row = ItemRow {
             payload: item
                 .payload
@@ -179,6 +178,8 @@ impl Evaluation<'_> {
             place: 0,
         };
         self.retain(&node, RETAINED_ITEM, &row, message, true);
+        self.tracker().note_publish(&mut node, false)?;
+        self.put_state(&node);
         Ok(())
     }
 

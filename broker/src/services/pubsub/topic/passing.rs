@@ -130,4 +130,6 @@ fn passes(access: &Access, account: &str, message: &Message, engine: &Engine) ->
     (message.qos == 0 || access.keeps_nothing)
         && access.volatile_bytes_max.is_some_and(|max| bytes <= max)
         && access.publishers.contains(account, engine.config())
+        // An administrator would make a topic of their own, with other readers.
+        && !(access.is_unwritten && access.publishers.is_of_others(account))
 }

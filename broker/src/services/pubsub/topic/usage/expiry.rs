@@ -49,6 +49,8 @@ impl Tracker<'_, '_> {
         let (usage, after) = (node.state.usage?, self.expire_after(node)?);
         let has_values = node.state.items > 0 || usage.retained_until > 0;
         let is_known = usage.used_until > 0;
-        (is_known && (has_values || node.is_implicit())).then(|| usage.used_until.saturating_add(after))
+        let overflowed_at = self.cx.usage.topics.map_or(0, |topics| topics.usage.overflowed_at);
+        (is_known && (has_values || node.is_implicit()))
+            .then(|| usage.used_until.max(overflowed_at).saturating_add(after))
     }
 }

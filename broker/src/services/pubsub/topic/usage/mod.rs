@@ -13,6 +13,7 @@ mod spare;
 use std::collections::BTreeMap;
 
 use super::Topics;
+use crate::engine::Creators;
 use crate::engine::{Event, Io, Loss, Output};
 use crate::levels;
 use crate::link::mqtt::SECOND;
@@ -61,6 +62,8 @@ pub(crate) struct UsageRow {
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     unnoted: passed::Unnoted,
+    /// When a publish last found no room there. Any topic may have been in use then.
+    overflowed_at: u64,
     heads: spare::Heads,
     quotas: quota::Quotas,
     reviews: review::Reviews,
@@ -108,6 +111,7 @@ impl UsageRow {
             used_at: self.used_at,
             is_declared: self.is_declared,
             has_acknowledged: self.has_acknowledged,
+            retained_until: FOREVER,
             ..Self::default()
         }
     }
@@ -300,7 +304,9 @@ impl Tracker<'_, '_> {
                 .cx
                 .newest_item(node)?
                 .map_or_else(|| node.incarnation(), |(_, item)| item.at),
-            is_declared: was_empty || node.row.config_within(self.cx.limits()) != default,
+            is_declared: was_empty
+                || self.cx.config.pubsub_creators == Creators::Admins
+                || node.row.config_within(self.cx.limits()) != default,
             has_acknowledged: true,
             ..UsageRow::default()
         })

@@ -11,7 +11,7 @@ use crate::engine::Io;
 use crate::pubsub::{Node, NodeAddress, PubsubService};
 use heronry_rows::Timestamp;
 
-/// Topics that wait to be noted. Full: a topic is noted after one of its later publishes.
+/// Topics that wait to be noted. Full: a topic is noted after one of its later publishes, and expiry pauses.
 const UNNOTED_MAX: usize = 65_536;
 
 /// Topics that are noted in one tick.
@@ -44,8 +44,14 @@ impl Usage {
     /// Records a publish that its topic has not evaluated.
     pub(crate) fn passed(&mut self, topic: &str, last: &LastPassed, at: Timestamp) {
         last.at.store(at.0, Relaxed);
-        if at.0 > last.used_until.load(Relaxed) && self.unnoted.len() < UNNOTED_MAX {
-            self.unnoted.insert(topic.into(), at.0);
+        if at.0 <= last.used_until.load(Relaxed) {
+            return;
+        }
+        let has_room = self.unnoted.len() < UNNOTED_MAX;
+        match self.unnoted.get_mut(topic) {
+            Some(noted) => *noted = at.0,
+            None if has_room => drop(self.unnoted.insert(topic.into(), at.0)),
+            None => self.overflowed_at = at.0,
         }
     }
 }
