@@ -17,7 +17,7 @@ use std::{env, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use heronry_broker::policy::{PolicyRequest, PolicyRow};
+use heronry_broker::policy::{PolicyRequest, PolicyRow, TopicsRow};
 use heronry_broker::shard::{Account, Administer};
 use heronry_broker::{link::Conn, testkit::Lone};
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Version};
@@ -123,7 +123,14 @@ fn workload() {
     count_mqtt(&mut broker, clients, "plant/1", QoS::AtLeastOnce, &text);
     broker.administer(Administer::Policy(PolicyRequest {
         domain: "example.org".into(),
-        policy: Some(PolicyRow::parse("[[topics]]\nfilter = '#'\nkeep = 0", 0).expect("a policy")),
+        policy: Some(PolicyRow::new(
+            "",
+            vec![TopicsRow {
+                filter: "#".into(),
+                keep: Some(0),
+                expire_after_seconds: None,
+            }],
+        )),
         ..PolicyRequest::default()
     }));
     count_mqtt(&mut broker, clients, "plant/2", QoS::AtLeastOnce, &text);

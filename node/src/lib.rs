@@ -15,6 +15,7 @@ mod gateways;
 mod health;
 pub mod links;
 pub mod node;
+mod policy_file;
 mod shard;
 mod start_error;
 mod stop_order;

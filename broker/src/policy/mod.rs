@@ -1,15 +1,13 @@
 //! Policies: a domain's settings for topics, by filter (`docs/policy.md`).
 //!
-//! Each shard has a copy of every domain's policy as a row, and in its [`Config`], where evaluations read it.
+//! The node reads the file. Each shard has a copy of every domain's policy as a row, and in its [`Config`], where evaluations read it.
 
-mod file;
 mod rows;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use self::file::{FILE_BYTES_MAX, InvalidPolicy};
 pub use self::rows::{PolicyRequest, PolicyRow, TopicsRow};
 use crate::config::Config;
 use crate::link::ShardId;
@@ -150,25 +148,29 @@ impl Config {
 mod tests {
     use super::*;
 
-    fn config(entries: &[&str]) -> Config {
-        let text = format!("topics = [{{ {} }}]", entries.join(" }, { "));
+    fn config(entries: &[(&str, Option<u32>, Option<u64>)]) -> Config {
+        let topics = entries.iter().map(|&(filter, keep, expire_after_seconds)| TopicsRow {
+            filter: filter.into(),
+            keep,
+            expire_after_seconds,
+        });
         let mut config = Config::alone("example.org", 1);
         config.domains.push("example.net".into());
         config
             .policies
-            .replace("example.org", &PolicyRow::parse(&text, 100).unwrap());
+            .replace("example.org", &PolicyRow::new("", topics.collect()));
         config
     }
 
     #[test]
     fn each_key_comes_from_the_most_specific_filter_that_has_it() {
         let mut entries = [
-            "filter = '#', keep = 1, expire_after = '9s'",
-            "filter = '+/+/state', keep = 2",
-            "filter = 'a/#', keep = 3",
-            "filter = 'a', keep = 4",
-            "filter = 'a/+/log', keep = 5, expire_after = 'never'",
-            "filter = 'a/7/#', expire_after = '2s'",
+            ("#", Some(1), Some(9)),
+            ("+/+/state", Some(2), None),
+            ("a/#", Some(3), None),
+            ("a", Some(4), None),
+            ("a/+/log", Some(5), Some(0)),
+            ("a/7/#", None, Some(2)),
         ];
         for _ in 0..entries.len() {
             entries.rotate_left(1);
@@ -194,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_policy_holds_neither_in_other_domains_nor_for_nodes_of_accounts() {
-        let config = config(&["filter = '#', keep = 0"]);
+        let config = config(&[("#", Some(0), None)]);
         for topic in [
             "pubsub.example.net/a",
             "ann@example.org/a",

@@ -14,6 +14,29 @@ pub struct PolicyRow {
     pub topics: Vec<TopicsRow>,
 }
 
+impl PolicyRow {
+    /// A policy that has not been applied: a file's text, and its entries in any order.
+    pub fn new(text: &str, mut topics: Vec<TopicsRow>) -> Self {
+        topics.sort_by_cached_key(|entry| breadth(&entry.filter));
+        Self {
+            version: 0,
+            text: text.to_owned(),
+            topics,
+        }
+    }
+}
+
+/// The order of filters that match one topic. At the first level in which two differ, a name is more specific than `+`,
+/// and that more than `#`.
+fn breadth(filter: &str) -> Vec<u8> {
+    let of_level = |level| match level {
+        "#" => 2,
+        "+" => 1,
+        _ => 0,
+    };
+    filter.split('/').map(of_level).collect()
+}
+
 /// An entry of `[[topics]]`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TopicsRow {

@@ -26,7 +26,7 @@ impl<B: Broker> AdminService<B> {
     /// Replaces a domain's policy in all shards.
     pub(super) async fn apply_policy(&self, request: PolicyApplyRequest) -> Result<PolicyApplyReply, Status> {
         let (domain, limits) = (self.served_domain(&request.domain)?, &self.config().limits);
-        let policy = PolicyRow::parse(&request.text, limits.pubsub.items_per_node_max)
+        let policy = crate::policy_file::parse(&request.text, limits.pubsub.items_per_node_max)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (bytes, topics) = (policy.encoded_len(), policy.topics.len() as u64);
         if bytes > limits.entry_bytes_max / 2 {

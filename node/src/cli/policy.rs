@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use heronry_broker::policy::{FILE_BYTES_MAX, PolicyRow};
+
 use heronry_proto::admin::{PolicyApplyRequest, PolicyShowRequest};
 use tonic::Code;
 
@@ -16,6 +16,7 @@ use super::{
     client::{self, Client, Interruption},
     note, say,
 };
+use crate::policy_file::{self, FILE_BYTES_MAX};
 use crate::{config::Config, text_file};
 
 #[derive(Debug, Subcommand)]
@@ -56,7 +57,7 @@ pub(super) fn run(command: PolicyCommand, config: &Config) -> Result<(), Failure
 }
 
 fn check(file: &Path, config: &Config) -> Result<(), Failure> {
-    let policy = PolicyRow::parse(&read(file)?, config.limits.pubsub.items_per_node_max);
+    let policy = policy_file::parse(&read(file)?, config.limits.pubsub.items_per_node_max);
     let topics = policy.map_err(|error| invalid(file, error))?.topics.len() as u64;
     say(format_args!("{} is a valid policy: {}", name(file), entries(topics)));
     Ok(())

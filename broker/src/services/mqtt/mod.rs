@@ -25,7 +25,7 @@ mod session;
 
 pub use crate::levels::MQTT as FEATURE_LEVEL;
 pub use crate::link::mqtt as link;
-pub use crate::pubsub::topic::index::is_topic;
+pub use crate::pubsub::topic::index::{is_private, is_topic};
 pub use crate::pubsub::topic::peer;
 pub use limits::Limits;
 pub(crate) use service::MqttService;

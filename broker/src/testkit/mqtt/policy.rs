@@ -1,11 +1,12 @@
 //! A domain's policy: how shards get and keep it, and what `keep` does in both protocols.
 
 use super::*;
-use crate::policy::{PolicyRequest, PolicyRow};
+use crate::policy::{PolicyRequest, PolicyRow, TopicsRow};
 use crate::shard::{Administer, Administered, Creators};
 use crate::testkit::{Fault, restored};
 
-const KEEP_NOTHING: &str = "[[topics]]\nfilter = 't/#'\nkeep = 0";
+/// The policies of these tests are `FILTER keeps NUMBER`, or a comment.
+const KEEP_NOTHING: &str = "t/# keeps 0";
 
 /// The tables in which a topic leaves something behind.
 const OF_TOPICS: [Table; 5] = [
@@ -26,7 +27,12 @@ impl World {
     }
 
     fn offer_policy(&mut self, shard: usize, text: &str, version: u64) -> u64 {
-        let row = PolicyRow::parse(text, 1000).unwrap();
+        let entry = text.split_once(" keeps ").map(|(filter, keep)| TopicsRow {
+            filter: filter.into(),
+            keep: keep.parse().ok(),
+            expire_after_seconds: None,
+        });
+        let row = PolicyRow::new(text, Vec::from_iter(entry));
         self.ask_about_policy(shard, Some(PolicyRow { version, ..row })).0
     }
 
@@ -147,7 +153,7 @@ fn without_history_messages_of_every_qos_and_protocol_arrive_and_leave_no_row() 
 #[test]
 fn without_history_a_will_arrives_and_leaves_no_row() {
     let mut world = world();
-    world.apply_policy("[[topics]]\nfilter = '#'\nkeep = 0");
+    world.apply_policy("# keeps 0");
     let subscriber = world.subscriber("bob/c", "will", 1);
     let client = world.client_with("ann/c", with_will(Connect::default(), 0));
     world.leave_silently(client);
@@ -272,7 +278,7 @@ fn an_existing_topic_follows_each_policy_from_its_next_publish_on() {
     world.pubsub("ann", "set", "<create node='t'/>");
     (0..100).for_each(|_| world.publish(client, message("t", "m", 1)));
     for (keep, qos, history) in [(3, 1, 3), (0, 0, 0), (0, 1, 0), (200, 1, 1), (0, 2, 0), (2, 0, 1)] {
-        world.apply_policy(&format!("[[topics]]\nfilter = 't'\nkeep = {keep}"));
+        world.apply_policy(&format!("t keeps {keep}"));
         world.publish(client, message("t", "m", qos));
         world.sleep(5);
         assert_eq!(world.history("t"), history, "keep = {keep}");

@@ -4,7 +4,7 @@ use prost::Message as _;
 
 use super::*;
 use crate::link::ShardId;
-use crate::policy::{PolicyRequest, PolicyRow};
+use crate::policy::{PolicyRequest, PolicyRow, TopicsRow};
 use crate::pubsub::{NodeAddress, StateRow, node_key};
 use crate::shard::{Administer, Administered};
 use crate::testkit::room_tests::fault;
@@ -22,11 +22,16 @@ fn form(var: &str, value: &str) -> String {
     format!("<x xmlns='jabber:x:data' type='submit'><field var='{var}'><value>{value}</value></field></x>")
 }
 
-fn policy(settings: &str) -> Administer {
-    let text = format!("[[topics]]\nfilter = 't/#'\n{settings}");
+fn policy(keep: Option<u32>, expire_after: &str) -> Administer {
+    let expire_after_seconds = heronry_units::duration::parse(expire_after).map(|time| time.as_secs());
+    let entry = TopicsRow {
+        filter: "t/#".into(),
+        keep,
+        expire_after_seconds,
+    };
     Administer::Policy(PolicyRequest {
         domain: "example.org".into(),
-        policy: Some(PolicyRow::parse(&text, 100).unwrap()),
+        policy: Some(PolicyRow::new(&format!("{entry:?}"), vec![entry])),
         wants_text: false,
     })
 }
@@ -79,7 +84,7 @@ impl World {
     }
 
     fn expire_topics_after(&mut self, after: &str) {
-        (0..3).for_each(|shard| self.administer(shard, policy(&format!("expire_after = '{after}'"))));
+        (0..3).for_each(|shard| self.administer(shard, policy(None, after)));
         self.calm();
     }
 
@@ -341,7 +346,7 @@ fn qos_0_keeps_a_topic_from_expiring_while_leaders_change() {
 fn messages_that_are_not_kept_keep_a_retained_value_from_expiring() {
     let mut world = world();
     let client = world.client("ann/c");
-    (0..3).for_each(|shard| world.administer(shard, policy("keep = 0\nexpire_after = '80s'")));
+    (0..3).for_each(|shard| world.administer(shard, policy(Some(0), "80s")));
     world.drain();
     world.publish(client, retained("t/1", "x"));
     for qos in [1, 2, 0, 1] {
@@ -363,7 +368,7 @@ fn a_policy_reaches_all_topics_although_its_review_is_interrupted() {
         world.publish(client, message(&topic, "x", 0));
     }
     world.sleep(200_000);
-    world.administer(0, policy("expire_after = '1h'"));
+    world.administer(0, policy(None, "1h"));
     world.sleep(0);
     assert!((1..300).contains(&world.rows_in(Table::PubsubNode)));
     world.replace_leaders();

@@ -39,7 +39,7 @@ pub(crate) fn unqualified(name: &str) -> &str {
 }
 
 /// Whether a client's topic or filter is of its own account, and names no pubsub node.
-pub(crate) fn is_private(name: &str) -> bool {
+pub fn is_private(name: &str) -> bool {
     name.starts_with('$') && matches!(name.split('/').next(), Some("$xmpp" | "$share"))
 }
 

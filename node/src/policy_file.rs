@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::{PolicyRow, TopicsRow};
-use crate::link::address::ID_BYTES_MAX;
-use crate::pubsub::topic::index::is_private;
-use heronry_units::duration;
+use heronry_broker::link::address::ID_BYTES_MAX;
+use heronry_broker::mqtt::is_private;
+use heronry_broker::policy::{PolicyRow, TopicsRow};
+use heronry_gateway::units::duration;
 
 /// The largest file, in bytes of UTF-8.
-pub const FILE_BYTES_MAX: usize = 2 << 20;
+pub(crate) const FILE_BYTES_MAX: usize = 2 << 20;
 
 /// The most entries of `[[topics]]`. A shard indexes them in one step.
 const TOPICS_MAX: usize = 10_000;
@@ -21,7 +21,7 @@ const TOPICS_KEYS: [&str; 3] = ["filter", "keep", "expire_after"];
 /// The reason why a text is no policy. It is displayed as a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
-pub struct InvalidPolicy {
+pub(crate) struct InvalidPolicy {
     line: usize,
     problem: String,
 }
@@ -31,34 +31,16 @@ type Problem = (usize, String);
 
 type Value<'a> = Spanned<DeValue<'a>>;
 
-impl PolicyRow {
-    /// The policy that a file states. `keep_max` is `limits.pubsub.items_per_node_max`.
-    ///
-    /// # Errors
-    /// The first problem of the text. A blank text is refused, because a failed command before a pipe leaves one.
-    pub fn parse(text: &str, keep_max: u32) -> Result<Self, InvalidPolicy> {
-        let mut topics = entries(text, keep_max).map_err(|(at, problem)| InvalidPolicy {
-            line: line_at(text, at),
-            problem,
-        })?;
-        topics.sort_by_cached_key(|entry| breadth(&entry.filter));
-        Ok(Self {
-            version: 0,
-            text: text.to_owned(),
-            topics,
-        })
-    }
-}
-
-/// The order of filters that match one topic. At the first level in which two differ, a name is more specific than `+`,
-/// and that more than `#`.
-fn breadth(filter: &str) -> Vec<u8> {
-    let of_level = |level| match level {
-        "#" => 2,
-        "+" => 1,
-        _ => 0,
-    };
-    filter.split('/').map(of_level).collect()
+/// The policy that a file states. `keep_max` is `limits.pubsub.items_per_node_max`.
+///
+/// # Errors
+/// The first problem of the text. A blank text is refused, because a failed command before a pipe leaves one.
+pub(crate) fn parse(text: &str, keep_max: u32) -> Result<PolicyRow, InvalidPolicy> {
+    let topics = entries(text, keep_max).map_err(|(at, problem)| InvalidPolicy {
+        line: line_at(text, at),
+        problem,
+    })?;
+    Ok(PolicyRow::new(text, topics))
 }
 
 fn entries(text: &str, keep_max: u32) -> Result<Vec<TopicsRow>, Problem> {
@@ -189,7 +171,7 @@ mod tests {
     const CLEAN: &str = "# ours\n[[topics]]\nfilter = \"devices/#\"\nkeep = 0\nexpire_after = \"30d\"\n";
 
     fn parse(text: &str) -> Result<Vec<TopicsRow>, String> {
-        let row = PolicyRow::parse(text, 1000).map_err(|error| error.to_string())?;
+        let row = super::parse(text, 1000).map_err(|error| error.to_string())?;
         assert_eq!(row.text, text);
         Ok(row.topics)
     }
