@@ -174,6 +174,7 @@ fn a_retained_counter_never_goes_backwards_and_ends_at_its_last_value() {
         }
         let (meter, panel) = (world.client("ann/meter"), world.client(&format!("{user}/panel")));
         let subscribes_at = [draw.below(12), draw.below(24)];
+        let mut may_repeat = subscribes_at[1] < 12;
         for number in 0..12 {
             world.send_publish(
                 meter,
@@ -188,11 +189,16 @@ fn a_retained_counter_never_goes_backwards_and_ends_at_its_last_value() {
             take_steps(&mut world, &mut draw, 12);
             if granted > 0 && draw.below(12) == 0 {
                 leader_fails(&mut world, &mut draw);
+                may_repeat = true;
             }
         }
         world.calm();
         let got = numbers(&world.got(panel));
         assert!(got.is_sorted() && got.last() == Some(&11), "seed {seed}: {got:?}");
+        assert!(
+            may_repeat || got.is_sorted_by(|one, next| one < next),
+            "seed {seed}: {got:?}"
+        );
     }
 }
 

@@ -1,8 +1,8 @@
 //! Retained values for new subscriptions (§3.3.1.3). They are fetched in rounds of pages; the next round begins when
 //! the last is written to the socket and the session's queue has room.
 //!
-//! A value comes in the order of its topic's messages: it waits until older ones have arrived, and it is left out if a
-//! newer one has (`docs/decisions/0034-path-of-a-publish.md`).
+//! A value comes in the order of its topic's messages: it waits until older ones have arrived, and it is left out if it
+//! or a newer one has (`docs/decisions/0034-path-of-a-publish.md`).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -57,6 +57,11 @@ pub(crate) struct Page {
 }
 
 impl Retrieval {
+    /// Whether it has begun. Before that it only notes live messages.
+    pub(super) fn has_begun(&self) -> bool {
+        !self.filters.is_empty() || self.asked > 0
+    }
+
     /// Whether there is a page to ask for.
     pub(super) fn has_pages(&self) -> bool {
         !self.pages.is_empty()
@@ -75,7 +80,7 @@ impl Retrieval {
         }
     }
 
-    /// The deliveries of a page, without the values that newer messages have passed.
+    /// The deliveries of a page, without the values that have come live, or that newer messages have passed.
     fn rows_for(&self, page: &Page) -> Vec<QueueRow> {
         let Some(&options) = self.filters.get(&page.filter) else {
             return Vec::new();
@@ -84,8 +89,7 @@ impl Retrieval {
             retain_as_published: true,
             ..options
         });
-        let is_newest =
-            |(value, at): &&(Message, u64)| self.newest.get(&*value.topic).is_none_or(|newest| newest <= at);
+        let is_newest = |(value, at): &&(Message, u64)| self.newest.get(&*value.topic).is_none_or(|newest| newest < at);
         page.values
             .iter()
             .filter(is_newest)

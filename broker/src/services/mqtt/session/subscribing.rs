@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::frames::Running;
 use super::resources::is_client_barred;
+use super::retained::Retrieval;
 use super::{FrameRef, State, qualified, transaction_of};
 use crate::engine::{Config, Io, RefusalReason, Transaction};
 use crate::link::ShardId;
@@ -125,7 +126,11 @@ impl MqttService<'_> {
             options,
             awaits_retained,
         };
-        if is_new && awaits_retained {
+        if is_new
+            && awaits_retained
+            && let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+        {
+            client.retrieval.get_or_insert_default();
             self.mqtt
                 .sessions
                 .opening
@@ -157,7 +162,9 @@ impl MqttService<'_> {
     /// The routes of a SUBSCRIBE are in place. Subscriptions that topics have refused are removed, and the others get
     /// their SUBACK and their retained values.
     pub(super) fn subscriptions_routed(&mut self, name: &str, frame: u64, done: Running, io: &mut Io<'_>) {
-        let was_retrieving = self.mqtt.sessions.is(name, |client| client.retrieval.is_some());
+        let was_retrieving = self.mqtt.sessions.is(name, |client| {
+            client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
+        });
         for Granted { part, filter, row, .. } in &done.granted {
             if done.reasons.get(*part).is_some_and(|reason| Reason(*reason).is_error()) {
                 io.count_refusal(RefusalReason::MqttSubscribe);
