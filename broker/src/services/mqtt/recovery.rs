@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::MqttService;
-use super::rows::{Position, SessionRow, SubscriptionRow, client_key, end_of, split_key};
+use super::rows::{Position, QueueRow, SessionRow, SubscriptionRow, client_key, end_of, split_key};
 use crate::engine::{Io, Transaction};
 use crate::rows::{damaged_row, for_each_row};
 use crate::tables::Table;
@@ -96,12 +96,13 @@ impl MqttService<'_> {
                 self.set_subscription(name, std::str::from_utf8(rest).ok()?, Some(row), io);
             }
             (Table::MqttReceived, true) => transaction.put(key.clone(), &true),
-            (table, true) => {
-                if table == Table::MqttQueue {
-                    self.load_queue_row(name, key)?;
-                }
-                transaction.put_bytes(key.clone(), value.clone());
+            (Table::MqttQueue, true) => {
+                self.load_queue_row(name, key)?;
+                // The outboxes of this cluster count anew.
+                let (row, origin) = (QueueRow::decode(value.clone()).ok()?, None);
+                transaction.put(key.clone(), &QueueRow { origin, ..row });
             }
+            (_, true) => transaction.put_bytes(key.clone(), value.clone()),
         }
         self.engine.finish(transaction, io);
         Some(())

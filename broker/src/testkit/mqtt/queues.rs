@@ -170,3 +170,23 @@ fn a_fan_out_goes_on_where_a_former_leader_has_stopped() {
     }
     assert!(was_split);
 }
+
+#[test]
+fn a_message_that_has_got_its_row_and_comes_again_is_written_to_the_next_connection_once() {
+    let mut world = world();
+    let (subscriber, publisher) = (world.subscriber("ann/sub", "t", 1), world.client("ann/c"));
+    world.clients[subscriber].is_stalled = true;
+    world.publish(publisher, message("t", "x", 1));
+    world.leave_silently(subscriber);
+    let (shard, keep_messages, keep_batches) = (world.shard_of(&desk("ann").bare()), true, true);
+    world.fault(crate::testkit::Fault::Leader {
+        shard,
+        keep_messages,
+        keep_batches,
+    });
+    world.calm();
+    assert_eq!((world.rows_in(Table::MqttQueue), world.got(subscriber).len()), (2, 1));
+    world.clients[subscriber].is_stalled = false;
+    world.reconnect(subscriber);
+    assert_eq!((world.got(subscriber).len(), world.rows_in(Table::MqttQueue)), (1, 0));
+}

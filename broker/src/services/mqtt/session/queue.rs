@@ -306,8 +306,6 @@ impl MqttService<'_> {
                 seq: position.seq,
                 id: position.id.into(),
                 dup,
-                // An older row may be from a backup, and name the outbox of another cluster.
-                origin: row.origin.filter(|_| position.seq > client.connection),
                 ..row.into()
             };
             self.engine.defer(client.notice(Notice::Deliver(delivery)));
