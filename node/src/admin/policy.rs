@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use heronry_broker::{
     link::ShardId,
-    policy::{FIRST_SHARD, PolicyRequest, PolicyRow},
+    policy::{FIRST_SHARD, PolicyRequest},
     shard::{Administer, Administered},
 };
 use heronry_proto::admin::{PolicyApplyReply, PolicyApplyRequest, PolicyShowReply};
