@@ -8,7 +8,7 @@
 //! level 7 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 13;
+pub const HIGHEST: u32 = 14;
 
 // Level 2
 
@@ -157,3 +157,8 @@ pub const ADMIN_ACCESS: u32 = 13;
 pub const BROWSING: u32 = 13;
 /// The search for devices, their details, and questions about their incidents.
 pub const DEVICES: u32 = 13;
+
+// Level 14
+
+/// Streams, their consumers and sinks, and connection events.
+pub const STREAMS: u32 = 14;

@@ -19,6 +19,7 @@ mod edge;
 pub mod mqtt;
 mod peer;
 pub mod rooms;
+pub mod streams;
 
 use std::fmt;
 

@@ -1,0 +1,22 @@
+//! Streams in the link protocol: records, the catalog, and what operators and sinks ask a shard
+//! (`docs/decisions/0041-streams.md`). Not below feature level 14.
+//!
+//! These types are rows and the wire format. Times are a shard's microseconds since the Unix epoch.
+
+mod catalog;
+mod record;
+mod requests;
+
+pub use catalog::{Catalog, Change, Changing, Consumer, ConsumerName, Seek, Sink, Start, Stream, WhenFull};
+pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};
+pub use requests::{
+    Answer, Commit, ConsumerFigures, Page, PartFigures, Read, Refusal, RefusalKind, Rejected, Request, What,
+};
+
+use super::ShardId;
+
+/// The shard that has a part, of so many shards. A shard appends to the part with its own number; it has further parts
+/// only after a restore into fewer shards.
+pub fn shard_of_part(part: u32, shards: u16) -> ShardId {
+    ShardId((part % u32::from(shards.max(1))) as u16)
+}
