@@ -14,17 +14,14 @@ use serde::Serialize;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
+use super::measured::measured;
 use crate::{
     contacts::{Circle, arrival::arrive, online::OnlineContacts, setup},
     fleet::Fleet,
-    measure::{
-        generator::Watch,
-        latency::{Latencies, Summary},
-        process::Process,
-    },
+    measure::latency::{Latencies, Summary},
     options::LoginOptions,
     progress,
     report::{Report, Rows, ServerUse, Tabular, microseconds, row},
@@ -145,34 +142,17 @@ async fn log_in_again_and_again(
 }
 
 async fn watch(options: &LoginOptions, tally: &Tally) -> anyhow::Result<Report<Logins>> {
-    sleep(Duration::from_secs(1)).await;
-    let process = options.server.process();
-    let sample = || {
-        let sample = process.as_ref().map(Process::sample).transpose();
-        sample.context("reading the server's process")
+    let before = Cell::new(0);
+    let begin = || {
+        tally.latencies.borrow_mut().clear();
+        before.set(tally.logins.get());
     };
-    tally.latencies.borrow_mut().clear();
-    let logins_before = tally.logins.get();
-    let before = sample()?;
-    let watch = Watch::start()?;
-    let bar = progress::clock("logins", options.duration);
-    let start = Instant::now();
-    while start.elapsed() < options.duration {
-        sleep(Duration::from_millis(200).min(options.duration - start.elapsed().min(options.duration))).await;
-        let rate = (tally.logins.get() - logins_before) as f64 / start.elapsed().as_secs_f64().max(1e-3);
-        bar.set_prefix(format!("{rate:.0} logins/s"));
-        bar.set_position(start.elapsed().as_millis() as u64);
-    }
-    bar.finish_and_clear();
-    let after = sample()?;
-    let verdict = watch.end()?;
-    let logins = tally.logins.get() - logins_before;
+    let (times, process) = ((Duration::from_secs(1), options.duration), options.server.process());
+    let (server, verdict) = measured("logins", times, process, || tally.logins.get(), begin).await?;
+    let logins = tally.logins.get() - before.get();
     if logins == 0 {
         bail!("not one login in {:?}", options.duration);
     }
-    let server = before
-        .zip(after)
-        .map(|(before, after)| ServerUse::between(before, after, verdict.wall_seconds));
     let latency = tally.latencies.borrow().summary();
     let found = Logins {
         concurrency: options.concurrency,

@@ -14,7 +14,11 @@ use crate::{
     report::ServerUse,
 };
 
-/// Lets the warm-up pass, calls `begin`, and measures for a while. `count` counts what the bar shows the rate of.
+/// How much longer a measurement takes at most while nothing has been counted.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Lets the warm-up pass, calls `begin`, and measures for a while, and on a slow machine until `count` has grown. The bar
+/// shows the rate of that count.
 ///
 /// # Errors
 /// When a process cannot be read.
@@ -31,9 +35,13 @@ pub(super) async fn measured(
         sample.context("reading the server's process")
     };
     begin();
-    let before = sample()?;
+    let (before, counted) = (sample()?, count());
     let watch = Watch::start()?;
     show(what, what, duration, &count).await;
+    let ended = Instant::now();
+    while count() == counted && ended.elapsed() < PATIENCE {
+        sleep(Duration::from_millis(10)).await;
+    }
     // The server first: looking at ourselves costs it nothing.
     let after = sample()?;
     let verdict = watch.end()?;

@@ -3,21 +3,21 @@
 //! The second half of the accounts receives what the first half sends, to full JIDs, without presence and without
 //! stream management.
 
-use std::{rc::Rc, time::Duration};
+use std::{cell::Cell, rc::Rc};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use serde::Serialize;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::mpsc,
     task::JoinSet,
-    time::{Instant, sleep},
 };
 
+use super::measured::measured;
 use crate::{
     fleet::Fleet,
     measure::{
-        generator::{Verdict, Watch},
+        generator::Verdict,
         latency::Summary,
         process::Process,
     },
@@ -125,26 +125,17 @@ pub(super) async fn watch(
     tally: &Tally,
     process: Option<Process>,
 ) -> anyhow::Result<(Messages, Verdict)> {
-    show("warm-up", traffic.warm_up, tally).await;
-    let sample = || {
-        let sample = process.as_ref().map(Process::sample).transpose();
-        sample.context("reading the server's process")
+    let before = Cell::new(0);
+    let begin = || {
+        tally.latencies.borrow_mut().clear();
+        before.set(tally.received.get());
     };
-    tally.latencies.borrow_mut().clear();
-    let received_before = tally.received.get();
-    let before = sample()?;
-    let watch = Watch::start()?;
-    show("messages", traffic.duration, tally).await;
-    // The server first: looking at ourselves costs it nothing.
-    let after = sample()?;
-    let verdict = watch.end()?;
-    let messages = tally.received.get() - received_before;
+    let times = (traffic.warm_up, traffic.duration);
+    let (server, verdict) = measured("messages", times, process, || tally.received.get(), begin).await?;
+    let messages = tally.received.get() - before.get();
     if messages == 0 {
         bail!("not one message arrived in {:?}", traffic.duration);
     }
-    let server = before
-        .zip(after)
-        .map(|(before, after)| ServerUse::between(before, after, verdict.wall_seconds));
     let latency = tally.latencies.borrow().summary();
     let found = Messages {
         pairs: 0,
@@ -159,22 +150,6 @@ pub(super) async fn watch(
         server,
     };
     Ok((found, verdict))
-}
-
-/// Lets `duration` pass, with a bar that shows the rate.
-async fn show(what: &str, duration: Duration, tally: &Tally) {
-    let bar = progress::clock(what, duration);
-    let (start, before) = (Instant::now(), tally.received.get());
-    while start.elapsed() < duration {
-        sleep(Duration::from_millis(200).min(duration - start.elapsed().min(duration))).await;
-        let seconds = start.elapsed().as_secs_f64();
-        bar.set_prefix(format!(
-            "{:.0} messages/s",
-            (tally.received.get() - before) as f64 / seconds.max(1e-3)
-        ));
-        bar.set_position(start.elapsed().as_millis() as u64);
-    }
-    bar.finish_and_clear();
 }
 
 impl Tabular for Messages {

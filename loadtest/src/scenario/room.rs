@@ -165,8 +165,9 @@ async fn measure(
         heard.clear();
     };
     let times = (options.pubsub.warm_up, options.pubsub.duration);
+    let delivered = || heard.notified.get() * tally.items.get().min(1);
     let (server, verdict) = tokio::select! {
-        found = measured("deliveries", times, options.server.process(), || heard.notified.get(), begin) => found?,
+        found = measured("deliveries", times, options.server.process(), delivered, begin) => found?,
         error = audience.publish() => return Err(error),
         stopped = listen(listeners, heard.clone()) => return Err(stopped.into()),
     };
