@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions deny docs book clean
-.PHONY: console-at-scale test-quick test-api test-upgrade test-kubernetes
+.PHONY: console-at-scale pipeline test-quick test-api test-upgrade test-kubernetes
 .PHONY: check lint clippy rustdoc test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
@@ -20,6 +20,7 @@ help:
 	@echo 'make run      install what is missing, build, start the broker with --try (ARGS="--set tls.required=false" adds flags)'
 	@echo 'make cluster  start three cores and two edges on this machine, for people to try'
 	@echo 'make cluster-demo  kill cores of such a cluster under load, and see that no device notices; a minute'
+	@echo 'make pipeline 2 000 devices write into PostgreSQL while a core, an edge, the sink and the database are killed; then count'
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
@@ -69,6 +70,11 @@ cluster-demo: setup
 	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh quick heronry heronry-loadtest
 	@exec tools/cluster-demo.sh target/quick
+
+pipeline: setup
+	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
+	@tools/link-binaries.sh quick heronry heronry-loadtest
+	@exec loadtest/compare/pipeline.py --bin target/quick $(ARGS)
 
 bikes: setup
 	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
@@ -172,7 +178,7 @@ test-operations-tools:
 	@tools/chart/setup.sh >/dev/null
 	@[ "$$(id -u)" != 0 ] || tools/debian-base.sh bookworm >/dev/null
 
-# Small runs of bench, million and scale-out.
+# Small runs of bench, million, scale-out and pipeline.
 test-measuring:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
 	@tools/link-binaries.sh debug heronry heronry-loadtest

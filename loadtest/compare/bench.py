@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Heronry beside mosquitto, RabbitMQ and a bare relay in one run, as Markdown tables: costs, MQTT, overload, a reconnect storm, and tenants.
+"""Heronry beside mosquitto, RabbitMQ and a bare relay in one run, as Markdown tables: costs, MQTT, overload, a reconnect storm, tenants and streams.
 
 Each figure comes from a fresh server that is pinned to one processor, with the generator on another. CPU figures are medians of
 several rounds over all scenarios, so that a machine whose speed drifts treats all servers alike. A measurement during which the hypervisor
@@ -15,6 +15,9 @@ mqtt      CPU is for each delivered message. RabbitMQ has quorum queues, and so 
           log-entries: the proposals of three quiet cores over the messages that their edge has received.
 overload  Stored publishes are offered at 50 %, 150 % and 50 % of what the server carries. Latency counts from when one was due.
           Onset is the first five seconds at 150 %, recovery the second after the overload, and the bystander one more pair.
+streams   Topics have `keep = 0`. The backlog is filled by `readings` at full speed and replayed by one MQTT client, beside ten pairs
+          with 1 000 QoS 0 messages a second. PostgreSQL shares the generator's processor; its lag is the time from the last PUBACK
+          to the last row.
 storm     All connections are reset at once, and return with a full TLS 1.3 handshake, a token and resumption; `limits.rate` is on.
 
 Exit code 1: a measurement failed. A missed target is only marked in its table.
@@ -34,11 +37,12 @@ from pathlib import Path
 from typing import Any
 
 import bench_manual
+import bench_streams
 import bench_tables
 import command
 import host
 from cluster import MQTT_PORT, START_SECONDS, Cluster, say, until
-from servers import Heronry, Mosquitto, RabbitMq
+from servers import Heronry, Mosquitto, RabbitMq, keep_nothing
 
 TIMEOUT_SECONDS = 900
 # By default mosquitto saves every 30 minutes. With `saving` it writes and fsyncs its whole database after each change.
@@ -52,12 +56,12 @@ EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms"}
 # Keys of `limits.shard` that let one account store a long backlog.
 LONG_BACKLOG = {"stored_messages_max": "1000000", "stored_bytes_max": "1GiB"}
 SHARD_LIMITS = {"xmpp-early": EARLY_SHEDDING, "xmpp-backlog": LONG_BACKLOG}
-# The end of the name of a server whose topics keep no history, and the policy that says so.
-KEEP_0, KEEP_0_POLICY = "-keep-0", '[[topics]]\nfilter = "#"\nkeep = 0\n'
+# The end of the name of a server whose topics keep no history.
+KEEP_0 = "-keep-0"
 # The domain of a tenant that sends all it can, its pairs of clients, and its quota of messages in a second.
 TENANT, TENANT_PAIRS, TENANT_RATE = "tenant.example", 50, 1000
 # Scenarios that take long, or whose figures do not depend on the machine's speed.
-MEASURED_ONCE = ("idle", "mqtt-idle", "storm")
+MEASURED_ONCE = ("idle", "mqtt-idle", "storm", "readings")
 # By then an idle store has flushed its memtables. Idle CPU needs longer: the deadlines of logins must have passed.
 MEMORY_SETTLES_SECONDS = 15
 # A measurement is disturbed when the hypervisor has taken more than this part of a processor.
@@ -89,19 +93,22 @@ class Size:
     # Publishers of which each sends ten messages a second, or all it can.
     sensors: int = 2000
     bridge_topics: int = 10_000
+    # The records of a stream's backlog.
+    records: int = 10_000_000
     # For how long log entries are counted.
     quiet: float = 10
 
 
 FULL = Size(warm_up=0.5, duration=2.5, settle=35, watch=30, idle_sessions=19_000, rounds=5, patience=240)
-QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000)
+QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000, records=1_000_000)
 
 
 class Bench:
     """Measures what the tables ask for, each thing once in a round.
 
     A server is `xmpp` or `mqtt` (Heronry by that protocol), one of `SHARD_LIMITS`, `mqtt-cluster` (three cores and an
-    edge), `relay`, `rabbitmq`, or one of `MOSQUITTOS`. `KEEP_0` may follow `mqtt` and `mqtt-cluster`. Heronry is the program `heronry`.
+    edge), `relay`, `rabbitmq`, or one of `MOSQUITTOS`. `KEEP_0` may follow `mqtt` and `mqtt-cluster`.
+    Those of `bench_streams.SERVERS` have a stream. Heronry is the program `heronry`.
     A result is that of a scenario of `heronry-loadtest`; it is empty if the scenario has failed.
     """
 
@@ -241,6 +248,8 @@ class Bench:
             return self.count_entries(heronry, name, scenario, accounts)
         if "tenant" in name:
             return self.flood(heronry, scenario, accounts)
+        if name in bench_streams.SERVERS:
+            return bench_streams.measure(self, heronry, name, scenario, accounts)
         # The storm meets the rate limits as shipped, and comes back by token, which rules out choosing a mechanism.
         is_storm = scenario.startswith("storm")
         first_port = host.free_ports(5)
@@ -327,12 +336,6 @@ def has_policies(heronry: Path) -> bool:
     return subprocess.run([heronry, "policy", "--help"], capture_output=True).returncode == 0
 
 
-def keep_nothing(heronry: Path, directory: Path, flags: list[str]) -> None:
-    file = directory / "policy.toml"
-    file.write_text(KEEP_0_POLICY)
-    subprocess.run([str(heronry), "policy", "apply", str(file), *flags], check=True, stdout=subprocess.DEVNULL)
-
-
 def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
     """The median of each number in the results of a scenario; of `missing`, the sum. Empty if any round has failed."""
     def of(key: str) -> Any:
@@ -352,7 +355,8 @@ def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
 
 TABLES: dict[str, Callable[[Bench], str]] = {
     "costs": bench_tables.costs, "mqtt": bench_tables.mqtt, "overload": bench_tables.overload, "storm": bench_tables.storm,
-    "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "manual": bench_manual.tables,
+    "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "streams": bench_streams.table,
+    "manual": bench_manual.tables,
 }
 
 
@@ -381,7 +385,7 @@ def main(options: argparse.Namespace) -> bool:
     command.write_json(options.out / "bench.json", bench.results)
     command.write_json(options.out / "bench-rounds.json", bench.rounds)
     for name, table in tables():
-        beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt", "manual")) else ""
+        beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt", "streams", "manual")) else ""
         if options.rabbitmq and name.startswith("mqtt"):
             beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
         text = f"{table}\n\n{setup}{beside}.\n{disturbed}"

@@ -347,6 +347,13 @@ listen_tls = "127.0.0.1:{self.port_mqtt_tls}"
         return f"{version} ({commit})" if commit else version
 
 
+def keep_nothing(binary, directory, flags):
+    """Applies a policy by which no topic of a Heronry keeps a history."""
+    file = directory / "policy.toml"
+    file.write_text('[[topics]]\nfilter = "#"\nkeep = 0\n')
+    subprocess.run([str(binary), "policy", "apply", str(file), *flags], check=True, stdout=subprocess.DEVNULL)
+
+
 def import_accounts(binary, directory, flags, count, password=None, domain="localhost"):
     """Makes accounts of a Heronry with the keys ejabberd makes: SCRAM-SHA-1, 4096 iterations. With one password for all they have one salt as
     well, so that nobody derives more than one key: neither this nor the generator."""

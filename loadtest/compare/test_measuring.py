@@ -1,4 +1,4 @@
-"""Small runs of million.py, scale_out.py, train.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
+"""Small runs of million.py, scale_out.py, train.py, pipeline.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
 
 import argparse
 import dataclasses
@@ -13,9 +13,11 @@ from xml.etree import ElementTree
 
 import bench
 import bench_manual
+import bench_streams
 import bench_tables
 import command
 import million_report
+import pipeline
 from bench_tables import Target, row, scaled_row
 from million_result import Result
 
@@ -62,11 +64,15 @@ class Runs(unittest.TestCase):
     def test_the_load_for_the_execution_profile_is_carried(self) -> None:
         self.script("train.py --seconds 0.3 --devices 40")
 
+    def test_every_acknowledged_reading_is_one_row_although_all_parts_are_killed(self) -> None:
+        self.script("pipeline.py --devices 100 --interval 0.2")
+
 
 class Scenarios(unittest.TestCase):
     def setUp(self) -> None:
         size = bench.Size(warm_up=0, duration=1, overload=1, settle=0, watch=0.1, idle_sessions=10, pairs=2, publishers=4,
-                          subscribers=(3,), audience=20, backlog=1200, mqtt_pairs=2, sensors=6, bridge_topics=5, quiet=1)
+                          subscribers=(3,), audience=20, backlog=1200, mqtt_pairs=2, sensors=6, bridge_topics=5, quiet=1,
+                          records=2000)
         self.bench = bench.Bench(argparse.Namespace(bin=BIN), size)
 
     def test_mqtt_clients_work_with_mosquitto(self) -> None:
@@ -91,6 +97,9 @@ class Scenarios(unittest.TestCase):
         result = self.bench.bystander()
         self.assertGreater(min(result["alone"]["count"], result["beside_fanout"]["count"], result["backlog_seconds"]), 0)
 
+    def test_a_stream_is_consumed_replayed_and_written_to_postgresql(self) -> None:
+        self.assertNotIn(bench_tables.FAILED, bench_streams.table(self.bench))
+
     def test_the_log_entries_of_a_cluster_are_counted(self) -> None:
         self.assertGreater(self.bench.log_entries("mqtt-cluster")["entries_per_message"], 0.5)
 
@@ -109,6 +118,10 @@ class Verdicts(unittest.TestCase):
         for count in ("connected", "missing", "misplaced"):
             self.assertFalse(Result(2, 1, False, "", counts=counts | {count: 1}).passed(), count)
         self.assertIn("&lt;iq&gt;", million_report.page(Result(2, 1, False, "", stopped="<iq>", counts=counts)))
+
+    def test_the_pipeline_counts_each_kind_of_wrong_row(self) -> None:
+        self.assertEqual(pipeline.count([2, 1], [(0, 0), (1, 0), (0, 1)]), pipeline.Counts(3, 3, 0, 0, 0, 0))
+        self.assertEqual(pipeline.count([4, 1], [(0, 1), (0, 0), (0, 1), (0, 3), (1, 0), (1, 1)]), pipeline.Counts(5, 6, 1, 1, 1, 1))
 
     def test_targets_are_judged_by_ratio_and_never_without_a_figure(self) -> None:
         self.assertEqual(row("", 20, Target(1, "mosquitto"), Target(1.5, "relay"), mosquitto=25, relay=10)[1:],

@@ -40,6 +40,7 @@ MQTT = [
     (f"mqtt --wildcard --pairs {{some}} --subscribers 4 --qos 1 --shared {TIMED}", "none"),
     (f"mqtt --pairs 1 --subscribers {{some}} --qos 1 {TIMED}", "none"),
 ]
+QUEUE = f"mqtt --wildcard --pairs {{some}} --window 4 --qos 1 --stream all {TIMED}"
 
 
 def offer(options: argparse.Namespace, scenario: str, tls: str, address: str) -> None:
@@ -69,6 +70,8 @@ def lone_node(options: argparse.Namespace) -> None:
             subprocess.run([server.binary, "policy", "apply", "-", *server.arguments()], input=policy, check=True, stdout=subprocess.DEVNULL)
             for scenario, tls in MQTT:
                 offer(options, scenario, tls, f"127.0.0.1:{server.port_mqtt_tls if tls == 'direct' else server.port_mqtt}")
+        subprocess.run([server.binary, "stream", "add", "all", "--topics", "#", *server.arguments()], check=True, stdout=subprocess.DEVNULL)
+        offer(options, QUEUE, "none", f"127.0.0.1:{server.port_mqtt}")
     check_ended(server.process)
 
 

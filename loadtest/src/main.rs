@@ -11,8 +11,8 @@ use heronry_loadtest::{
     plan,
     report::{Report, Tabular},
     scenario::{
-        bystander, check, fanout, floor, hostile, idle, login, messages, mixed, mqtt, overload, room, steady, storm,
-        telemetry, things,
+        bystander, check, fanout, floor, hostile, idle, login, messages, mixed, mqtt, overload, readings, replay, room,
+        steady, storm, telemetry, things,
     },
 };
 use serde::Serialize;
@@ -54,6 +54,8 @@ fn run(scenario: Scenario) -> anyhow::Result<()> {
         Scenario::Overload(options) => measured(options.server.pin, &options.output, overload::run(&options)),
         Scenario::Mqtt(options) => measured(options.server.pin, &options.output, mqtt::run(&options)),
         Scenario::MqttIdle(options) => measured(options.server.pin, &options.output, mqtt::idle(&options)),
+        Scenario::Readings(options) => measured(options.server.pin, &options.output, readings::run(&options)),
+        Scenario::Replay(options) => measured(options.server.pin, &options.output, replay::run(&options)),
         Scenario::Crowd(options) => on_one_event_loop(options.server.pin, crowd::run(&options)),
         Scenario::Plan(options) => plan::run(&options),
         Scenario::Bikes(options) => on_one_event_loop(None, bikes::run(&options)),

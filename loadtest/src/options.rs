@@ -43,6 +43,8 @@ pub enum Scenario {
     #[command(mut_arg("presence", |presence| presence.hide(true)))]
     #[command(mut_arg("server", |server| server.default_value(crate::mqtt::DEFAULT_SERVER)))]
     MqttIdle(IdleOptions),
+    Readings(crate::scenario::readings::ReadingsOptions),
+    Replay(crate::scenario::replay::ReplayOptions),
     Plan(crate::plan::PlanOptions),
     #[command(hide = true)]
     Crowd(crate::crowd::CrowdOptions),
@@ -541,12 +543,12 @@ impl ServerOptions {
     }
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let mut found = text.to_socket_addrs().map_err(|error| error.to_string())?;
     found.next().ok_or_else(|| "no such host".to_owned())
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text.parse().map_err(|_| "a number of seconds".to_owned())?;
     Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }

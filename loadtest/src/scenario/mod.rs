@@ -12,6 +12,8 @@ pub mod messages;
 pub mod mixed;
 pub mod mqtt;
 pub mod overload;
+pub mod readings;
+pub mod replay;
 pub mod room;
 pub mod steady;
 pub mod storm;

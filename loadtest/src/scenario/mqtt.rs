@@ -58,6 +58,9 @@ pub struct MqttOptions {
     /// These are the members of a shared subscription, so each message reaches one of them.
     #[arg(long, requires = "wildcard")]
     pub shared: bool,
+    /// These are the members of a new consumer of this stream, which must be empty and record all topics.
+    #[arg(long, value_name = "NAME", requires = "wildcard", conflicts_with = "shared")]
+    pub stream: Option<String>,
     /// Topics among which each publisher takes turns, like a bridge. The warm-up begins after the first turn, which creates them.
     #[arg(long, default_value_t = 1, requires = "wildcard", value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub topics: u32,
@@ -146,6 +149,9 @@ async fn join(fleet: Fleet, number: usize, filter: Option<Text>, qos: QoS) -> an
 impl MqttOptions {
     /// The filter of a publisher's subscribers.
     fn filter(&self, prefix: &str, publisher: usize) -> Text {
+        if let Some(stream) = &self.stream {
+            return format!("$queue/{stream}/{prefix}").into();
+        }
         match (self.wildcard, self.shared) {
             (_, true) => format!("$share/{prefix}/{prefix}/#").into(),
             (true, false) => format!("{prefix}/#").into(),
@@ -165,7 +171,10 @@ impl Load {
             },
             traffic: options.traffic.clone(),
             topics: options.topics as usize,
-            copies: if options.shared { 1 } else { options.subscribers },
+            copies: match options.shared || options.stream.is_some() {
+                true => 1,
+                false => options.subscribers,
+            },
             publishers: (0..options.traffic.pairs).map(|_| Publisher::default()).collect(),
             tally: Tally::default(),
             is_over: Cell::new(false),
