@@ -199,7 +199,8 @@ fn decode(text: &str) -> Result<Bytes, base64::DecodeError> {
     STANDARD.decode(compact).map(Bytes::from)
 }
 
-fn printable(text: &str) -> String {
+/// The text with U+FFFD in place of the characters that XML does not have.
+pub(super) fn printable(text: &str) -> String {
     text.replace(|c: char| !are_chars(c.encode_utf8(&mut [0; 4])), "\u{FFFD}")
 }
 
