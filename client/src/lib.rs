@@ -31,6 +31,7 @@
 //! - [`Client::deliver`] sends a message until its receipt comes and tells what became of it; [`Options::receipts`]
 //!   says who gets receipts from us. [`Client::roster`], [`Client::presence`], [`Client::blocked`]: contacts.
 //! - [`Client::pubsub`]: nodes to publish to and to follow; see [`pubsub`].
+//! - [`Client::queue`]: records of a stream, at least once; see [`streams`].
 //! - [`Client::room`]: group chat; see [`rooms`].
 //! - [`things`]: a device with sensors and controls, and its owner.
 //! - Servers are found by service records, or are a list; [`Options::servers`].
@@ -63,6 +64,7 @@ mod registration;
 mod requests;
 pub mod rooms;
 mod roster;
+pub mod streams;
 #[cfg(test)]
 mod testing;
 pub mod things;

@@ -28,6 +28,7 @@ mod payload;
 mod peers;
 mod pool;
 mod psk;
+mod queue;
 mod refusals;
 pub mod registration;
 mod relay;
@@ -44,7 +45,10 @@ mod topic;
 pub mod units;
 pub mod xml;
 
-pub use heronry_client::pubsub::Position;
+pub use heronry_client::{
+    pubsub::Position,
+    streams::{Outcome, Read, Start},
+};
 pub use heronry_xmpp::secret::SecretText;
 
 pub use self::{
@@ -64,6 +68,7 @@ pub use self::{
     metrics::Protocol,
     payload::{Payload, Value},
     psk::Psk,
+    queue::{Member, Queue, StreamPage, StreamRecord},
     refusals::RefusedLogin,
     relay::RelayedLogin,
     retry::Backoff,
