@@ -73,6 +73,13 @@ pub(crate) fn not_public() -> Vec<Network> {
         .collect()
 }
 
+impl Callbacks {
+    /// Whether a URL that a user has named may lead to this address.
+    pub fn permits(&self, address: IpAddr) -> bool {
+        Targets::of(self).permits(address)
+    }
+}
+
 impl Targets {
     pub(crate) fn of(config: &Callbacks) -> Self {
         Self {

@@ -1,0 +1,136 @@
+//! The filter: conditions that a record must meet to be written.
+
+use std::{cmp::Ordering, fmt, str::FromStr};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Record, Source, Type, Value, source::Reading};
+
+/// The comparisons, longer signs first, each with the orders for which it holds.
+const SIGNS: [(&str, fn(Ordering) -> bool); 7] = [
+    ("!=", Ordering::is_ne),
+    ("<=", Ordering::is_le),
+    (">=", Ordering::is_ge),
+    ("==", Ordering::is_eq),
+    ("=", Ordering::is_eq),
+    ("<", Ordering::is_lt),
+    (">", Ordering::is_gt),
+];
+
+/// A piece of a record that must be there, such as `/alarm`, or a comparison of it by `=`, `!=`, `<`, `<=`, `>` or `>=`
+/// with a number, `true`, `false` or a text, such as `/temperature > 30` or `topic.3 = air`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "String", into = "String")]
+#[schemars(with = "String", inline)]
+pub struct Condition {
+    source: Source,
+    /// An index of [`SIGNS`], and what is right of the sign.
+    comparison: Option<(usize, Value)>,
+}
+
+impl Condition {
+    /// Whether a record meets it. A piece that is missing or has another type meets no comparison.
+    pub(crate) fn holds(&self, record: &Record) -> bool {
+        let value = Reading::of(record).value(&self.source);
+        let Some(value) = value.filter(|value| *value != Value::Null) else {
+            return false;
+        };
+        let comparison = self.comparison.as_ref();
+        comparison.is_none_or(|(sign, wanted)| compare(value, wanted).is_some_and(SIGNS[*sign].1))
+    }
+}
+
+fn compare(value: Value, wanted: &Value) -> Option<Ordering> {
+    let kind = match wanted {
+        Value::Integer(_) if value.clone().convert(Type::Integer).is_ok() => Type::Integer,
+        Value::Integer(_) | Value::Float(_) => Type::Float,
+        Value::Boolean(_) => Type::Boolean,
+        _ if matches!(value, Value::Time(_)) => Type::Time,
+        _ => Type::Text,
+    };
+    match (value.convert(kind).ok()?, wanted.clone().convert(kind).ok()?) {
+        (Value::Integer(left), Value::Integer(right)) => Some(left.cmp(&right)),
+        (Value::Float(left), Value::Float(right)) => left.partial_cmp(&right),
+        (left, right) => Some(left.to_text().cmp(&right.to_text())),
+    }
+}
+
+impl FromStr for Condition {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (source, rest) = text.split_at(text.find(['!', '<', '>', '=']).unwrap_or(text.len()));
+        let source = source.trim().parse()?;
+        if rest.is_empty() {
+            let comparison = None;
+            return Ok(Self { source, comparison });
+        }
+        let wrong = || format!("`{text}` is no condition: write one such as `/temperature > 30` or `/state = \"on\"`");
+        let sign = SIGNS.iter().position(|(sign, _)| rest.starts_with(sign)).ok_or_else(wrong)?;
+        let right = rest[SIGNS[sign].0.len()..].trim();
+        let is_word = !right.is_empty() && right.chars().all(|c| c.is_alphanumeric() || "-_./:@+".contains(c));
+        let wanted = match crate::json::text(right.as_bytes()).map(|json| Value::of_json(json).unwrapped()) {
+            None if is_word => Value::Text(right.to_owned()),
+            None | Some(Value::Null | Value::Json(_)) => return Err(wrong()),
+            Some(scalar) => scalar,
+        };
+        let comparison = Some((sign, wanted));
+        Ok(Self { source, comparison })
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.comparison {
+            Some((sign, wanted)) => write!(f, "{} {} {}", self.source, SIGNS[*sign].0, wanted.to_json()),
+            None => write!(f, "{}", self.source),
+        }
+    }
+}
+
+impl TryFrom<String> for Condition {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Condition> for String {
+    fn from(condition: Condition) -> Self {
+        condition.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::record;
+
+    #[test]
+    fn conditions_compare_by_the_type_of_their_right_side() {
+        let record = record(1, "devices/9/air", r#"{"t": 30.5, "on": true, "state": "a b", "none": null}"#);
+        for (text, holds) in [
+            ("/t>30", true),
+            ("/t <= 30", false),
+            ("topic.2 < 10", true),
+            ("topic.2 < \"10\"", false),
+            ("topic.3 = air", true),
+            ("/state != \"a b\"", false),
+            ("/on == true", true),
+            ("time < 2000-01-01T00:00:00Z", true),
+            ("/on", true),
+            ("/none", false),
+            ("/missing != 1", false),
+            ("/state > 1", false),
+        ] {
+            let condition: Condition = text.parse().unwrap();
+            assert_eq!(condition.holds(&record), holds, "{text}");
+            assert_eq!(condition.to_string().parse(), Ok(condition));
+        }
+        for text in ["", "t > 1", "/t >", "/t ! 1", "/t <> 1", "/t > 1 and /u < 2", "/t = 'a'"] {
+            assert!(text.parse::<Condition>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Kinds of targets: which one a URL names, and what is asked of each.
+
+use std::{collections::HashSet, time::Duration};
+
+use futures::future::BoxFuture;
+
+use crate::{Access, Context, Problem, Record, Secret, Settings, Target, Value, row, secret::HIDDEN};
+
+const URL_BYTES_MAX: usize = 2048;
+const COLUMNS_MAX: usize = 256;
+const CONDITIONS_MAX: usize = 32;
+const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+
+/// The settings that every kind has.
+const COMMON: [&str; 7] = ["to", "where", "password", "ca", "certificate", "certificate_key", "timeout"];
+
+/// The kinds of this build.
+const KINDS: &[Kind] = &[
+    #[cfg(feature = "postgres")]
+    crate::postgres::KIND,
+];
+
+/// One kind of target.
+pub(crate) struct Kind {
+    /// The schemes of its URLs.
+    pub(crate) schemes: &'static [&'static str],
+    /// The names of the settings that it has besides the common ones. Any other is refused.
+    pub(crate) settings: &'static [&'static str],
+    /// Finds mistakes without I/O, and returns the hosts that the settings name.
+    pub(crate) check: fn(&Settings, &Access) -> Result<Vec<String>, String>,
+    /// Connects.
+    pub(crate) open: fn(Context) -> BoxFuture<'static, Result<Box<dyn Target>, Problem>>,
+    /// What it would send for a record, if that is more than the row, or why the record does not fit.
+    pub(crate) preview: fn(&Settings, &Record) -> Result<Option<String>, String>,
+    /// Connects and writes nothing. It returns the settings with what the target decides, such as the types of columns.
+    pub(crate) probe: fn(Context) -> BoxFuture<'static, Result<Settings, Problem>>,
+}
+
+/// What a sink would do with a record.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Trial {
+    /// It would skip the record, which does not meet this condition.
+    Skipped(String),
+    /// It would make a dead letter with this reason.
+    Rejected(String),
+    /// It would write the record.
+    Written {
+        /// The values, each with the name of its column.
+        row: Vec<(String, Value)>,
+        /// What the target would be sent, if that is more than the row.
+        text: Option<String>,
+    },
+}
+
+/// Checks settings before they are stored. It resolves the hosts of a sink that is not trusted, and connects to none.
+///
+/// # Errors
+/// A sentence that says what to change.
+pub async fn check(settings: &Settings, access: &Access) -> Result<(), String> {
+    let hosts = checked(settings, access)?.1;
+    for host in hosts.iter().filter(|_| !access.is_trusted) {
+        access.addresses(host, 0).await.map_err(|problem| problem.0)?;
+    }
+    Ok(())
+}
+
+/// Connects to the target of a sink.
+///
+/// # Errors
+/// The settings are wrong, or the target cannot be used at present.
+pub async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+    let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
+    (kind.open)(context).await
+}
+
+/// Connects to the target and writes nothing. It returns the settings with what the target decides, such as the types
+/// of columns.
+///
+/// # Errors
+/// As [`open`].
+pub async fn probe(context: Context) -> Result<Settings, Problem> {
+    let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
+    (kind.probe)(context).await
+}
+
+/// What a sink with these checked settings would do with a record.
+pub fn try_record(settings: &Settings, record: &Record) -> Trial {
+    if let Some(condition) = settings.conditions.iter().find(|condition| !condition.holds(record)) {
+        return Trial::Skipped(condition.to_string());
+    }
+    let columns = settings.columns_or_default();
+    let written = row(&columns, record).and_then(|values| {
+        let text = (kind_of(settings)?.preview)(settings, record)?;
+        let row = columns.into_iter().map(|column| column.name).zip(values).collect();
+        Ok(Trial::Written { row, text })
+    });
+    written.unwrap_or_else(Trial::Rejected)
+}
+
+fn kind_of(settings: &Settings) -> Result<&'static Kind, String> {
+    let kind = KINDS.iter().find(|kind| kind.schemes.contains(&settings.scheme()));
+    kind.ok_or_else(|| {
+        let schemes: Vec<_> = KINDS.iter().flat_map(|kind| kind.schemes).copied().collect();
+        format!("the URL of the target must begin with one of {}://", schemes.join("://, "))
+    })
+}
+
+/// The kind and the hosts of settings that have no mistake.
+fn checked(settings: &Settings, access: &Access) -> Result<(&'static Kind, Vec<String>), String> {
+    let kind = kind_of(settings)?;
+    let named = serde_json::to_value(settings).map_err(|error| error.to_string())?;
+    let mut names = named.as_object().into_iter().flat_map(serde_json::Map::keys);
+    if let Some(name) = names.find(|name| !COMMON.iter().chain(kind.settings).any(|known| known == name)) {
+        return Err(format!("`{name}` is no setting of a {}:// target", settings.scheme()));
+    }
+    check_sizes(settings)?;
+    check_secrets(settings, access)?;
+    Ok((kind, (kind.check)(settings, access)?))
+}
+
+fn check_sizes(settings: &Settings) -> Result<(), String> {
+    if settings.to.len() > URL_BYTES_MAX || settings.to.contains(|c: char| c.is_whitespace() || c.is_control()) {
+        return Err(format!("a URL has at most {URL_BYTES_MAX} bytes, and a blank is written as %20"));
+    }
+    if settings.columns.len() > COLUMNS_MAX || settings.conditions.len() > CONDITIONS_MAX {
+        return Err(format!("a sink has at most {COLUMNS_MAX} columns and {CONDITIONS_MAX} conditions"));
+    }
+    if settings.timeout().is_zero() || settings.timeout() > TIMEOUT_MAX {
+        return Err("`timeout` is more than 0s and at most 1h".to_owned());
+    }
+    let mut seen = HashSet::new();
+    let mut names = settings.columns.iter().map(|column| &column.name);
+    match names.find(|name| name.is_empty() || name.contains(char::is_control) || !seen.insert(*name)) {
+        Some(name) => Err(format!("the name of the column {name:?} is empty, repeated or has a control character")),
+        None => Ok(()),
+    }
+}
+
+fn check_secrets(settings: &Settings, access: &Access) -> Result<(), String> {
+    let again = |name: &str| format!("{name} has {HIDDEN} in place of a secret: give that again for this URL");
+    if settings.to.contains(HIDDEN) {
+        return Err(again("the URL"));
+    }
+    if settings.certificate.is_some() != settings.certificate_key.is_some() {
+        return Err("`certificate` and `certificate_key` are given together".to_owned());
+    }
+    for (name, secret) in settings.clone().secrets() {
+        access.permit(secret)?;
+        if matches!(secret, Secret::Value(text) if text == HIDDEN) {
+            return Err(again(&format!("`{name}`")));
+        }
+    }
+    Ok(())
+}

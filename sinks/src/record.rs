@@ -1,0 +1,53 @@
+//! Records as targets see them, and positions among them.
+
+use std::{collections::BTreeMap, fmt};
+
+use bytes::Bytes;
+use heronry_mqtt::Properties;
+use serde::{Deserialize, Serialize};
+
+/// For each part of a stream, the time up to which its records are done. A part that is not listed has 0.
+pub type Position = BTreeMap<u32, u64>;
+
+/// One publish in a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    /// Its id, which has its time.
+    pub id: RecordId,
+    /// Its MQTT topic.
+    pub topic: String,
+    /// The full JID of the publisher; empty for the broker itself.
+    pub publisher: String,
+    /// Any bytes.
+    pub payload: Bytes,
+    /// The properties that an MQTT subscriber gets.
+    pub properties: Properties,
+    /// 0, 1 or 2.
+    pub qos: u8,
+    /// The RETAIN flag.
+    pub retain: bool,
+    /// The seconds after its time at which the message expires.
+    pub expiry: Option<u32>,
+}
+
+/// The id of a record in its stream, written as `1798344830123456-0003`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RecordId {
+    /// Microseconds since the Unix epoch. They ascend strictly in each part.
+    pub at: u64,
+    /// The number of the part.
+    pub part: u32,
+}
+
+impl RecordId {
+    /// Whether a position has passed this record.
+    pub fn is_behind(self, position: &Position) -> bool {
+        position.get(&self.part).is_some_and(|at| self.at <= *at)
+    }
+}
+
+impl fmt::Display for RecordId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016}-{:04}", self.at, self.part)
+    }
+}

@@ -1,0 +1,117 @@
+//! The `Target` trait: what a runner asks of a target, and what a target may ask of the cluster.
+
+use std::{future::pending, sync::Arc};
+
+use futures::future::BoxFuture;
+use heronry_mqtt::Publish;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use crate::{Access, Position, Record, RecordId, Settings};
+
+/// An open connection to another system.
+///
+/// After a [`Problem`] the runner drops it, waits, opens another and reads again from the last confirmed position, so a
+/// target needs no retries. It may also be dropped at any `await`. The runner sets no deadline: a target bounds each of
+/// its steps with [`Context::within`].
+pub trait Target: Send {
+    /// The position that the target holds itself, from which the runner reads in place of [`Context::position`]. The
+    /// runner asks once, before the first batch.
+    fn resumed(&mut self) -> Option<Written> {
+        None
+    }
+
+    /// Writes a batch, or gathers it for later. Rejections that a position confirms are dead letters in the cluster
+    /// before the next call.
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>>;
+
+    /// When [`write`](Self::write) is to be called even without records, because something has been gathered.
+    fn due(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Waits until the connection fails between two batches. It must be cancel safe.
+    fn broken(&mut self) -> BoxFuture<'_, Problem> {
+        Box::pin(pending())
+    }
+}
+
+/// The next records of a stream that pass the sink's filter.
+#[derive(Clone, Debug, Default)]
+pub struct Batch {
+    /// Those of each part are in order. There may be none, when only `through` has moved or the target is due.
+    pub records: Vec<Record>,
+    /// The position after this batch, with all parts.
+    pub through: Position,
+}
+
+/// What a target has confirmed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Written {
+    /// The records up to here are safe in the target, or rejected. It is empty while the target only gathers.
+    pub through: Position,
+    /// Records that become dead letters as soon as this or a later `through` has passed them.
+    pub rejected: Vec<Rejected>,
+}
+
+/// A record that does not fit the target, and never will.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rejected {
+    /// The record.
+    pub id: RecordId,
+    /// A sentence.
+    pub reason: String,
+}
+
+/// Why a sink has to wait: a sentence for its operator, without secrets. No record is at fault.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Problem(pub String);
+
+/// What a target is opened with.
+#[derive(Clone)]
+pub struct Context {
+    /// The sink's domain.
+    pub domain: String,
+    /// The sink's name.
+    pub sink: String,
+    /// The name of its stream.
+    pub stream: String,
+    /// When the sink was made or last moved by `sink seek`, in microseconds since the Unix epoch.
+    pub generation: u64,
+    /// When its settings were last changed, in the same unit.
+    pub version: u64,
+    /// They have passed [`check`](crate::check).
+    pub settings: Settings,
+    /// The addresses and secrets that it may use.
+    pub access: Access,
+    /// Its position in the cluster, with all parts.
+    pub position: Position,
+    /// What was last given to [`Cluster::save_note`], or nothing. It outlives a change and a seek, but no removal.
+    pub note: String,
+    /// The cluster that has the stream.
+    pub cluster: Arc<dyn Cluster>,
+}
+
+/// What a target may ask of the cluster.
+pub trait Cluster: Send + Sync {
+    /// Replaces the sink's note, of at most 256 KiB, durably. It fails if another runner has the sink by now.
+    fn save_note(&self, note: String) -> BoxFuture<'_, Result<(), Problem>>;
+
+    /// Publishes messages in the sink's domain, those of one topic in order, and returns when they are as safe as after
+    /// a PUBACK. The result has the reason for each one that is refused for good. After a problem some may have been
+    /// published.
+    fn publish(&self, messages: Vec<Publish>) -> BoxFuture<'_, Result<Vec<Result<(), String>>, Problem>>;
+}
+
+impl Context {
+    /// The result of one step, such as a request with its answer.
+    ///
+    /// # Errors
+    /// The step has taken longer than the sink's `timeout`.
+    pub async fn within<T>(&self, step: impl Future<Output = T>) -> Result<T, Problem> {
+        let limit = self.settings.timeout();
+        let late = |_| Problem(format!("the target has not answered within {limit:?}"));
+        timeout(limit, step).await.map_err(late)
+    }
+}

@@ -1,0 +1,75 @@
+//! Test support: records, settings, and a cluster in memory.
+
+use std::sync::{Arc, Mutex};
+
+use futures::future::BoxFuture;
+use heronry_mqtt::Publish;
+
+use crate::{Access, Batch, Cluster, Context, Position, Problem, Record, RecordId, Settings};
+
+/// A cluster that keeps what it is given.
+#[derive(Default)]
+pub(crate) struct Memory {
+    pub(crate) note: Mutex<String>,
+    pub(crate) published: Mutex<Vec<Publish>>,
+}
+
+impl Cluster for Memory {
+    fn save_note(&self, note: String) -> BoxFuture<'_, Result<(), Problem>> {
+        *self.note.lock().unwrap() = note;
+        Box::pin(async { Ok(()) })
+    }
+
+    fn publish(&self, messages: Vec<Publish>) -> BoxFuture<'_, Result<Vec<Result<(), String>>, Problem>> {
+        let results = vec![Ok(()); messages.len()];
+        self.published.lock().unwrap().extend(messages);
+        Box::pin(async { Ok(results) })
+    }
+}
+
+/// A record of part 0.
+pub(crate) fn record(at: u64, topic: &str, payload: impl AsRef<[u8]>) -> Record {
+    Record {
+        id: RecordId { at, part: 0 },
+        topic: topic.to_owned(),
+        publisher: "fleet@localhost/c1".to_owned(),
+        payload: payload.as_ref().to_vec().into(),
+        qos: 1,
+        ..Record::default()
+    }
+}
+
+/// A batch that ends with its records.
+pub(crate) fn batch(records: impl IntoIterator<Item = Record>) -> Batch {
+    let records: Vec<_> = records.into_iter().collect();
+    let through = records.iter().map(|record| (record.id.part, record.id.at)).collect();
+    Batch { records, through }
+}
+
+pub(crate) fn settings(json: serde_json::Value) -> Settings {
+    serde_json::from_value(json).unwrap()
+}
+
+pub(crate) fn access(is_trusted: bool) -> Access {
+    Access {
+        is_trusted,
+        callbacks: Arc::default(),
+        read_file: |path, _| std::fs::read_to_string(path),
+    }
+}
+
+/// A trusted sink at the beginning of a stream with one part.
+pub(crate) fn context(settings: Settings, cluster: &Arc<Memory>) -> Context {
+    Context {
+        domain: "localhost".to_owned(),
+        sink: "out".to_owned(),
+        stream: "readings".to_owned(),
+        generation: 1,
+        version: 1,
+        settings,
+        access: access(true),
+        position: Position::from([(0, 0)]),
+        note: cluster.note.lock().unwrap().clone(),
+        cluster: Arc::<Memory>::clone(cluster),
+    }
+}
