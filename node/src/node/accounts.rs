@@ -43,7 +43,7 @@ const FLEET_TIMEOUT: Duration = Duration::from_secs(20);
 /// How much longer a node waits for another's answer than that waits for its shard.
 const WAY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Accounts that one page of a list looks at, whether or not the filter admits them.
+/// Accounts after which a page of a list ends with its slot, whether or not the filter admits them.
 const LOOKED_AT_MAX: usize = 8192;
 
 /// Accounts of all shards, for operators and for other nodes.
@@ -459,6 +459,11 @@ fn read(group: &Group, map: &ShardMap, shard: ShardId, page: &Page, bytes_max: u
         if map.shard_of(slot) != shard {
             break;
         }
+        // The search breaks off between slots, so that the cursor names no account which the filter hides.
+        if slot > page.from.slot && listing.looked_at >= looked_at_max {
+            listing.next = Some(Position { slot, after: None });
+            break;
+        }
         loop {
             let wanted = (page.count - listing.accounts.len()).min(LOOKED_AT_MAX);
             let found = accounts_beginning(&rows, slot, &page.filter.prefix, after.as_ref(), wanted);
@@ -476,7 +481,7 @@ fn read(group: &Group, map: &ShardMap, shard: ShardId, page: &Page, bytes_max: u
                 }
             }
             let is_full = listing.accounts.len() >= page.count || bytes >= bytes_max;
-            if after.is_some() && (is_full || listing.looked_at >= looked_at_max) {
+            if after.is_some() && is_full {
                 listing.next = Some(Position { slot, after });
                 return Ok(listing);
             }
@@ -489,13 +494,13 @@ fn read(group: &Group, map: &ShardMap, shard: ShardId, page: &Page, bytes_max: u
     Ok(listing)
 }
 
-/// A place in the list, for whoever asks for the next page: the slot, and the address.
 /// The beginning of an account's slot.
 pub(super) fn cursor_before(account: &jid::BareJid) -> Cursor {
     let slot = jid::slot(account.as_str());
     cursor(&Position { slot, after: None })
 }
 
+/// A place in the list, for whoever asks for the next page: the slot, and the address.
 fn cursor(position: &Position) -> Cursor {
     let after = position.after.as_ref().map_or("", |jid| jid.as_str());
     Cursor([&position.slot.to_be_bytes(), after.as_bytes()].concat().into())

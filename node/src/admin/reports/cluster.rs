@@ -52,7 +52,7 @@ struct Member {
     roles: Vec<String>,
     /// Empty when it names none.
     zone: String,
-    /// Where other members reach it.
+    /// Where other members reach it; `nowhere` for a lone node.
     address: String,
     version: String,
     /// The highest level that its program knows.
