@@ -15,7 +15,7 @@ COPY Cargo.lock ./
 COPY tools/rocksdb.sh tools/rocksdb-c++ tools/
 RUN HERONRY_CACHE=/cache tools/rocksdb.sh
 
-# The execution profile (tools/pgo) fits the features that both packages select together.
+# Both packages are named, so the features are those of `make build`.
 # Crates that were fetched and compiled are kept by the builder, apart from these layers, so a change of the sources compiles only what is ours.
 FROM compilers AS build
 COPY --from=rocksdb /cache /cache
@@ -23,7 +23,7 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/heronry/target \
     RUSTFLAGS=$(tools/pgo/flags.sh) \
- && export HERONRY_CACHE=/cache ROCKSDB_STATIC=1 RUSTFLAGS \
+ && export HERONRY_CACHE=/cache ROCKSDB_STATIC=1 RUSTFLAGS RUSTC_WRAPPER="$PWD/tools/pgo/rustc.sh" \
  && ROCKSDB_LIB_DIR=$(tools/rocksdb.sh) cargo build --release --locked -p heronry-node -p heronry-loadtest --bin heronry \
  && strip --strip-debug -o /heronry.stripped target/release/heronry
 

@@ -46,7 +46,8 @@ setup:
 	@tools/setup.sh $(setup_for)
 
 build: setup
-	@pgo=$$(tools/pgo/flags.sh); RUSTFLAGS="$${RUSTFLAGS:-} $$pgo"; $(BUILD) --release -p heronry-node -p heronry-loadtest
+	@pgo=$$(tools/pgo/flags.sh); RUSTFLAGS="$${RUSTFLAGS:-} $$pgo"; \
+	  export PGO_RUSTC_WRAPPER=$${RUSTC_WRAPPER:-} RUSTC_WRAPPER="$(CURDIR)/tools/pgo/rustc.sh"; $(BUILD) --release -p heronry-node -p heronry-loadtest
 	@tools/link-binaries.sh release heronry heronry-loadtest
 
 pgo: setup

@@ -11,16 +11,12 @@ case ${PGO:-yes} in
   *) say "PGO is 'yes' or 'no', not '$PGO'"; exit 2 ;;
 esac
 
-name=$(tools/pgo/name.sh)
-compiler=${name%-*}
-found=("tools/pgo/$compiler"-*.profdata.gz)
-packed=${found[0]}
+compiler=$(tools/pgo/name.sh)
+packed=tools/pgo/$compiler.profdata.gz
 if [ ! -f "$packed" ]; then
   say "no execution profile is of Rust $compiler, so the broker will use more CPU than docs/benchmarks.md says; 'make pgo' records one"
   exit 0
 fi
-[ "$packed" = "tools/pgo/$name.profdata.gz" ] ||
-  say "Cargo.lock has changed, so a part of the execution profile may not apply; 'make pgo' records it again"
 
 # Cargo compiles everything again when this file is written, so it is written once.
 profile=$(realpath -m "${CARGO_TARGET_DIR:-target}")/pgo/$(sha256sum "$packed" | cut -c 1-12).profdata

@@ -11,8 +11,10 @@ profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
 ROCKSDB_LIB_DIR=$(tools/rocksdb.sh)
 built=$(realpath -m "${CARGO_TARGET_DIR:-target}")/pgo
 export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1 LLVM_PROFILE_FILE=/dev/null
-# The packages and the Cargo profile of `make build`: symbols depend on them.
-RUSTFLAGS=-Cprofile-generate cargo build --release --locked --target-dir "$built" -p heronry-node -p heronry-loadtest
+rm -f tools/pgo/crates.txt
+# The counters are placed before link-time optimization, which would only take time here.
+RUSTFLAGS=-Cprofile-generate RUSTC_WRAPPER=$PWD/tools/pgo/rustc.sh CARGO_PROFILE_RELEASE_LTO=off \
+  cargo build --release --locked --target-dir "$built" -p heronry-node -p heronry-loadtest
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -23,7 +25,6 @@ gzip --best --no-name "$work/profile"
 
 name=$(tools/pgo/name.sh)
 # Those of other targets stay.
-target=${name#*-}
-rm -f tools/pgo/*-"${target%-*}"-*.profdata.gz
+rm -f tools/pgo/*-"${name#*-}".profdata.gz
 mv "$work/profile.gz" "tools/pgo/$name.profdata.gz"
 say "'make build' optimizes by tools/pgo/$name.profdata.gz"
