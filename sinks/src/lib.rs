@@ -4,6 +4,7 @@
 //! [batches](Batch) of [records](Record), and moves the sink's position as far as the target has confirmed.
 
 mod access;
+mod choices;
 mod filter;
 mod json;
 mod kinds;
@@ -21,6 +22,7 @@ mod value;
 
 pub use self::{
     access::Access,
+    choices::{Format, Sasl, Size},
     filter::Condition,
     kinds::{Trial, check, open, probe, try_record},
     mapping::{Column, row},

@@ -1,13 +1,13 @@
 //! Settings of a sink: its target, filter and columns, as the API, `apply` files and the catalog have them.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use heronry_units as units;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Column, Condition, Record, Secret,
+    Column, Condition, Format, Record, Sasl, Secret, Size, Source,
     secret::{HIDDEN, hide_in_url},
 };
 
@@ -44,6 +44,58 @@ pub struct Settings {
     /// PostgreSQL: the table, as `NAME` or `SCHEMA.NAME` [default: `heronry_records`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
+    /// HTTP: `json`, or `influx` for the line protocol [default: `json`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<Format>,
+    /// HTTP: the text for each record in place of a format, with columns or pieces such as `{{topic}}` and `{{/rh}}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template: Option<String>,
+    /// HTTP: the type of the body, which decides how values are escaped and records are joined [default:
+    /// `application/x-ndjson`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content_type: Option<String>,
+    /// HTTP: further headers of each request, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, Secret>,
+    /// HTTP: the records in one request at most [default: 1000].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub batch_records: Option<u32>,
+    /// Line protocol: the measurement [default: `heronry_records`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub measurement: Option<String>,
+    /// Line protocol: the columns that are tags [default: those from the topic or the publisher].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// Kafka: the piece of a record that is its key, such as `topic` or `topic.2` [default: `publisher`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<Source>,
+    /// Kafka: `plain`, `scram-sha-256` or `scram-sha-512` [default: `plain`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sasl: Option<Sasl>,
+    /// S3: the URL of a store that is not Amazon's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// S3: the region of the bucket [default: `us-east-1`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// S3: the ID of an access key [default: the `AWS_` variables where the sink runs].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_key: Option<Secret>,
+    /// S3: the secret of that key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_key: Option<Secret>,
+    /// S3: the bytes of lines, before compression, at which objects are written [default: 32MiB].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub object_size: Option<Size>,
+    /// S3: how long a record waits for others before objects are written [default: 1m].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub object_wait: Option<Span>,
+    /// MQTT: the topics, each as `PATTERN in|out|both QOS LOCAL-PREFIX REMOTE-PREFIX` [default: `# out 1`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bridge: Vec<String>,
+    /// MQTT: the client identifier at the other broker [default: one of the sink's own].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_id: Option<String>,
 }
 
 /// A duration that is written as `30s`.
@@ -108,10 +160,13 @@ impl Settings {
             ("ca", &mut self.ca),
             ("certificate", &mut self.certificate),
             ("certificate_key", &mut self.certificate_key),
+            ("access_key", &mut self.access_key),
+            ("secret_key", &mut self.secret_key),
         ];
-        let named = named.into_iter();
+        let (named, headers) = (named.into_iter(), self.headers.iter_mut());
         named
             .filter_map(|(name, secret)| Some((name.to_owned(), secret.as_mut()?)))
+            .chain(headers.map(|(name, secret)| (format!("headers.{name}"), secret)))
             .collect()
     }
 }
