@@ -23,6 +23,7 @@ pub mod node;
 mod policy_file;
 mod quotas;
 mod shard;
+mod sinks;
 mod start_error;
 mod stop_order;
 pub mod telemetry;

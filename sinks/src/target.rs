@@ -21,7 +21,7 @@ pub trait Target: Send {
         None
     }
 
-    /// Writes a batch, or gathers it for later. Rejections that a position confirms are dead letters in the cluster
+    /// Writes a batch, or gathers it for later. The cluster has the confirmed position, and the dead letters behind it,
     /// before the next call.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>>;
 
@@ -77,6 +77,8 @@ pub struct Context {
     pub sink: String,
     /// The name of its stream.
     pub stream: String,
+    /// When that stream was made, which tells it from one of the same name in another cluster.
+    pub stream_id: u64,
     /// When the sink was made or last moved by `sink seek`, in microseconds since the Unix epoch.
     pub generation: u64,
     /// When its settings were last changed, in the same unit.

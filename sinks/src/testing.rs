@@ -64,6 +64,7 @@ pub(crate) fn context(settings: Settings, cluster: &Arc<Memory>) -> Context {
         domain: "localhost".to_owned(),
         sink: "out".to_owned(),
         stream: "readings".to_owned(),
+        stream_id: 1,
         generation: 1,
         version: 1,
         settings,

@@ -4,10 +4,12 @@
 //! These types are rows and the wire format. Times are a shard's microseconds since the Unix epoch.
 
 mod catalog;
+mod leases;
 mod record;
 mod requests;
 
 pub use catalog::{Catalog, Change, Changing, Consumer, ConsumerName, Seek, Sink, Start, Stream, WhenFull};
+pub use leases::{LEASE, Lease, NOTE_BYTES_MAX, Note, Renewal, SinkDefinition, SinkState};
 pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};
 pub use requests::{
     Answer, Commit, ConsumerFigures, Page, PartFigures, Read, Refusal, RefusalKind, Rejected, Request, What,

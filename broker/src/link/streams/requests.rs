@@ -9,7 +9,7 @@ pub struct Request {
     #[prost(string, tag = "1")]
     pub domain: String,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 280, 281, 282")]
     pub what: Option<What>,
 }
 
@@ -31,6 +31,15 @@ pub enum What {
     /// To the shard of a part. It answers when that is committed.
     #[prost(message, tag = "6")]
     Commit(Commit),
+    /// To the first shard: [`Answer::leases`].
+    #[prost(message, tag = "280")]
+    Renew(super::Renewal),
+    /// To the first shard: [`Answer::note`].
+    #[prost(message, tag = "281")]
+    Note(super::Note),
+    /// To the first shard: [`Answer::sinks`], of all domains if none is named.
+    #[prost(message, tag = "282")]
+    Sinks(()),
 }
 
 /// Reads committed records of one part, in order.
@@ -119,6 +128,15 @@ pub struct Answer {
     /// What was read.
     #[prost(message, optional, tag = "4")]
     pub page: Option<Page>,
+    /// All sinks that the runner has from now on.
+    #[prost(message, repeated, tag = "280")]
+    pub leases: Vec<super::Lease>,
+    /// The note of a sink, if it was read.
+    #[prost(string, tag = "281")]
+    pub note: String,
+    /// One for each sink that has a runner.
+    #[prost(message, repeated, tag = "282")]
+    pub sinks: Vec<super::SinkState>,
 }
 
 /// Why a request is refused.
