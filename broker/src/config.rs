@@ -420,6 +420,9 @@ pub struct Limits {
     /// Of pubsub nodes.
     #[serde(skip)]
     pub pubsub: pubsub::Limits,
+    /// Of streams.
+    #[serde(skip)]
+    pub streams: crate::streams::Limits,
 }
 
 impl Default for Limits {
@@ -465,6 +468,7 @@ impl Default for Limits {
             things: crate::things::Limits::default(),
             drain_rows: 32,
             pubsub: pubsub::Limits::default(),
+            streams: crate::streams::Limits::default(),
             inbox_messages_max: 4096,
             inbox_bytes_max: 4 << 20,
             unproposed_bytes_max: 1 << 20,

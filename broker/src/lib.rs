@@ -26,6 +26,7 @@
 //! - `muc`: multi-user chat rooms;
 //! - [`things`]: registry, provisioning, and the bridge and twins of things;
 //! - [`archive`]: the message archives of accounts and rooms;
+//! - [`streams`]: the records of publishes, and their consumers;
 //! - [`upload`]: HTTP file upload (XEP-0363).
 //!
 //! Shared by all of them:

@@ -30,6 +30,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod waiting_reads;
 
 use std::{
     net::SocketAddr,

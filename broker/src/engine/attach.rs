@@ -116,6 +116,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.read_domains(io)?;
         self.read_policies(io)?;
+        super::streams::load(self.engine, io)?;
         self.engine.restoring = self.read_restoring(io)?;
         self.engine.read_federation_queues(io)?;
         let slots = self.engine.config.map.slots_with_rows(self.engine.id, io.rows)?;

@@ -15,7 +15,7 @@ use crate::feature::Consequence;
 use crate::identity::Identity;
 use crate::link::address::NodeAddress;
 use crate::link::mqtt::{ImportedValue, Request};
-use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer, streams};
 use heronry_rows::RowsError;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
@@ -40,11 +40,29 @@ pub(crate) trait Hooks: Default {
     /// The MQTT clients.
     fn clients<'a>(&'a mut self, engine: &'a mut Engine) -> impl Clients;
 
+    /// The streams.
+    fn recorded<'a>(&'a mut self, engine: &'a mut Engine) -> impl Streams;
+
     /// A read-only view of the MQTT clients.
     fn client_index(&self) -> &impl ClientIndex;
 
     /// The changes that MQTT clients have made to the figures of their domains in this step.
     fn tally(&mut self) -> &mut crate::quotas::Tally;
+}
+
+/// The service of streams.
+pub(crate) trait Streams {
+    /// Answers [`Administer::Streams`](super::Administer::Streams) under this ticket.
+    fn administer(&mut self, ticket: u64, request: streams::Request, io: &mut Io<'_>);
+
+    /// Takes a [`ToPeer::Streams`] from a shard, which may be this one.
+    fn peer_message(&mut self, peer: ShardId, message: streams::PeerMessage, io: &mut Io<'_>);
+
+    /// Another shard has a new leader, which knows nothing of the messages to the former one.
+    fn peer_leads(&mut self, peer: ShardId, io: &mut Io<'_>);
+
+    /// These parts have committed the records that were [awaited](super::streams::Parts::await_records).
+    fn parts_have_grown(&mut self, parts: &[super::streams::PartId], io: &mut Io<'_>);
 }
 
 /// The archives of accounts (XEP-0313). They have rows and no state.

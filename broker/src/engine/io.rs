@@ -146,6 +146,9 @@ pub enum Event {
     Stored,
     /// So many messages of archives were `archived`, `retrieved` or `expired`.
     Archive(&'static str, u64),
+    /// So many records of streams were `appended`, `left-out` or `read`, or were deleted as `expired`, `dropped` or
+    /// `consumed`.
+    Stream(&'static str, u64),
     /// A push notification was `sent`, `repeated` or `accepted`, has `failed`, or has `disabled` its registration.
     Push(&'static str),
     /// The shard started over after a failed commit, or after messages may have been lost.

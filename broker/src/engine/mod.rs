@@ -27,6 +27,7 @@
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
+//! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
 //! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread,
 //!   [`actors`] gives busy entities an actor, and [`overload`] sheds load.
@@ -87,6 +88,7 @@ mod senders;
 mod service;
 pub(crate) mod session;
 mod sessions;
+pub(crate) mod streams;
 mod trace;
 mod transaction;
 
@@ -215,6 +217,8 @@ pub(crate) struct Engine {
     paused: BTreeSet<SessionId>,
     /// Requests that look at many rows.
     scans: Scans,
+    /// The catalogs, and the ends of this shard's parts.
+    streams: streams::State,
     /// The entities that have an actor.
     actors: actors::Actors,
     notices: Notices,
@@ -264,6 +268,7 @@ impl Engine {
             departing: BTreeSet::new(),
             paused: BTreeSet::new(),
             scans: Scans::default(),
+            streams: streams::State::default(),
             actors: actors::Actors::default(),
             notices: Notices::default(),
             carried_over: CarriedOver::default(),

@@ -17,10 +17,11 @@ impl Engine {
         let departed = (!transaction.departures.is_empty()).then(|| postpone_departures(&mut transaction));
         let Transaction {
             entity,
-            writes,
+            mut writes,
             effects,
             ..
         } = transaction;
+        super::streams::seal(self, &mut writes, io);
         let wrote = !writes.is_empty();
         if wrote {
             let at = self.stamp(io);

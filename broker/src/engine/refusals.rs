@@ -113,6 +113,10 @@ reasons! {
     QuotaTopics = "quota-topics",
     /// A domain stores as many bytes as its quota allows.
     QuotaStoredBytes = "quota-stored-bytes",
+    /// A stream that records a publish is full, and refuses.
+    StreamFull = "stream-full",
+    /// A publish is too large for as many streams as record it.
+    StreamCopies = "stream-copies",
 }
 
 impl Io<'_> {

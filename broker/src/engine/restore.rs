@@ -176,6 +176,9 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Result<Administered, RowsError> {
         match self.restored(io)? {
             Some((known, phase)) if known == backup => {
+                if phase == Phase::Belongings && to > phase {
+                    super::streams::load_parts(self.engine, io)?;
+                }
                 if phase < to {
                     self.note_restore(transaction, backup, to);
                 }

@@ -10,14 +10,14 @@ use super::endings::{Detach, Ending, Endings, Subject};
 use super::federation::Queues;
 use super::gathering::Gatherings;
 use super::gone::Gone;
-use super::hooks::{Clients, Nodes};
+use super::hooks::{Clients, Nodes, Streams};
 use super::lost::Resumption;
 use super::negotiation::Wanted;
 use super::overload::Overload;
 use super::pipeline::Pipeline;
 use super::revocations::Revocations;
 use super::scans::Scans;
-use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions};
+use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, streams};
 use crate::actors::{Activation, Answer, Entity, Reply};
 use crate::component::Components;
 use crate::extensions::{self, ServiceCollector, ServiceTask};
@@ -51,6 +51,10 @@ impl<'a, H: Hooks> Router<'a, H> {
 
     pub(super) fn clients(&mut self) -> impl Clients {
         self.hooks.clients(self.engine)
+    }
+
+    pub(super) fn streams(&mut self) -> impl Streams {
+        self.hooks.recorded(self.engine)
     }
 }
 
@@ -225,6 +229,7 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.is_leading() {
             self.send_again(peer, io);
             self.clients().peer_leads(peer);
+            self.streams().peer_leads(peer, io);
         }
     }
 
@@ -256,6 +261,7 @@ impl<H: Hooks> Router<'_, H> {
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
             ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
             ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
+            ToPeer::Streams(message) => self.streams().peer_message(peer, *message, io),
             ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
                 self.nodes().peer_message(peer, message, io);
             }
@@ -292,6 +298,10 @@ impl<H: Hooks> Router<'_, H> {
         engine.ready.extend(engine.pipeline.committed(no));
         engine.carried_over.committed(no);
         engine.overload.committed(no, &engine.config.limits, io.elapsed);
+        let grown = streams::committed(engine, no, io);
+        if !grown.is_empty() {
+            self.streams().parts_have_grown(&grown, io);
+        }
         self.perform_ready(io);
         self.endings_committed(io);
     }
@@ -426,6 +436,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.commands = Commands::default();
         self.engine.gatherings = Gatherings::default();
         self.engine.scans = Scans::default();
+        self.engine.streams = streams::State::default();
         self.engine.actors.forget();
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
         *self.hooks = H::default();

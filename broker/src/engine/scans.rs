@@ -9,7 +9,7 @@ use crate::devices::{Found, Search};
 use crate::engine::session::Receipt;
 use crate::link::Forward;
 use crate::quotas::Survey;
-use heronry_rows::Rows;
+use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::stanza::StanzaError;
 
 /// Scans that may wait in one shard. Full: `resource-constraint`.
@@ -30,6 +30,7 @@ enum Job {
     Browse(Box<Reading>),
     /// One slice of a search for devices, and its result.
     Search(Box<(Search, Found)>),
+    Errand(Box<dyn Errand>),
 }
 
 /// What waits for a scan.
@@ -39,6 +40,8 @@ enum Asker {
     Meter,
     /// An operator, with this ticket.
     Operator(u64),
+    /// A service, which is told of a failure by this effect.
+    Service(Box<Effect>),
 }
 
 /// A scan with what waits for it.
@@ -80,12 +83,25 @@ pub(crate) trait Subject: std::fmt::Debug + Send + Sync {
     fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>);
 }
 
+/// A service's scan of one slice.
+pub(crate) trait Errand: std::fmt::Debug + Send + Sync {
+    /// Reads a bounded number of committed rows, beside the shard's thread.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    fn read(&mut self, rows: &dyn Rows) -> Result<(), RowsError>;
+
+    /// The task that takes the result.
+    fn end(self: Box<Self>) -> Effect;
+}
+
 impl Scan {
     /// Reads the next slice of the rows, as they are applied now. It may have to wait for the disk.
     pub fn read(&mut self, rows: &dyn Rows) {
         let is_last = match &mut self.job {
             Job::Request(subject) => subject.read_slice(rows),
             Job::Survey(survey) => survey.read(rows).map(|()| true).map_err(crate::rows::unreadable),
+            Job::Errand(errand) => errand.read(rows).map(|()| true).map_err(crate::rows::unreadable),
             Job::Browse(reading) => reading.read(rows),
             Job::Search(search) => search.0.read(rows).map_err(crate::rows::unreadable).map(|found| {
                 search.1 = found;
@@ -120,6 +136,18 @@ pub(super) fn search(engine: &mut Engine, ticket: u64, search: Search, io: &mut 
         Asker::Operator(ticket),
         Job::Search(Box::new((search, Found::default()))),
     );
+    let scan = Box::new(Scan { job, ended: None });
+    engine.scan_begins(Asked { asker, scan }, io);
+}
+
+/// Starts a service's scan, which waits for no batch. `failed` is performed in place of its end if the rows cannot be
+/// read or too many scans wait.
+pub(crate) fn for_service(engine: &mut Engine, errand: Box<dyn Errand>, failed: Effect, io: &mut Io<'_>) {
+    if engine.scans.waiting.len() >= WAITING_MAX {
+        io.count_refusal(RefusalReason::ScansFull);
+        return engine.defer(failed);
+    }
+    let (asker, job) = (Asker::Service(Box::new(failed)), Job::Errand(errand));
     let scan = Box::new(Scan { job, ended: None });
     engine.scan_begins(Asked { asker, scan }, io);
 }
@@ -178,6 +206,8 @@ impl Engine {
                 }));
                 io.out.push(Output::Administered { ticket, result });
             }
+            (_, Ok(Job::Errand(errand))) => self.defer(errand.end()),
+            (Asker::Service(failed), _) => self.defer(*failed),
             (_, Ok(Job::Survey(survey))) => self.meter.surveyed(Some(*survey), io),
             _ => self.meter.surveyed(None, io),
         }

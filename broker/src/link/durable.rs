@@ -7,6 +7,7 @@ use prost::Message;
 
 use crate::engine::account::registration::keys::RegistrationEffect;
 use crate::link::rooms::{Dispatch, Inbound};
+use crate::link::streams::StreamsEffect;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::topic::peer::MqttEffect;
 use heronry_xmpp::jid::BareJid;
@@ -29,6 +30,8 @@ pub enum Durable {
     Mqtt(Box<MqttEffect>),
     /// An account is removed: a new account with its address must inherit no rights. Not below feature level 3.
     Gone(BareJid),
+    /// Streams and their consumers. Not below feature level 14.
+    Streams(Box<StreamsEffect>),
 }
 
 /// First bytes of [`Durable::encode`] for effects other than stanzas, which begin with their version, 1.
@@ -40,6 +43,7 @@ pub(crate) const ROOM_INBOUND: u8 = 11;
 pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
 const REGISTRATION: u8 = 25;
 const MQTT: u8 = 80;
+const STREAMS: u8 = 250;
 
 impl Durable {
     /// As bytes for rows and links.
@@ -51,6 +55,7 @@ impl Durable {
             Self::RoomDispatch(dispatch) => with_kind(ROOM_DISPATCH, &**dispatch),
             Self::RoomInbound(inbound) => with_kind(ROOM_INBOUND, &**inbound),
             Self::Mqtt(effect) => with_kind(MQTT, &**effect),
+            Self::Streams(effect) => with_kind(STREAMS, &**effect),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
     }
@@ -87,6 +92,7 @@ impl Durable {
                 return Some(Self::RoomDispatch(Arc::new(Dispatch::decode(bytes.slice(1..)).ok()?)));
             }
             Some(&MQTT) => return Self::mqtt_in(&bytes).map(Box::new).map(Self::Mqtt),
+            Some(&STREAMS) => return Some(Self::Streams(Box::new(StreamsEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
             _ => {}
         }

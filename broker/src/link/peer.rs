@@ -99,6 +99,8 @@ pub enum ToPeer {
     },
     /// Between sessions and topics of MQTT. Not below feature level 8.
     Mqtt(Box<PeerMessage>),
+    /// About streams and their consumers. Not below feature level 14.
+    Streams(Box<super::streams::PeerMessage>),
     /// Asks for an address's relation to an account of the receiver. Ephemeral: kept by the sender until answered.
     RelationQuery(Box<RelationQuery>),
     /// Answers a [`Self::RelationQuery`].

@@ -186,6 +186,13 @@ impl Meter {
         stored.saturating_add(bytes) <= max
     }
 
+    /// Counts stored bytes that are known without a survey, as those of streams are.
+    pub(crate) fn count_stored(&self, domain: &str, change: i64) {
+        if self.ledger.is_some() {
+            self.books.borrow_mut().changes.add(domain, Figure::StoredBytes, change);
+        }
+    }
+
     /// Counts a write. `rows` are those before it.
     pub(crate) fn note(&mut self, config: &Config, write: &Write, rows: &dyn Rows, now: Timestamp) {
         let Some(table) = Table::of_key(write.key()).filter(|_| self.ledger.is_some()) else {

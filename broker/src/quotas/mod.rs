@@ -22,10 +22,20 @@ pub(crate) enum Quota {
     Connections,
     Topics,
     StoredBytes,
+    /// The `max_bytes` of a stream that refuses.
+    StreamFull,
+    /// `limits.streams.copies_bytes_max`.
+    StreamCopies,
 }
 
 impl Quota {
-    const ALL: [Self; 3] = [Self::Connections, Self::Topics, Self::StoredBytes];
+    const ALL: [Self; 5] = [
+        Self::Connections,
+        Self::Topics,
+        Self::StoredBytes,
+        Self::StreamFull,
+        Self::StreamCopies,
+    ];
 
     /// The sentence that a client gets.
     pub(crate) const fn text(self) -> &'static str {
@@ -33,6 +43,8 @@ impl Quota {
             Self::Connections => "the domain has reached its quota of connections",
             Self::Topics => "the domain has reached its quota of topics",
             Self::StoredBytes => "the domain has reached its quota of stored bytes",
+            Self::StreamFull => "a stream that records this topic is full",
+            Self::StreamCopies => "the message is too large for as many streams as record this topic",
         }
     }
 
@@ -42,6 +54,8 @@ impl Quota {
             Self::Connections => RefusalReason::QuotaConnections,
             Self::Topics => RefusalReason::QuotaTopics,
             Self::StoredBytes => RefusalReason::QuotaStoredBytes,
+            Self::StreamFull => RefusalReason::StreamFull,
+            Self::StreamCopies => RefusalReason::StreamCopies,
         }
     }
 

@@ -3,6 +3,7 @@
 use super::overlay::{Overlay, Settled, View};
 use super::ranges::Ranges;
 use super::recent::Recent;
+use crate::tables::Table;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 
 /// The writes of batches in flight, and applied rows that were read lately. These rows have no other writer.
@@ -14,9 +15,13 @@ pub struct WorkingRows {
 }
 
 impl WorkingRows {
-    /// Makes a write visible to later evaluations; `batch` numbers never decrease.
+    /// Makes a write visible to later evaluations; `batch` numbers never decrease. The records of streams are read
+    /// only once they are applied, so their writes and range deletions pass by, and leave all caches as they are.
     pub fn write(&mut self, batch: u64, write: &Write) {
-        self.in_flight.write(batch, write);
+        const PASSING: [u8; 2] = [Table::StreamRecord as u8, Table::StreamDeadLetter as u8];
+        if !write.key().get(2).is_some_and(|table| PASSING.contains(table)) {
+            self.in_flight.write(batch, write);
+        }
     }
 
     /// The writes of batches up to `batch` are applied now. `changed` is given the key of each, or `None` for a range.

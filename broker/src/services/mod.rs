@@ -9,6 +9,7 @@ pub mod archive;
 pub mod mqtt;
 pub mod muc;
 pub mod pubsub;
+pub mod streams;
 pub mod things;
 pub mod upload;
 
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::actors::{Answer, Entity};
-use crate::engine::hooks::{ClientIndex, Clients, Nodes};
+use crate::engine::hooks::{ClientIndex, Clients, Nodes, Streams};
 use crate::engine::session::Receipt;
 use crate::engine::{Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction};
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
@@ -34,6 +35,7 @@ dispatch::services! {
     Things: things::ThingsService(things::Things),
     Upload: upload::UploadService(()),
     Archive: archive::ArchiveService(archive::Expiry),
+    Streams: streams::StreamsService(streams::Streams),
 }
 
 impl Hooks for Services {
@@ -57,6 +59,10 @@ impl Hooks for Services {
 
     fn clients<'a>(&'a mut self, engine: &'a mut Engine) -> impl Clients {
         self.mqtt(engine)
+    }
+
+    fn recorded<'a>(&'a mut self, engine: &'a mut Engine) -> impl Streams {
+        self.streams(engine)
     }
 
     fn client_index(&self) -> &impl ClientIndex {

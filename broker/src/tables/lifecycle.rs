@@ -13,6 +13,10 @@ pub enum OnRestore {
     Belonging,
     /// As [`Belonging`](Self::Belonging), but earlier: they determine which rows of those tables still count.
     BelongingFirst,
+    /// They are the catalogs of streams. The first shard's copy goes to all shards, before the rows of the parts.
+    Catalog,
+    /// They belong to a part of a stream, and are restored to the shard that has the part.
+    WithPart,
     /// They are the accounts.
     Account,
     /// They are restored after all accounts, to the shards that [`Afterwards`] names.
@@ -177,6 +181,8 @@ impl Table {
             | Self::GeoSubscription
             | Self::GeoChange => OnRestore::Belonging,
             Self::ThingIndex => OnRestore::MadeAnew,
+            Self::StreamCatalog => OnRestore::Catalog,
+            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRestore::WithPart,
             // Deadlines are those of notes about frames.
             Self::Session
             | Self::Executed
@@ -252,6 +258,9 @@ impl Table {
             | Self::GeoSubscription
             | Self::ThingIndex => OnRemoval::Forgotten,
             Self::SoftwarePackage | Self::GeoChange => OnRemoval::Stay,
+            // Its consumers. What it has published belongs to its domain.
+            Self::StreamCatalog => OnRemoval::Forgotten,
+            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRemoval::Stay,
             // Its nodes, and its relations to other nodes.
             Self::PubsubNode
             | Self::PubsubState

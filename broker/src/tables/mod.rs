@@ -286,6 +286,14 @@ pub enum Table {
     AdminSession = 222,
     /// (0, time, id): an audit entry; (1, domain): when that domain was last removed. Written by the first shard.
     Audit = 223,
+    /// (domain, kind, stream, name): a stream, a consumer or a sink. Written by the shard.
+    StreamCatalog = 230,
+    /// (stream, part, stamp): a record. Written by the shard.
+    StreamRecord = 231,
+    /// (stream, part): the last record that retention has deleted. Written by the shard.
+    StreamFloor = 232,
+    /// (stream, part, stamp): marks that record as a dead letter. Written with it.
+    StreamDeadLetter = 233,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

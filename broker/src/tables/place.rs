@@ -5,8 +5,11 @@ use prost::Message as _;
 use super::{Afterwards, OnRestore, SHARD_SLOTS, Table};
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::session::QueueRow;
+use crate::engine::streams::rows::part_in;
 use crate::engine::{Phase, ShardMap};
+use crate::link::streams::shard_of_part;
 use crate::link::{Durable, ShardId, is_room_effect};
+use crate::policy::FIRST_SHARD;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::shard::{node_of_leftover, subscriber_of_digest};
 use crate::pubsub::topic::rows::topic_of_retained;
@@ -56,12 +59,22 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
         OnRestore::BelongingFirst => in_slot(Phase::Belongings, true),
         OnRestore::Belonging => in_slot(Phase::Belongings, false),
         OnRestore::Account => in_slot(Phase::Accounts, false),
+        OnRestore::Catalog => Ok((slot == SHARD_SLOTS + FIRST_SHARD.0).then_some(RestorePlace {
+            phase: Phase::Belongings,
+            first: true,
+            shard: None,
+        })),
+        OnRestore::WithPart => Ok(Some(RestorePlace {
+            phase: Phase::Belongings,
+            first: false,
+            shard: Some(shard_of_part(part_in(key).ok_or_else(damaged)?.part, map.shards())),
+        })),
         OnRestore::MadeAnew | OnRestore::BeginsAnew | OnRestore::LeftOut(_) => Ok(None),
         OnRestore::Afterwards(afterwards) => {
             let of = |address: &str| Some(map.shard_of(jid::slot(address)));
             let shard = match afterwards {
                 Afterwards::Everywhere => None,
-                Afterwards::FirstShard => Some(crate::policy::FIRST_SHARD),
+                Afterwards::FirstShard => Some(FIRST_SHARD),
                 Afterwards::WithNode if table == Table::MqttRetained => of(topic_of_retained(key).ok_or_else(damaged)?),
                 Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
@@ -86,6 +99,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         // Routes are made anew. Messages are later than the backup's beginning (`backlog.rs`), and may
                         // be in both shards.
                         Durable::Mqtt(_) => return Ok(None),
+                        // All shards get the first one's catalog.
+                        Durable::Streams(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
                         // Stanzas of one sender stay in order.

@@ -183,7 +183,7 @@ type Texts = BTreeMap<String, String>;
 fn lasting(rows: &Rows) -> BTreeMap<String, Texts> {
     let comes_back = |table: &&Table| match table.on_restore() {
         OnRestore::Belonging | OnRestore::BelongingFirst | OnRestore::Account | OnRestore::MadeAnew => true,
-        OnRestore::Afterwards(_) => true,
+        OnRestore::Afterwards(_) | OnRestore::Catalog | OnRestore::WithPart => true,
         OnRestore::BeginsAnew | OnRestore::LeftOut(_) => false,
     };
     let mut lasting = BTreeMap::new();
@@ -287,6 +287,9 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::ApiKey, Table::AdminSession, Table::Audit].map(|table| table as u8));
     // `mqtt::usage` has these.
     seen.extend([Table::PubsubSpare, Table::PubsubReview, Table::PubsubCreated].map(|table| table as u8));
+    // `streams` restores these.
+    let of_streams = |table: &&Table| matches!(table.on_restore(), OnRestore::Catalog | OnRestore::WithPart);
+    seen.extend(Table::ALL.iter().filter(of_streams).map(|table| *table as u8));
     let unseen = Table::ALL.iter().filter(|table| !seen.contains(&(**table as u8)));
     let unseen: Vec<_> = unseen.collect();
     assert!(wrong.is_empty(), "{}\nunseen {unseen:?}", wrong.join("\n"));

@@ -253,6 +253,8 @@ pub struct Limits {
     pub muc: muc::Limits,
     /// `[limits.mqtt]`
     pub mqtt: mqtt::Limits,
+    /// `[limits.streams]`
+    pub streams: heronry_broker::streams::Limits,
     /// `[limits.push]`
     pub push: push::Limits,
     /// `[limits.gateway]`
@@ -308,6 +310,7 @@ impl Limits {
             archive: archive::Limits::default(),
             muc: muc::Limits::default(),
             mqtt: mqtt::Limits::default(),
+            streams: heronry_broker::streams::Limits::default(),
             push: push::Limits::default(),
             gateway: heronry_gateway::Limits::default(),
             things: things::Limits::default(),
@@ -335,6 +338,10 @@ impl Limits {
                 ..self.mqtt.clone()
             },
             muc: self.muc.clone(),
+            streams: heronry_broker::streams::Limits {
+                copies_bytes_max: self.streams.copies_bytes_max.min(self.entry_bytes_max / 4),
+                ..self.streams.clone()
+            },
             things: self.things.clone(),
             pubsub: pubsub::Limits {
                 former_payload_bytes_max: self.former.item,

@@ -22,7 +22,12 @@ use heronry_proto::administer::Connection;
 use heronry_xmpp::jid;
 use tokio::sync::oneshot;
 
-use super::{backup::Exports, domains::Directory, routing::Routing};
+use super::{
+    backup::Exports,
+    domains::Directory,
+    routing::Routing,
+    waiting_reads::{self, WaitingReads},
+};
 use crate::{
     admin::{BrokerError, Cursor, UserFilter, UserPage},
     config::Config,
@@ -58,6 +63,7 @@ pub(super) struct Accounts {
     /// Absent while the node starts: nobody asks then.
     member: OnceLock<WeakMember>,
     pub(super) exports: Exports,
+    waiting_reads: WaitingReads,
     /// The configured domains.
     pub(super) domains: Vec<String>,
     pub(super) directory: Directory,
@@ -77,6 +83,7 @@ impl Accounts {
             limits: config.limits.clone(),
             member: OnceLock::new(),
             exports: Exports::new(config),
+            waiting_reads: WaitingReads::new(config),
             domains: config.domains.clone(),
             directory,
             batch_bytes: config.limits.import_batch_bytes,
@@ -138,6 +145,9 @@ impl Accounts {
         if matches!(request, Administer::Domain(_)) {
             self.require_level(levels::TENANTS, "a domain", shard)?;
         }
+        if matches!(request, Administer::Streams(_)) {
+            self.require_level(levels::STREAMS, "a stream", shard)?;
+        }
         if let Administer::Inspect(question) = &request
             && question.level() > levels::INSPECTION
         {
@@ -152,6 +162,7 @@ impl Accounts {
                 )));
             }
             Some(node) => {
+                let (request, _place) = self.waiting_reads.admit(request).await;
                 let ask = Ask::Administer(shard, request);
                 self.ask(node, shard, &ask, timeout + WAY_TIMEOUT).await?
             }
@@ -397,8 +408,9 @@ fn needs_identities(request: &Administer) -> bool {
     }
 }
 
-const fn timeout_of(request: &Administer) -> Duration {
+fn timeout_of(request: &Administer) -> Duration {
     match request {
+        Administer::Streams(request) => ANSWER_TIMEOUT + waiting_reads::wait_of(request),
         Administer::Import { .. } | Administer::Restore(_) => IMPORT_TIMEOUT,
         Administer::SetKeys(_) | Administer::Identify(..) | Administer::Delete(_) | Administer::Disable(_) => {
             FLEET_TIMEOUT

@@ -131,6 +131,7 @@ impl LocalBroker {
             | Administered::Domains(_)
             | Administered::Policy { .. }
             | Administered::Rules(_)
+            | Administered::Streams(_)
             | Administered::OtherRestore
             | Administered::NotRows => Err(cannot(shard)),
         }

@@ -65,6 +65,14 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_archive_messages_total", "Messages of archives")
         .with(&[("what", "`archived`, `retrieved` (given to a client as a result), `expired` (deleted for their age)")])
         .each(&[&["archived", "retrieved", "expired"]]),
+    Metric::counter("heronry_stream_records_total", "Records of streams")
+        .with(&[(
+            "what",
+            "`appended`, `left-out` (QoS 0, a will or an event for which a full stream had no room), `read` (by \
+             operators and sinks); deleted as `expired` (`max_age`), `dropped` (`max_bytes`) or `consumed` (`max_bytes`, \
+             after all consumers had them)",
+        )])
+        .each(&[&["appended", "left-out", "read", "expired", "dropped", "consumed"]]),
     Metric::counter("heronry_push_notifications_total", "Push notifications for app servers")
         .with(&[(
             "what",
@@ -281,6 +289,7 @@ pub(super) fn event(event: Event) {
         Event::Archive(what, messages) => {
             counter!("heronry_archive_messages_total", "what" => what).increment(messages);
         }
+        Event::Stream(what, records) => counter!("heronry_stream_records_total", "what" => what).increment(records),
         Event::Push(what) => counter!("heronry_push_notifications_total", "what" => what).increment(1),
         Event::Things(activity) => super::things_metrics::count(activity),
         Event::Fenced => counter!("heronry_shard_messages_fenced_total").increment(1),

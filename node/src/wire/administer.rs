@@ -225,6 +225,7 @@ impl Answer {
             Some(answer::What::Rules(answer)) => {
                 Administered::Rules(Box::new(RulesAnswer::decode(answer).map_err(form)?))
             }
+            Some(answer::What::Streams(answer)) => Administered::Streams(prost::Message::decode(answer).map_err(form)?),
             Some(answer::What::Restoring(number)) => Administered::Restoring(phase(number)?),
             // The others are answers of the node, not of a shard.
             Some(answer::What::Connection(connection)) => return Ok(Self::Connection(connection)),
@@ -347,6 +348,7 @@ fn administered_of(administered: &Administered) -> answer::What {
         }),
         Administered::Access(found) => answer::What::Access(found.encode_to_vec().into()),
         Administered::Domains(domains) => answer::What::Domains(domains.encode_to_vec().into()),
+        Administered::Streams(found) => answer::What::Streams(found.encode_to_vec().into()),
         Administered::Rules(found) => answer::What::Rules(found.encode_to_vec().into()),
         Administered::Findings(found) => answer::What::Findings(found.encode_to_vec().into()),
     }
@@ -401,6 +403,7 @@ fn administer_of(request: &Administer) -> administer::What {
         Administer::Domain(request) => administer::What::Domain(request.encode_to_vec().into()),
         Administer::Policy(request) => administer::What::Policy(request.encode_to_vec().into()),
         Administer::Rules(request) => administer::What::Rules(request.encode_to_vec().into()),
+        Administer::Streams(request) => administer::What::Streams(request.encode_to_vec().into()),
         Administer::Restore(step) => administer::What::Restore(restore_of(step)),
         Administer::Sessions { account, from } => administer::What::Sessions(proto::SessionsOf {
             jid: account.as_ref().map(|account| account.as_str().to_owned()),
@@ -463,6 +466,7 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
         Some(administer::What::Rules(request)) => {
             Administer::Rules(Box::new(RulesRequest::decode(request).map_err(form)?))
         }
+        Some(administer::What::Streams(request)) => Administer::Streams(prost::Message::decode(request).map_err(form)?),
         Some(administer::What::Restore(step)) => Administer::Restore(restore(step)?),
         Some(administer::What::Sessions(asked)) => Administer::Sessions {
             account: asked.jid.as_deref().map(address).transpose()?,

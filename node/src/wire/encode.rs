@@ -402,6 +402,7 @@ fn to_peer(to: ShardId, known: Term, message: &ToPeer) -> proto::ToPeer {
         }),
         ToPeer::LastItem(item) => to_peer::Message::Last(item.encode()),
         ToPeer::Mqtt(message) => to_peer::Message::Mqtt(mqtt::encode(message)),
+        ToPeer::Streams(message) => to_peer::Message::Streams(mqtt::encode(message)),
         ToPeer::Acknowledged { number } => to_peer::Message::Told(*number),
         ToPeer::Durable { number, done, effect } => to_peer::Message::Durable(to_peer::Durable {
             number: *number,

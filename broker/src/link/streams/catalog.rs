@@ -166,6 +166,15 @@ pub struct Changing {
     pub consumer: Option<Consumer>,
 }
 
+impl From<Change> for Changing {
+    fn from(change: Change) -> Self {
+        Self {
+            change: Some(change),
+            ..Self::default()
+        }
+    }
+}
+
 /// The name of a consumer in a domain.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
 pub struct ConsumerName {
@@ -175,6 +184,15 @@ pub struct ConsumerName {
     /// Its own name.
     #[prost(string, tag = "2")]
     pub name: String,
+}
+
+impl From<&Consumer> for ConsumerName {
+    fn from(consumer: &Consumer) -> Self {
+        Self {
+            stream: consumer.stream.clone(),
+            name: consumer.name.clone(),
+        }
+    }
 }
 
 /// Moves a consumer, backwards or forwards.

@@ -5,11 +5,14 @@
 
 mod catalog;
 mod leases;
+mod peer;
 mod record;
 mod requests;
 
 pub use catalog::{Catalog, Change, Changing, Consumer, ConsumerName, Seek, Sink, Start, Stream, WhenFull};
 pub use leases::{LEASE, Lease, NOTE_BYTES_MAX, Note, Renewal, SinkDefinition, SinkState};
+pub(crate) use peer::{EffectBody, PeerBody, Size, Sizes, Update};
+pub use peer::{PeerMessage, StreamsEffect};
 pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};
 pub use requests::{
     Answer, Commit, ConsumerFigures, Page, PartFigures, Read, Refusal, RefusalKind, Rejected, Request, What,

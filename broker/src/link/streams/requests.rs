@@ -54,10 +54,10 @@ pub struct Read {
     /// Only records with a later time are read; `u64::MAX` asks for the end, as [`Page::through`].
     #[prost(uint64, tag = "3")]
     pub after: u64,
-    /// Records at most. A page also ends at about 1 MiB.
+    /// Records at most; 0: as many as fit. A page also ends at about 1 MiB, and may be empty although the part has more.
     #[prost(uint32, tag = "4")]
     pub limit: u32,
-    /// Milliseconds for which the shard waits for a record if it has none.
+    /// Milliseconds for which the shard waits for a record if it has none; no more than 30 000 count.
     #[prost(uint32, tag = "5")]
     pub wait: u32,
     /// Only records whose topic matches one of these MQTT filters; none: all.
@@ -148,6 +148,25 @@ pub struct Refusal {
     /// For people.
     #[prost(string, tag = "2")]
     pub sentence: String,
+}
+
+impl Refusal {
+    /// A refusal with its sentence.
+    pub fn new(kind: RefusalKind, sentence: impl Into<String>) -> Self {
+        Self {
+            kind: kind.into(),
+            sentence: sentence.into(),
+        }
+    }
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Self {
+        Self {
+            refusal: Some(refusal),
+            ..Self::default()
+        }
+    }
 }
 
 /// The kinds of a [`Refusal`].

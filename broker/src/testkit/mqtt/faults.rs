@@ -7,13 +7,13 @@ use crate::testkit::{Fault, Seed};
 
 const TOPICS: usize = 5;
 
-pub(super) fn take_steps(world: &mut World, draw: &mut Seed, most: usize) {
+pub(in crate::testkit) fn take_steps(world: &mut World, draw: &mut Seed, most: usize) {
     for _ in 0..draw.below(most) {
         world.step();
     }
 }
 
-pub(super) fn node_dies(world: &mut World, draw: &mut Seed, node: usize) {
+pub(in crate::testkit) fn node_dies(world: &mut World, draw: &mut Seed, node: usize) {
     let (keep_messages, keep_batches) = (draw.below(2) == 0, draw.below(2) == 0);
     world.fault(Fault::Node {
         node,
@@ -32,7 +32,7 @@ fn reconnect_all(world: &mut World) {
 }
 
 /// Publishes numbers to several topics while `trouble` strikes, and returns them as they are to be got.
-pub(super) fn publish_through(
+pub(in crate::testkit) fn publish_through(
     world: &mut World,
     seed: u64,
     qos: u8,
@@ -72,7 +72,7 @@ pub(super) fn publish_through(
     Vec::from_iter((0..count).map(|number| format!("t/{} {number}", number % TOPICS)))
 }
 
-pub(super) fn leader_fails(world: &mut World, draw: &mut Seed) {
+pub(in crate::testkit) fn leader_fails(world: &mut World, draw: &mut Seed) {
     world.fault(fault(draw));
 }
 

@@ -7,7 +7,7 @@ mod browsing;
 mod devices;
 mod domains;
 mod exactly_once;
-mod faults;
+pub(super) mod faults;
 mod fleets;
 mod groups;
 mod identities;
@@ -17,7 +17,7 @@ mod order;
 mod policy;
 mod queues;
 mod quotas;
-mod rules;
+pub(super) mod rules;
 mod rules_in_xmpp;
 mod sessions;
 mod sparkplug;
@@ -38,7 +38,7 @@ use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::xml::{Element, Limits, StreamPrefixes};
 
 /// Accounts, at least one in each shard. Each has the XMPP resource `desk`.
-const USERS: [&str; 6] = ["ann", "bob", "cy", "dan", "eve", "fay"];
+pub(super) const USERS: [&str; 6] = ["ann", "bob", "cy", "dan", "eve", "fay"];
 
 /// The tables that these tests back up and restore.
 pub(super) const TABLES: [Table; 9] = [
@@ -53,28 +53,28 @@ pub(super) const TABLES: [Table; 9] = [
     Table::MqttPayload,
 ];
 
-const NOTHING: [&str; 0] = [];
+pub(super) const NOTHING: [&str; 0] = [];
 
 /// A world in which no XMPP resource has connected.
-fn world_of(topology: Topology, seed: u64) -> World {
+pub(super) fn world_of(topology: Topology, seed: u64) -> World {
     World::stage(topology, seed, &desks())
 }
 
-fn world() -> World {
+pub(super) fn world() -> World {
     let mut world = world_of(Topology::Apart, 1);
     conversation::play(&desks(), &mut world).unwrap();
     world
 }
 
-fn desks() -> Conversation {
+pub(super) fn desks() -> Conversation {
     Conversation::read(&USERS.map(|user| format!("{user}/desk connects\n")).concat()).unwrap()
 }
 
-fn desk(user: &str) -> FullJid {
+pub(super) fn desk(user: &str) -> FullJid {
     FullJid::parse(&format!("{user}@example.org/desk")).unwrap()
 }
 
-fn message(topic: &str, payload: &str, qos: u8) -> Publish {
+pub(super) fn message(topic: &str, payload: &str, qos: u8) -> Publish {
     Publish {
         topic: topic.into(),
         payload: payload.to_owned().into(),
@@ -83,21 +83,21 @@ fn message(topic: &str, payload: &str, qos: u8) -> Publish {
     }
 }
 
-fn retained(topic: &str, payload: &str) -> Publish {
+pub(super) fn retained(topic: &str, payload: &str) -> Publish {
     Publish {
         retain: true,
         ..message(topic, payload, 1)
     }
 }
 
-fn options(qos: u8) -> SubscriptionOptions {
+pub(super) fn options(qos: u8) -> SubscriptionOptions {
     SubscriptionOptions {
         qos: QoS::new(qos).unwrap(),
         ..SubscriptionOptions::default()
     }
 }
 
-fn lasting(seconds: u32) -> Connect {
+pub(super) fn lasting(seconds: u32) -> Connect {
     Connect {
         properties: [Property::SessionExpiry(seconds)].into_iter().collect(),
         ..Connect::default()
@@ -105,7 +105,7 @@ fn lasting(seconds: u32) -> Connect {
 }
 
 /// With the will `will gone`.
-fn with_will(connect: Connect, delay: u32) -> Connect {
+pub(super) fn with_will(connect: Connect, delay: u32) -> Connect {
     let will = Will {
         topic: "will".into(),
         payload: "gone".into(),
@@ -121,18 +121,18 @@ fn with_will(connect: Connect, delay: u32) -> Connect {
 
 impl World {
     /// Lets everything happen that takes no time.
-    fn drain(&mut self) {
+    pub(super) fn drain(&mut self) {
         while self.step() {}
     }
 
-    fn sleep(&mut self, seconds: u64) {
+    pub(super) fn sleep(&mut self, seconds: u64) {
         self.drain();
         self.pass(Duration::from_secs(seconds));
         self.drain();
     }
 
     /// Connects `user/identifier`, and returns its number.
-    fn client_with(&mut self, name: &str, connect: Connect) -> usize {
+    pub(super) fn client_with(&mut self, name: &str, connect: Connect) -> usize {
         let (user, id) = name.split_once('/').unwrap();
         let number = self.clients.len();
         self.clients.resize_with(number + 1, Default::default);
@@ -145,31 +145,31 @@ impl World {
         number
     }
 
-    fn client(&mut self, name: &str) -> usize {
+    pub(super) fn client(&mut self, name: &str) -> usize {
         self.client_with(name, Connect::default())
     }
 
-    fn subscriber(&mut self, name: &str, filter: &str, qos: u8) -> usize {
+    pub(super) fn subscriber(&mut self, name: &str, filter: &str, qos: u8) -> usize {
         let client = self.client_with(name, lasting(1000));
         assert_eq!(self.subscribe(client, filter, options(qos)), Reason(qos));
         client
     }
 
     /// Says whether the session was present.
-    fn reconnect(&mut self, client: usize) -> bool {
+    pub(super) fn reconnect(&mut self, client: usize) -> bool {
         self.clients[client].answers.clear();
         self.mqtt_connect(client);
         self.drain();
         matches!(&self.clients[client].answers[0], Packet::ConnAck(ack) if ack.session_present)
     }
 
-    fn leave_silently(&mut self, client: usize) {
+    pub(super) fn leave_silently(&mut self, client: usize) {
         self.mqtt_cut(client);
         self.drain();
     }
 
     /// The reason in the last packet that a client has got.
-    fn reason(&mut self, client: usize) -> Reason {
+    pub(super) fn reason(&mut self, client: usize) -> Reason {
         self.drain();
         match self.clients[client].answers.pop().expect("an answer") {
             Packet::ConnAck(ack) => ack.reason,
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    fn send_subscribe(&mut self, client: usize, filter: &str, options: SubscriptionOptions, properties: &[Property]) {
+    pub(super) fn send_subscribe(&mut self, client: usize, filter: &str, options: SubscriptionOptions, properties: &[Property]) {
         let (filters, properties) = (vec![(filter.into(), options)], properties.iter().cloned().collect());
         self.mqtt_send(
             client,
@@ -192,13 +192,13 @@ impl World {
         );
     }
 
-    fn subscribe(&mut self, client: usize, filter: &str, options: SubscriptionOptions) -> Reason {
+    pub(super) fn subscribe(&mut self, client: usize, filter: &str, options: SubscriptionOptions) -> Reason {
         self.send_subscribe(client, filter, options, &[]);
         self.reason(client)
     }
 
     /// With the lowest free packet identifier, so identifiers are reused as early as they may be.
-    fn send_publish(&mut self, client: usize, mut publish: Publish) {
+    pub(super) fn send_publish(&mut self, client: usize, mut publish: Publish) {
         let is_free = |id: &u16| self.clients[client].unanswered.iter().all(|(used, _)| used != id);
         if publish.qos != QoS::AtMostOnce {
             publish.id = (1..u16::MAX).find(is_free).unwrap();
@@ -206,13 +206,13 @@ impl World {
         self.mqtt_send(client, Packet::Publish(publish));
     }
 
-    fn publish(&mut self, client: usize, publish: Publish) {
+    pub(super) fn publish(&mut self, client: usize, publish: Publish) {
         self.send_publish(client, publish);
         self.drain();
     }
 
     /// What a client has got since it was last asked, as `topic payload`.
-    fn got(&mut self, client: usize) -> Vec<String> {
+    pub(super) fn got(&mut self, client: usize) -> Vec<String> {
         self.drain();
         let text = |got: Publish| {
             format!(
@@ -224,13 +224,13 @@ impl World {
         self.clients[client].messages.drain(..).map(text).collect()
     }
 
-    fn rows_in(&self, table: Table) -> usize {
+    pub(super) fn rows_in(&self, table: Table) -> usize {
         let keys = self.disks().flat_map(|disk| disk.keys());
         keys.filter(|key| Table::of_key(key) == Some(table)).count()
     }
 
     /// A user's XMPP resource sends this; returns what it has heard by the end of it.
-    fn stanza(&mut self, user: &str, xml: &str) -> String {
+    pub(super) fn stanza(&mut self, user: &str, xml: &str) -> String {
         self.say(
             &desk(user),
             &Element::parse_in(xml, &Limits::trusted(), &StreamPrefixes::client()).unwrap(),
@@ -238,7 +238,7 @@ impl World {
         self.stanzas_of(user)
     }
 
-    fn stanzas_of(&mut self, user: &str) -> String {
+    pub(super) fn stanzas_of(&mut self, user: &str) -> String {
         self.drain();
         let (device, mut xml) = (self.told(&desk(user)), String::new());
         for heard in self.devices[device].heard().drain(..) {
@@ -248,7 +248,7 @@ impl World {
     }
 
     /// A request to the pubsub service: `get`, `set`, or `owner` for a set in that namespace.
-    fn pubsub(&mut self, user: &str, kind: &str, request: &str) -> String {
+    pub(super) fn pubsub(&mut self, user: &str, kind: &str, request: &str) -> String {
         let (type_, fragment) = if kind == "owner" { ("set", "#owner") } else { (kind, "") };
         let query = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub{fragment}'>{request}</pubsub>");
         self.stanza(

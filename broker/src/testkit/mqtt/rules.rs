@@ -17,7 +17,7 @@ const OWN_TOPICS: &str = "allow publish,subscribe who=ann topics=#
                           allow publish,subscribe who=* topics=d/${account}/#";
 
 /// Repeats a request until it is answered, as the Admin service does.
-fn insist(world: &mut World, shard: usize, request: &Administer) -> Administered {
+pub(in crate::testkit) fn insist(world: &mut World, shard: usize, request: &Administer) -> Administered {
     for _ in 0..20 {
         world.administered.clear();
         world.administer(shard, request.clone());
@@ -30,7 +30,7 @@ fn insist(world: &mut World, shard: usize, request: &Administer) -> Administered
     panic!("no answer to {request:?}");
 }
 
-pub(super) fn apply_row(world: &mut World, mut row: PolicyRow) {
+pub(in crate::testkit) fn apply_row(world: &mut World, mut row: PolicyRow) {
     for shard in 0..world.disks().count() {
         let request = Administer::Policy(PolicyRequest {
             domain: "example.org".to_owned(),
@@ -44,24 +44,24 @@ pub(super) fn apply_row(world: &mut World, mut row: PolicyRow) {
     }
 }
 
-pub(super) fn policy(text: &str) -> PolicyRow {
+pub(in crate::testkit) fn policy(text: &str) -> PolicyRow {
     PolicyRow {
         rules: written(text),
         ..PolicyRow::new(text, Vec::new())
     }
 }
 
-pub(super) fn apply(world: &mut World, text: &str) {
+pub(in crate::testkit) fn apply(world: &mut World, text: &str) {
     apply_row(world, policy(text));
 }
 
-pub(super) fn ruled(text: &str) -> World {
+pub(in crate::testkit) fn ruled(text: &str) -> World {
     let mut world = world_of(Topology::Apart, 1);
     apply(&mut world, text);
     world
 }
 
-pub(super) fn give_role(world: &mut World, user: &str, role: &str) {
+pub(in crate::testkit) fn give_role(world: &mut World, user: &str, role: &str) {
     let change = IdentityChange {
         add_roles: vec![role.to_owned()],
         clear_roles: true,
@@ -74,7 +74,7 @@ pub(super) fn give_role(world: &mut World, user: &str, role: &str) {
     assert_eq!(insist(world, shard, &request), Administered::Done);
 }
 
-pub(super) fn ask(world: &mut World, shard: usize, query: RulesQuery) -> Result<RulesAnswer, Administered> {
+pub(in crate::testkit) fn ask(world: &mut World, shard: usize, query: RulesQuery) -> Result<RulesAnswer, Administered> {
     let (domain, query) = ("example.org".to_owned(), Some(query));
     match insist(
         world,

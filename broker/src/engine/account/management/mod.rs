@@ -16,11 +16,12 @@ use crate::admin_access::{AccessAnswer, AccessRequest};
 use crate::domains::{DomainAnswer, DomainRequest};
 use crate::engine::account::registration::keys::{KeyCommand, RegistrationKey};
 use crate::engine::endings::Ending;
-use crate::engine::hooks::{Cause, ClientIndex, Clients, Nodes};
+use crate::engine::hooks::{Cause, ClientIndex, Clients, Nodes, Streams as _};
 use crate::engine::{
     Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
 };
 use crate::identity::IdentityChange;
+use crate::link::streams;
 use crate::policy::{PolicyRequest, RulesAnswer, RulesRequest};
 use heronry_rows::{Rows, RowsError, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -135,6 +136,8 @@ pub enum Administer {
     Domain(DomainRequest),
     /// A question about a domain's access rules, or a step of a dry run.
     Rules(Box<RulesRequest>),
+    /// Reads or changes streams, consumers and sinks. Not below feature level 14.
+    Streams(Box<streams::Request>),
 }
 
 /// The result of an operator's request.
@@ -190,6 +193,8 @@ pub enum Administered {
     Domains(DomainAnswer),
     /// The answer to [`Administer::Rules`].
     Rules(Box<RulesAnswer>),
+    /// The answer to [`Administer::Streams`].
+    Streams(Box<streams::Answer>),
     /// There is such an account already.
     Exists,
     /// There is no such account.
@@ -241,6 +246,7 @@ impl Administer {
             | Self::Policy(_)
             | Self::Domain(_)
             | Self::Rules(_)
+            | Self::Streams(_)
             | Self::Send(_)
             | Self::Pubsub(_)
             | Self::Retain(_)
@@ -273,6 +279,7 @@ impl<H: Hooks> Router<'_, H> {
             Administer::Access(request) => self.administer_access(ticket, *request, io),
             Administer::Domain(request) => self.administer_domain(ticket, request, io),
             Administer::Rules(request) => self.administer_rules(ticket, *request, io),
+            Administer::Streams(request) => self.streams().administer(ticket, *request, io),
             Administer::Send(message) => self.operator_sends(ticket, &message, io),
             Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
             Administer::Retain(value) => self.nodes().import_retained(ticket, &value, io),
@@ -421,6 +428,7 @@ impl<H: Hooks> Router<'_, H> {
                 | Administer::Policy(_)
                 | Administer::Domain(_)
                 | Administer::Rules(_)
+                | Administer::Streams(_)
                 | Administer::Federation
                 | Administer::Send(_)
                 | Administer::Pubsub(_)

@@ -1,0 +1,76 @@
+//! What shards tell each other about streams.
+
+use super::Changing;
+use crate::link::{Durable, ToPeer};
+
+/// A message that is in no outbox: it is lost with the leader of either shard.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PeerMessage {
+    /// `None` if it is of a newer version.
+    #[prost(oneof = "PeerBody", tags = "1")]
+    pub(crate) body: Option<PeerBody>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub(crate) enum PeerBody {
+    #[prost(message, tag = "1")]
+    Sizes(Sizes),
+}
+
+impl From<PeerBody> for ToPeer {
+    fn from(body: PeerBody) -> Self {
+        Self::Streams(Box::new(PeerMessage { body: Some(body) }))
+    }
+}
+
+/// What the sender has of streams with `max_bytes`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Sizes {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) sizes: Vec<Size>,
+}
+
+/// What one shard, or one part, has of a stream.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Size {
+    /// The stream's id.
+    #[prost(uint64, tag = "1")]
+    pub(crate) stream: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) bytes: u64,
+    /// The times of the oldest and of the newest record; 0 without records.
+    #[prost(uint64, tag = "3")]
+    pub(crate) first_at: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) last_at: u64,
+}
+
+/// A durable effect: done exactly once, in order.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct StreamsEffect {
+    /// `None` if it is of a newer version.
+    #[prost(oneof = "EffectBody", tags = "1")]
+    pub(crate) body: Option<EffectBody>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub(crate) enum EffectBody {
+    #[prost(message, tag = "1")]
+    Update(Update),
+}
+
+impl From<EffectBody> for Durable {
+    fn from(body: EffectBody) -> Self {
+        Self::Streams(Box::new(StreamsEffect { body: Some(body) }))
+    }
+}
+
+/// What the first shard has changed in the catalog of a domain.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Update {
+    #[prost(string, tag = "1")]
+    pub(crate) domain: String,
+    /// Puts with their ids, and removals. None has a condition, and the consumer of a sink has its own.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) changes: Vec<Changing>,
+}

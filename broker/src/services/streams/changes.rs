@@ -1,0 +1,212 @@
+//! Changes of a catalog: the puts and removals that the first shard makes of a request, or why it refuses that.
+
+use super::Limits;
+use super::checks::{self, no_stream, quoted};
+use crate::engine::Engine;
+use crate::engine::streams::{self, Catalogs, Definition};
+use crate::link::streams::{Change, Changing, Consumer, ConsumerName, Refusal, RefusalKind, Seek, Sink, Stream};
+use crate::policy::FIRST_SHARD;
+
+type Decided = Result<Vec<Change>, Refusal>;
+
+/// A request and the catalog that it is about.
+struct Deciding<'a> {
+    catalogs: &'a Catalogs,
+    domain: &'a str,
+    limits: &'a Limits,
+    is_new: bool,
+    /// The id of what is made.
+    stamp: u64,
+}
+
+/// The entries that a request puts and removes; none if the catalog is as it wants.
+pub(super) fn decide(engine: &Engine, domain: &str, changing: Changing, stamp: u64) -> Decided {
+    let config = engine.config();
+    let Some(change) = changing.change.filter(|_| engine.id() == FIRST_SHARD) else {
+        return refuse(RefusalKind::Invalid, "this shard cannot make such a change".to_owned());
+    };
+    if !config.admits(domain) {
+        return refuse(RefusalKind::NotFound, format!("there is no domain {}", quoted(domain)));
+    }
+    let deciding = Deciding {
+        catalogs: streams::catalogs(engine),
+        domain,
+        limits: &config.limits.streams,
+        is_new: changing.is_new,
+        stamp,
+    };
+    match change {
+        Change::PutStream(stream) => deciding.put_stream(stream, config.map.shards().into()),
+        Change::RemoveStream(name) => deciding.remove_stream(name),
+        Change::PutConsumer(consumer) if engine.is_departing(&consumer.account) => {
+            let sentence = format!("the account {} is being removed", consumer.account);
+            refuse(RefusalKind::Conflict, sentence)
+        }
+        Change::PutConsumer(consumer) => deciding.put_consumer(Consumer {
+            is_sink: false,
+            ..consumer
+        }),
+        Change::RemoveConsumer(name) => deciding.remove_consumer(name),
+        Change::Seek(seek) => deciding.seek(seek),
+        Change::PutSink(sink) => deciding.put_sink(sink, changing.consumer),
+        Change::RemoveSink(name) => match deciding.catalogs.sink(domain, &name) {
+            Some(sink) => Ok(removal_of(sink).into()),
+            None => refuse(RefusalKind::NotFound, format!("there is no sink {}", quoted(&name))),
+        },
+    }
+}
+
+/// The removal of a sink and of its consumer.
+pub(super) fn removal_of(sink: &Sink) -> [Change; 2] {
+    let (stream, name) = (sink.stream.clone(), sink.name.clone());
+    [
+        Change::RemoveSink(name.clone()),
+        Change::RemoveConsumer(ConsumerName { stream, name }),
+    ]
+}
+
+impl Deciding<'_> {
+    fn put_stream(&self, mut stream: Stream, parts: u32) -> Decided {
+        checks::stream(&mut stream, self.limits)?;
+        let former = self.catalogs.stream(self.domain, &stream.name);
+        (stream.id, stream.parts) = former.map_or((self.stamp, parts), |former| (former.id, former.parts));
+        match former {
+            Some(former) if *former == stream => return Ok(Vec::new()),
+            Some(_) => self.may_change("stream", &stream.name)?,
+            None => {
+                let count = self.catalogs.of(self.domain).count();
+                has_room((self.domain, count, "streams"), self.limits.streams_max)?;
+            }
+        }
+        Ok(vec![Change::PutStream(stream)])
+    }
+
+    fn remove_stream(&self, name: String) -> Decided {
+        match self.definition(&name)?.sinks.keys().next() {
+            Some(sink) => {
+                let sentence = format!("the stream `{name}` has the sink `{sink}`: remove that first");
+                refuse(RefusalKind::Conflict, sentence)
+            }
+            None => Ok(vec![Change::RemoveStream(name)]),
+        }
+    }
+
+    fn put_consumer(&self, mut consumer: Consumer) -> Decided {
+        checks::consumer(&mut consumer, self.limits)?;
+        let definition = self.definition(&consumer.stream)?;
+        let Some(former) = definition.consumers.get(&consumer.name) else {
+            if !consumer.is_sink {
+                let count = definition.consumers.len().saturating_sub(definition.sinks.len());
+                let owner = format!("the stream `{}`", consumer.stream);
+                has_room((&owner, count, "consumers"), self.limits.consumers_max)?;
+            }
+            consumer.id = self.stamp;
+            return Ok(vec![Change::PutConsumer(consumer)]);
+        };
+        if former.is_sink != consumer.is_sink {
+            return is_taken(former);
+        }
+        (consumer.id, consumer.start) = (former.id, former.start.clone());
+        if consumer == *former {
+            return Ok(Vec::new());
+        }
+        self.may_change(kind_of(former), &consumer.name)?;
+        Ok(vec![Change::PutConsumer(consumer)])
+    }
+
+    fn remove_consumer(&self, name: ConsumerName) -> Decided {
+        match self.consumer(&name)? {
+            sink if sink.is_sink => is_taken(sink),
+            _ => Ok(vec![Change::RemoveConsumer(name)]),
+        }
+    }
+
+    fn seek(&self, seek: Seek) -> Decided {
+        checks::start(&seek.to)?;
+        Ok(vec![Change::PutConsumer(Consumer {
+            id: self.stamp,
+            start: seek.to,
+            ..self.consumer(&seek.consumer)?.clone()
+        })])
+    }
+
+    fn put_sink(&self, mut sink: Sink, wanted: Option<Consumer>) -> Decided {
+        if sink.settings.len() > self.limits.sink_bytes_max {
+            let (bytes, max) = (sink.settings.len(), self.limits.sink_bytes_max);
+            let sentence = format!("the settings have {bytes} bytes, and `limits.streams.sink_bytes_max` is {max}");
+            return refuse(RefusalKind::Limit, sentence);
+        }
+        let former = self.catalogs.sink(self.domain, &sink.name);
+        if let Some(Sink { name, stream, .. }) = former.filter(|former| former.stream != sink.stream) {
+            let sentence = format!("the sink `{name}` reads the stream `{stream}`: remove it, or choose another name");
+            return refuse(RefusalKind::Conflict, sentence);
+        }
+        let held = || self.catalogs.consumer(self.domain, &sink.stream, &sink.name).cloned();
+        let wanted = wanted.or_else(held).unwrap_or_default();
+        let mut changes = self.put_consumer(Consumer {
+            stream: sink.stream.clone(),
+            name: sink.name.clone(),
+            start: wanted.start,
+            topics: wanted.topics,
+            dead_letter_topic: wanted.dead_letter_topic,
+            is_sink: true,
+            ..Consumer::default()
+        })?;
+        sink.version = former.map_or(0, |former| former.version);
+        match former {
+            Some(former) if *former == sink && changes.is_empty() => return Ok(changes),
+            Some(_) => self.may_change("sink", &sink.name)?,
+            None => {
+                let count = self.catalogs.of(self.domain).map(|stream| stream.sinks.len()).sum();
+                has_room((self.domain, count, "sinks"), self.limits.sinks_max)?;
+            }
+        }
+        sink.version = self.stamp;
+        changes.push(Change::PutSink(sink));
+        Ok(changes)
+    }
+
+    fn definition(&self, stream: &str) -> Result<&Definition, Refusal> {
+        let definition = self.catalogs.definition(self.domain, stream);
+        definition.ok_or_else(|| no_stream(stream))
+    }
+
+    fn consumer(&self, ConsumerName { stream, name }: &ConsumerName) -> Result<&Consumer, Refusal> {
+        match self.definition(stream)?.consumers.get(name) {
+            Some(consumer) => Ok(consumer),
+            None => {
+                let sentence = format!("the stream `{stream}` has no consumer {}", quoted(name));
+                refuse(RefusalKind::NotFound, sentence)
+            }
+        }
+    }
+
+    fn may_change(&self, kind: &str, name: &str) -> Result<(), Refusal> {
+        let sentence = format!("there is a {kind} `{name}` already, with other settings");
+        match self.is_new {
+            true => refuse(RefusalKind::Conflict, sentence),
+            false => Ok(()),
+        }
+    }
+}
+
+fn refuse<T>(kind: RefusalKind, sentence: String) -> Result<T, Refusal> {
+    Err(Refusal::new(kind, sentence))
+}
+
+fn has_room((owner, count, kinds): (&str, usize, &str), max: usize) -> Result<(), Refusal> {
+    let sentence = format!("{owner} has {count} {kinds}, and `limits.streams.{kinds}_max` allows no more");
+    match count < max {
+        true => Ok(()),
+        false => refuse(RefusalKind::Limit, sentence),
+    }
+}
+
+fn is_taken(by: &Consumer) -> Decided {
+    let sentence = format!("`{}` is a {} of the stream `{}`", by.name, kind_of(by), by.stream);
+    refuse(RefusalKind::Conflict, sentence)
+}
+
+const fn kind_of(consumer: &Consumer) -> &'static str {
+    if consumer.is_sink { "sink" } else { "consumer" }
+}

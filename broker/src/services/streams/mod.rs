@@ -1,0 +1,50 @@
+//! Streams: the records of all publishes that match some filters, with a part in each shard
+//! (`docs/decisions/0041-streams.md`).
+//!
+//! The engine appends, and knows the catalogs and the ends of the parts (`engine/streams`). The rest is here:
+//!
+//! - `changes` and `checks`: what the first shard makes of a change of a catalog; `catalog`: how all shards take it;
+//! - `retention` deletes records by age and by size, and `sizes` tells it what the other shards have;
+//! - `reading` and `figures` answer operators and sinks;
+//! - `consumers`: positions, members and dead letters.
+
+mod catalog;
+mod changes;
+mod checks;
+mod consumers;
+mod figures;
+mod limits;
+mod reading;
+mod retention;
+mod service;
+mod sizes;
+
+pub use crate::levels::STREAMS as FEATURE_LEVEL;
+pub use limits::Limits;
+pub use reading::WAIT_MAX;
+pub(crate) use service::StreamsService;
+
+use crate::engine::Effect;
+use crate::extensions::ServiceTask;
+
+/// A leader's state of streams, beside that of the engine.
+#[derive(Debug, Default)]
+pub(crate) struct Streams {
+    retention: retention::Retention,
+    sizes: sizes::Reports,
+    readers: reading::Readers,
+    consumers: consumers::Consumers,
+}
+
+/// Work that the service leaves to itself.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// A scan has read a page.
+    Read(Box<reading::Reading>),
+}
+
+impl From<Task> for Effect {
+    fn from(task: Task) -> Self {
+        Self::Service(ServiceTask::Streams(task))
+    }
+}

@@ -1,0 +1,207 @@
+//! Reads of operators and sinks: a scan reads a page of committed records beside the shard's thread, and a read that
+//! finds none waits until its part has grown.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::checks::{self, no_stream};
+use super::service::answer;
+use super::{StreamsService, Task};
+use crate::engine::scans::{self, Errand};
+use crate::engine::streams::{self, Part, PartId, Stored};
+use crate::engine::{Effect, Event, Io, Output, Transaction};
+use crate::link::streams::{Answer, Page, Read, Record, Refusal, RefusalKind};
+use heronry_mqtt::topic;
+use heronry_rows::{Rows, RowsError};
+
+/// The longest that a shard lets a [`Read`] wait. One that asks for more gets an empty page then.
+pub const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Bytes of records after which a page ends.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Bytes of records after which a page ends however few of them were wanted.
+const LOOKED_AT_BYTES: usize = 2 << 20;
+
+/// Rows that are read at once: at first, and at most. In between it is as many as the page has room for.
+const ROWS: (usize, usize) = (16, 128);
+
+/// Reads whose wait is ended in one tick.
+const ENDED_MAX: usize = 1024;
+
+/// The reads that wait for a record, by part and ticket.
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    waiting: BTreeMap<(PartId, u64), Box<Reading>>,
+    /// No wait ends before this.
+    due: Duration,
+}
+
+/// A read, and its page so far.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    ticket: u64,
+    read: Read,
+    /// When it stops waiting, by [`Io::elapsed`].
+    until: Duration,
+    /// The part as it was when the scan began.
+    part: Part,
+    page: Page,
+}
+
+impl StreamsService<'_> {
+    pub(super) fn read(&mut self, ticket: u64, domain: &str, mut read: Read, io: &mut Io<'_>) {
+        let part = match self.part_for(domain, &mut read) {
+            Ok(part) => part,
+            Err(refusal) => return self.engine.defer(answer(ticket, Some(refusal.into()))),
+        };
+        let (through, wait) = match read.after {
+            u64::MAX => (part.committed.at, Duration::ZERO),
+            after => (after, Duration::from_millis(read.wait.into()).min(WAIT_MAX)),
+        };
+        let page = Page {
+            through,
+            ..Page::default()
+        };
+        let reading = Reading {
+            ticket,
+            read,
+            until: io.elapsed + wait,
+            part,
+            page,
+        };
+        self.go_on(Box::new(reading), io);
+    }
+
+    fn part_for(&self, domain: &str, read: &mut Read) -> Result<Part, Refusal> {
+        checks::filters(&mut read.topics, &self.engine.config().limits.streams)?;
+        let stream = streams::catalogs(self.engine).stream(domain, &read.stream);
+        let (stream, part) = (stream.ok_or_else(|| no_stream(&read.stream))?.id, read.part);
+        let found = streams::parts(self.engine).get(PartId { stream, part }).cloned();
+        found.ok_or_else(|| Refusal::new(RefusalKind::Invalid, format!("this shard has no part {part}")))
+    }
+
+    /// Has a read with an empty page scan, wait or end.
+    fn go_on(&mut self, mut reading: Box<Reading>, io: &mut Io<'_>) {
+        let (ticket, id) = (reading.ticket, reading.part.id);
+        let Some(part) = streams::parts(self.engine).get(id) else {
+            return self
+                .engine
+                .defer(answer(ticket, Some(no_stream(&reading.read.stream).into())));
+        };
+        if reading.page.through < part.committed.at {
+            reading.part = part.clone();
+            return scans::for_service(self.engine, reading, answer(ticket, None), io);
+        }
+        if io.elapsed >= reading.until {
+            return self.engine.defer(reading.answer());
+        }
+        let readers = &mut self.streams.readers;
+        if readers.waiting.len() >= self.engine.config().limits.streams.waiting_reads_max {
+            let sentence = "as many reads wait for records as `limits.streams.waiting_reads_max` allows";
+            let refusal = Refusal::new(RefusalKind::Limit, sentence);
+            return self.engine.defer(answer(ticket, Some(refusal.into())));
+        }
+        readers.due = readers.due.min(reading.until);
+        readers.waiting.insert((id, ticket), reading);
+        streams::parts_mut(self.engine).await_records(id);
+    }
+
+    /// Answers with what a scan has found, unless that is nothing and the read may wait.
+    pub(super) fn page_is_read(&mut self, mut reading: Box<Reading>, io: &mut Io<'_>) {
+        let records = reading.page.records.len() as u64;
+        let is_at_end = reading.page.through >= reading.part.committed.at;
+        if records == 0 && is_at_end && io.elapsed < reading.until {
+            return self.go_on(reading, io);
+        }
+        let part = streams::parts(self.engine).get(reading.part.id);
+        reading.page.has_more = part.is_some_and(|part| reading.page.through < part.committed.at);
+        io.out.push(Output::Count(Event::Stream("read", records)));
+        self.engine.defer(reading.answer());
+    }
+
+    pub(super) fn wake_readers(&mut self, id: PartId, io: &mut Io<'_>) {
+        let waiting = &mut self.streams.readers.waiting;
+        for (_, reading) in Vec::from_iter(waiting.extract_if((id, 0)..=(id, u64::MAX), |_, _| true)) {
+            self.go_on(reading, io);
+        }
+    }
+
+    /// Answers the reads that have waited long enough.
+    pub(super) fn end_waits(&mut self, io: &Io<'_>) {
+        let Readers { waiting, due } = &mut self.streams.readers;
+        if io.elapsed < *due {
+            return;
+        }
+        let ended = waiting.extract_if(.., |_, reading| reading.until <= io.elapsed);
+        let ended = ended.take(ENDED_MAX).map(|(_, reading)| reading.answer());
+        self.engine.defer_all(ended);
+        let untils = waiting.values().map(|reading| reading.until);
+        *due = untils.min().unwrap_or(Duration::MAX);
+    }
+
+    /// Refuses the reads that wait for a stream which the transaction removes.
+    pub(super) fn end_readers_of(&mut self, transaction: &mut Transaction, stream: u64, name: &str) {
+        let waiting = &mut self.streams.readers.waiting;
+        for ((_, ticket), _) in waiting.extract_if(.., |(id, _), _| id.stream == stream) {
+            transaction.cause(answer(ticket, Some(no_stream(name).into())));
+        }
+    }
+}
+
+impl Reading {
+    fn answer(self) -> Effect {
+        let found = Answer {
+            page: Some(self.page),
+            ..Answer::default()
+        };
+        answer(self.ticket, Some(found))
+    }
+
+    fn wants(&self, record: &Record) -> bool {
+        let is_of_kind = match (&self.read.dead_letters, &record.dead_letter) {
+            (Some(consumer), Some(why)) => consumer.is_empty() || *consumer == why.consumer,
+            (wanted, why) => wanted.is_none() && why.is_none(),
+        };
+        let (filters, name) = (&self.read.topics, &record.message.topic);
+        is_of_kind && (filters.is_empty() || filters.iter().any(|filter| topic::matches(filter, name)))
+    }
+}
+
+impl Errand for Reading {
+    fn read(&mut self, rows: &dyn Rows) -> Result<(), RowsError> {
+        let limit = match self.read.limit {
+            0 => usize::MAX,
+            limit => limit as usize,
+        };
+        let (mut count, mut bytes, mut looked_at, mut largest) = (ROWS.0.min(limit), 0, 0, 1);
+        loop {
+            let found = match self.read.dead_letters {
+                None => self.part.read(rows, self.page.through, count)?,
+                Some(_) => self.part.read_dead_letters(rows, self.page.through, count)?,
+            };
+            if found.is_empty() {
+                self.page.through = self.part.committed.at;
+            }
+            for Stored { record, .. } in found {
+                let size = prost::Message::encoded_len(&record);
+                (self.page.through, looked_at, largest) = (record.at, looked_at + size, largest.max(size));
+                if self.wants(&record) {
+                    bytes += size;
+                    self.page.records.push(record);
+                }
+                if self.page.records.len() >= limit || bytes >= PAGE_BYTES || looked_at >= LOOKED_AT_BYTES {
+                    return Ok(());
+                }
+            }
+            if self.page.through >= self.part.committed.at {
+                return Ok(());
+            }
+            count = ((PAGE_BYTES - bytes) / largest).clamp(1, ROWS.1);
+        }
+    }
+
+    fn end(self: Box<Self>) -> Effect {
+        Task::Read(self).into()
+    }
+}

@@ -1,0 +1,125 @@
+//! Streams as a [`Service`] of the shard.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+
+use super::{Streams, Task};
+use crate::engine::streams::PartId;
+use crate::engine::{Administered, Departure, Effect, Engine, Io, NotRestored, Service, Transaction, hooks};
+use crate::link::streams::{Answer, EffectBody, PeerBody, PeerMessage, Request, What};
+use crate::link::{Conn, Durable, EdgeId, ShardId};
+use heronry_rows::{Key, RowsError, Value};
+use heronry_xmpp::jid::BareJid;
+
+/// The streams of a shard, during one of its steps.
+pub(crate) struct StreamsService<'a> {
+    pub(super) engine: &'a mut Engine,
+    pub(super) streams: &'a mut Streams,
+}
+
+impl<'a> StreamsService<'a> {
+    /// The service for one step.
+    pub(crate) fn new(engine: &'a mut Engine, streams: &'a mut Streams) -> Self {
+        Self { engine, streams }
+    }
+}
+
+/// The effect that answers a request; with `None`, that it is to be tried again.
+pub(super) fn answer(ticket: u64, answer: Option<Answer>) -> Effect {
+    let answer = answer.map(Box::new);
+    Effect::Administered(ticket, answer.map_or(Administered::Unavailable, Administered::Streams))
+}
+
+impl hooks::Streams for StreamsService<'_> {
+    fn administer(&mut self, ticket: u64, request: Request, io: &mut Io<'_>) {
+        let Request { domain, what } = request;
+        let mut transaction = Transaction::of_shard();
+        let found = match what.filter(|_| self.engine.feature_level() >= super::FEATURE_LEVEL) {
+            Some(What::Change(changing)) => return self.operator_changes(ticket, &domain, *changing, io),
+            Some(What::Read(read)) => return self.read(ticket, &domain, read, io),
+            Some(What::Catalog(())) => Some(self.catalogs(&domain)),
+            Some(What::Figures(stream)) => Some(self.figures(&domain, &stream, io)),
+            Some(What::Commit(commit)) => self.commit(&mut transaction, &domain, &commit, io),
+            None => None,
+        };
+        transaction.cause(answer(ticket, found));
+        self.engine.finish(transaction, io);
+    }
+
+    fn peer_message(&mut self, peer: ShardId, message: PeerMessage, _io: &mut Io<'_>) {
+        match message.body {
+            Some(PeerBody::Sizes(sizes)) => self.sizes_arrive(peer, sizes),
+            None => {}
+        }
+    }
+
+    fn peer_leads(&mut self, peer: ShardId, io: &mut Io<'_>) {
+        self.repeat_sizes(peer, io);
+    }
+
+    fn parts_have_grown(&mut self, parts: &[PartId], io: &mut Io<'_>) {
+        for id in parts {
+            self.wake_readers(*id, io);
+            self.feed_consumers(*id, io);
+        }
+        self.share_growth(parts, io);
+    }
+}
+
+impl Service for StreamsService<'_> {
+    type Task = Task;
+    type Collector = Infallible;
+
+    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.share_all_sizes(io);
+    }
+
+    fn tick(&mut self, io: &mut Io<'_>) {
+        self.end_waits(io);
+        if !self.engine.is_restoring() {
+            self.retain(io);
+        }
+    }
+
+    fn perform(&mut self, task: Task, io: &mut Io<'_>) {
+        match task {
+            Task::Read(reading) => self.page_is_read(reading, io),
+        }
+    }
+
+    fn durable_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        _: (ShardId, u64),
+        effect: Durable,
+        io: &mut Io<'_>,
+    ) -> Option<Durable> {
+        let Durable::Streams(effect) = effect else {
+            return Some(effect);
+        };
+        match effect.body {
+            Some(EffectBody::Update(update)) => self.update(transaction, update, io),
+            None => {}
+        }
+        None
+    }
+
+    fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
+
+    fn account_removed(&mut self, account: &BareJid, budget: &mut usize, io: &mut Io<'_>) -> bool {
+        self.remove_consumers_of(account, budget, io)
+    }
+
+    fn domain_removed(&mut self, domain: &str, _: u16, budget: &mut usize, io: &mut Io<'_>) -> Result<bool, RowsError> {
+        Ok(self.remove_streams_of(domain, budget, io))
+    }
+
+    fn restore(
+        &mut self,
+        transaction: &mut Transaction,
+        rows: &mut Vec<&(Key, Value)>,
+        io: &mut Io<'_>,
+    ) -> Result<(), NotRestored> {
+        self.restore_streams(transaction, rows, io).ok_or(NotRestored::Damaged)
+    }
+}

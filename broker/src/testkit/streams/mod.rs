@@ -1,0 +1,97 @@
+//! Streams in the world: `catalog` for their definitions, `recording` for publishes of every kind while leaders fail,
+//! `reading`, `retention`, and `backups`.
+
+use super::World;
+use crate::link::streams::{
+    Answer, Change, Changing, PartFigures, Read, Record, Refusal, Request, Stream, What, shard_of_part,
+};
+use crate::shard::{Administer, Administered};
+
+/// The domain of the world's accounts.
+const DOMAIN: &str = "example.org";
+
+/// A stream of one filter, without bounds.
+pub(super) fn stream(name: &str, filter: &str) -> Stream {
+    Stream {
+        name: name.to_owned(),
+        topics: vec![filter.to_owned()],
+        ..Stream::default()
+    }
+}
+
+/// A request about the world's domain.
+pub(super) fn request(what: What) -> Administer {
+    Administer::Streams(Box::new(Request {
+        domain: DOMAIN.to_owned(),
+        what: Some(what),
+    }))
+}
+
+/// A record as `topic payload`.
+pub(super) fn text(record: &Record) -> String {
+    let payload = String::from_utf8_lossy(&record.message.payload);
+    format!("{} {}", record.message.topic, payload.trim_end())
+}
+
+impl World {
+    /// Asks a shard until it answers.
+    pub(super) fn ask_streams(&mut self, shard: usize, what: What) -> Answer {
+        match super::mqtt::rules::insist(self, shard, &request(what)) {
+            Administered::Streams(answer) => *answer,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Changes the catalog, unless that is refused.
+    pub(super) fn try_change(&mut self, changing: impl Into<Changing>) -> Result<(), Refusal> {
+        let answer = self.ask_streams(0, What::Change(Box::new(changing.into())));
+        answer.refusal.map_or(Ok(()), Err)
+    }
+
+    /// Makes or changes a stream.
+    pub(super) fn put_stream(&mut self, stream: Stream) {
+        self.try_change(Change::PutStream(stream)).unwrap();
+    }
+
+    /// The figures of all parts of a stream.
+    pub(super) fn part_figures(&mut self, stream: &str) -> Vec<PartFigures> {
+        let shards = 0..self.disks().count();
+        let of_shard = |shard| self.ask_streams(shard, What::Figures(stream.to_owned())).figures;
+        shards.flat_map(of_shard).collect()
+    }
+
+    /// All that a read finds in all parts, page by page, in the order of the ids.
+    pub(super) fn read_all(&mut self, read: &Read) -> Vec<Record> {
+        let mut records = Vec::new();
+        for PartFigures { part, .. } in self.part_figures(&read.stream) {
+            let shard = usize::from(shard_of_part(part, self.map().shards()).0);
+            let mut next = Some(read.after);
+            while let Some(after) = next {
+                let read = Read {
+                    part,
+                    after,
+                    ..read.clone()
+                };
+                let page = self.ask_streams(shard, What::Read(read)).page.unwrap();
+                next = page.has_more.then_some(page.through);
+                records.extend(page.records);
+            }
+        }
+        records.sort_by_key(Record::id);
+        records
+    }
+
+    /// The records of a stream, once everything has happened that takes no time.
+    pub(super) fn records(&mut self, stream: &str) -> Vec<Record> {
+        self.drain();
+        self.read_all(&Read {
+            stream: stream.to_owned(),
+            ..Read::default()
+        })
+    }
+
+    /// As [`Self::records`], each as [`text`].
+    pub(super) fn recorded(&mut self, stream: &str) -> Vec<String> {
+        self.records(stream).iter().map(text).collect()
+    }
+}
