@@ -1,0 +1,260 @@
+//! The target PostgreSQL, which gets each record exactly once: rows and position are one transaction, and a runner
+//! begins where the database says (`docs/decisions/0042-sinks.md`).
+
+mod connection;
+mod position;
+mod table;
+#[cfg(test)]
+mod tests;
+mod tls;
+
+use std::collections::BTreeMap;
+
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tokio_postgres::{
+    Error,
+    error::SqlState,
+    types::{ToSql, Type as Sql},
+};
+
+use self::{
+    connection::{Address, Connection, sentence},
+    position::{Claim, State},
+    table::{Name, Table},
+};
+use crate::{
+    Batch, Context, Position, Problem, RecordId, Rejected, Settings, Source, Target, Type, Written, kinds::Kind,
+};
+
+pub(crate) const KIND: Kind = Kind {
+    schemes: &["postgres", "postgresql"],
+    settings: &["columns", "table"],
+    check: |settings, access| Name::of(settings).and_then(|_| Ok(Address::parse(settings, access)?.hosts())),
+    open: |context| Box::pin(async move { Ok(Box::new(Postgres::open(context).await?) as Box<dyn Target>) }),
+    preview: |_, _| Ok(None),
+    probe: |context| Box::pin(probe(context)),
+};
+
+struct Postgres {
+    connection: Connection,
+    name: Name,
+    table: Table,
+    /// The table's layout when it was opened.
+    layout: i32,
+    claim: Claim,
+    state: State,
+}
+
+/// The sink's note: where it began in a table. A database that is restored to an earlier time has no row that says so.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Beginning {
+    place: String,
+    generation: u64,
+    position: Position,
+}
+
+/// The rows of a batch, as an array for each column.
+struct Rows {
+    ids: Vec<RecordId>,
+    columns: Vec<Vec<Option<String>>>,
+}
+
+impl Postgres {
+    async fn open(context: Context) -> Result<Self, Problem> {
+        let name = Name::of(&context.settings).map_err(Problem)?;
+        let connection = Connection::open(&context).await?;
+        connection.begin().await?;
+        let (mut claim, former) = Claim::take(&connection, &name, &context).await?;
+        // It is later than the cluster's if that was restored to a time before a seek.
+        let current = former.as_ref().filter(|state| state.generation >= context.generation);
+        let unchanged = current.filter(|state| state.version >= context.version);
+        if !table::exists(&connection, &name.whole).await? {
+            if unchanged.is_some() {
+                let table = &name.whole;
+                return Err(Problem(format!("the table {table} is gone: put it back, or `sink seek` makes it anew")));
+            }
+            table::create(&connection, &name, &context.settings).await?;
+        }
+        let types = unchanged.map(|state| state.types.clone()).unwrap_or_default();
+        let table = Table::fit(&connection, &name, &context.settings, &types).await?;
+        let layout = table::layout(&connection, &name).await?;
+
+        let place = format!("{} {}", context.settings.shown().to, name.whole);
+        let noted = serde_json::from_str::<Beginning>(&context.note).ok();
+        let noted = noted.filter(|noted| noted.place == place && noted.generation == context.generation);
+        let mut state = match current {
+            Some(state) => state.clone(),
+            None => {
+                let position = noted.as_ref().map_or(&context.position, |noted| &noted.position);
+                let is_empty = table::is_empty(&connection, &name).await?;
+                first_state(&context, position.clone(), former.as_ref(), &table, is_empty)
+            }
+        };
+        if unchanged.is_none() {
+            let typed = table.columns.iter().filter_map(|it| Some((it.name.clone(), it.kind?)));
+            (state.version, state.types, state.layout) = (context.version, typed.collect(), layout);
+        }
+        claim.commit(&connection, &state).await?;
+        if noted.is_none() {
+            let beginning = Beginning {
+                place,
+                generation: context.generation,
+                position: state.position.clone(),
+            };
+            let note = serde_json::to_string(&beginning).map_err(|error| Problem(error.to_string()))?;
+            context.cluster.save_note(note).await?;
+        }
+        Ok(Self {
+            connection,
+            name,
+            table,
+            layout,
+            claim,
+            state,
+        })
+    }
+
+    async fn write_batch(&mut self, batch: &Batch) -> Result<Written, Problem> {
+        let (mut ids, mut columns, mut rejected) = (Vec::new(), vec![Vec::new(); self.table.columns.len()], Vec::new());
+        for record in &batch.records {
+            match self.table.texts(record) {
+                Ok(texts) => {
+                    ids.push(record.id);
+                    columns.iter_mut().zip(texts).for_each(|(column, text)| column.push(text));
+                }
+                Err(reason) => rejected.push(Rejected { id: record.id, reason }),
+            }
+        }
+        self.connection.begin().await?;
+        let lacks_partition = self.insert(&Rows { ids, columns }, &mut rejected).await?;
+        if let Some(first) = rejected.first() {
+            let table = &self.name.whole;
+            if table::layout(&self.connection, &self.name).await? != self.layout {
+                return Err(Problem(format!("the table {table} has been altered")));
+            }
+            if rejected.len() == batch.records.len() && (lacks_partition || self.layout != self.state.layout) {
+                return Err(Problem(format!("the table {table} takes no record any more: {}", first.reason)));
+            }
+        }
+        if rejected.len() < batch.records.len() {
+            self.state.layout = self.layout;
+        }
+        self.state.position.extend(&batch.through);
+        self.state.rejected = rejected;
+        self.claim.commit(&self.connection, &self.state).await?;
+        Ok(self.written())
+    }
+
+    /// Inserts the rows that the database takes, and returns whether it has lacked a partition for another. A slice is
+    /// halved when it is refused and doubled when it is taken, so the work is linear however many rows are refused.
+    async fn insert(&self, rows: &Rows, rejected: &mut Vec<Rejected>) -> Result<bool, Problem> {
+        let may_be_known = rows.ids.iter().any(|id| id.at <= self.state.known_until);
+        let careful = self.table.insert_missing.as_ref().filter(|_| may_be_known);
+        let statement = careful.unwrap_or(&self.table.insert);
+        let (mut from, mut size, mut lacks_partition) = (0, rows.ids.len(), false);
+        let mut before = "savepoint slice";
+        while from < rows.ids.len() {
+            size = size.min(rows.ids.len() - from);
+            let (mut slices, mut parameters) = (Vec::new(), Vec::<(&(dyn ToSql + Sync), Sql)>::new());
+            slices.extend(rows.columns.iter().map(|column| &column[from..from + size]));
+            for slice in &slices {
+                parameters.push((slice, Sql::TEXT_ARRAY));
+            }
+            self.connection.run(before).await?;
+            let Err(error) = self.connection.attempt(statement, &parameters).await? else {
+                (from, size, before) = (from + size, size * 2, "release slice; savepoint slice");
+                continue;
+            };
+            if !self.is_fault_of_row(&error) {
+                return Err(error.into());
+            }
+            if size == 1 {
+                let (id, reason) = (rows.ids[from], sentence(&error));
+                rejected.push(Rejected { id, reason });
+                lacks_partition |= is_about_partition(&error);
+                from += 1;
+            }
+            (size, before) = (size.div_ceil(2), "rollback to slice");
+        }
+        if before == "rollback to slice" {
+            self.connection.run(before).await?;
+        }
+        Ok(lacks_partition)
+    }
+
+    /// Whether an error is about the values of a row, and not about the table or the server.
+    fn is_fault_of_row(&self, error: &Error) -> bool {
+        let Some(said) = error.as_db_error() else { return false };
+        let mut columns = self.table.columns.iter();
+        if *said.code() == SqlState::NOT_NULL_VIOLATION {
+            return said.column().is_none_or(|name| columns.any(|column| column.name == name));
+        }
+        if is_about_partition(error) {
+            // Only a device's clock can name a time for which nobody needs to make a partition.
+            return columns.any(|column| column.kind == Some(Type::Time) && column.from != Source::Time);
+        }
+        // Data exceptions but for the end of a sequence, constraints, sizes, and exceptions that triggers raise.
+        let code = said.code().code();
+        code != "2200H" && ["22", "23", "54000", "54001", "P0001"].iter().any(|class| code.starts_with(class))
+    }
+
+    fn written(&self) -> Written {
+        Written {
+            through: self.state.position.clone(),
+            rejected: self.state.rejected.clone(),
+        }
+    }
+}
+
+impl Target for Postgres {
+    fn resumed(&mut self) -> Option<Written> {
+        Some(self.written())
+    }
+
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+        Box::pin(self.write_batch(batch))
+    }
+
+    fn broken(&mut self) -> BoxFuture<'_, Problem> {
+        Box::pin(self.connection.closed())
+    }
+}
+
+/// The state of a sink that has been made or moved, or whose row is gone.
+fn first_state(context: &Context, mut position: Position, former: Option<&State>, table: &Table, is_empty: bool) -> State {
+    let mut known_until = 0;
+    if !is_empty {
+        let times = former.iter().flat_map(|state| state.position.values().chain([&state.known_until]));
+        known_until = times.chain(context.position.values()).fold(context.generation, |last, at| last.max(*at));
+        // A table without ids cannot tell what it has, so a sink that was removed and added again goes on.
+        if let Some(former) = former.filter(|_| context.note.is_empty() && table.insert_missing.is_none()) {
+            for (part, at) in &mut position {
+                *at = former.position.get(part).map_or(*at, |former| (*former).max(*at));
+            }
+        }
+    }
+    State {
+        generation: context.generation,
+        position,
+        known_until,
+        ..State::default()
+    }
+}
+
+/// A row that no partition takes violates a check that has no name.
+fn is_about_partition(error: &Error) -> bool {
+    let said = error.as_db_error();
+    said.is_some_and(|said| *said.code() == SqlState::CHECK_VIOLATION && said.constraint().is_none() && said.table().is_some())
+}
+
+async fn probe(context: Context) -> Result<Settings, Problem> {
+    let name = Name::of(&context.settings).map_err(Problem)?;
+    let connection = Connection::open(&context).await?;
+    let mut settings = context.settings;
+    if table::exists(&connection, &name.whole).await? {
+        let fitted = Table::fit(&connection, &name, &settings, &BTreeMap::new()).await?;
+        settings.columns = fitted.columns;
+    }
+    Ok(settings)
+}
