@@ -46,8 +46,8 @@ if command -v dpkg-query >/dev/null; then
     if [[ " ${missing[*]} " = *" biboumi "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now biboumi; fi
     if [[ " ${missing[*]} " = *" fail2ban "* && -d /run/systemd/system ]]; then as_root systemctl disable --quiet --now fail2ban; fi
   fi
-  # Other servers and a signed DNS, for the tests of federation, bridges and metrics.
-  [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl mosquitto prometheus
+  # Other servers and a signed DNS, for the tests of federation, bridges, sinks and metrics.
+  [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl mosquitto prometheus influxdb
 else
   for program in g++ make curl clang; do
     command -v "$program" >/dev/null || { say "not a Debian system: install what gives '$program', and libclang"; exit 1; }

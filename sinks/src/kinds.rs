@@ -16,6 +16,14 @@ const COMMON: [&str; 7] = ["to", "where", "password", "ca", "certificate", "cert
 
 /// The kinds of this build.
 const KINDS: &[Kind] = &[
+    #[cfg(feature = "http")]
+    crate::http::KIND,
+    #[cfg(feature = "kafka")]
+    crate::kafka::KIND,
+    #[cfg(feature = "mqtt")]
+    crate::mqtt::KIND,
+    #[cfg(feature = "s3")]
+    crate::s3::KIND,
     #[cfg(feature = "postgres")]
     crate::postgres::KIND,
 ];

@@ -6,13 +6,29 @@
 mod access;
 mod choices;
 mod filter;
+#[cfg(feature = "http")]
+mod http;
 mod json;
+#[cfg(feature = "kafka")]
+mod kafka;
 mod kinds;
+#[cfg(any(feature = "http", feature = "kafka", feature = "s3"))]
+mod lines;
 mod mapping;
+#[cfg(feature = "mqtt")]
+mod mqtt;
+#[cfg(any(feature = "http", feature = "kafka", feature = "mqtt", feature = "s3"))]
+mod network;
 #[cfg(feature = "postgres")]
 mod postgres;
+#[cfg(any(feature = "http", feature = "mqtt", feature = "s3"))]
+mod progress;
 mod record;
+#[cfg(feature = "s3")]
+mod s3;
 mod secret;
+#[cfg(test)]
+mod servers;
 mod settings;
 mod source;
 mod target;

@@ -39,8 +39,13 @@ const MUTED: [&str; 5] = ["h2=info", "hyper=info", "hyper_util=info", "tonic=inf
 
 /// What a library says that tells of its own steps at every level: it is heard from this level on, unless the filter
 /// names it. What an operator needs to know of elections and replicas, this program says itself. rustls warns of what
-/// any stranger sends.
-const QUIET: [(&str, &str); 2] = [("openraft", "error"), ("rustls", "error")];
+/// any stranger sends, and object_store and rskafka tell of each retry, where a sink has one sentence.
+const QUIET: [(&str, &str); 4] = [
+    ("object_store", "warn"),
+    ("openraft", "error"),
+    ("rskafka", "off"),
+    ("rustls", "error"),
+];
 
 /// The filter with what holds whatever it says, and what holds unless it says otherwise.
 fn complete(filter: &str) -> Result<EnvFilter, StartError> {

@@ -1,6 +1,7 @@
 //! MQTT against real processes: mosquitto's clients, paho, MQTT.js and slixmpp, and raw packets for what they would not
 //! send.
 
+mod bridging;
 mod browsing;
 mod devices;
 mod quotas;

@@ -66,12 +66,21 @@ impl Raw {
         raw
     }
 
-    fn watcher(place: &Place, filter: &str) -> Self {
+    pub(super) fn watcher(place: &Place, filter: &str) -> Self {
         Self::connected(place, Packet::Connect(Box::new(connect("")))).subscribed(filter)
     }
 
+    /// A subscriber at another broker.
+    pub(super) fn watcher_at(place: &Place, port: u16, filter: &str) -> Self {
+        let stream = TcpStream::connect((place.ip, port)).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut raw = Self(stream, Version::V5).packets(&[Packet::Connect(Box::new(connect("local")))]);
+        assert_eq!(raw.reason(), Some(Reason::SUCCESS));
+        raw.subscribed(filter)
+    }
+
     /// The payload of the next message.
-    fn payload(&mut self) -> String {
+    pub(super) fn payload(&mut self) -> String {
         loop {
             if let Packet::Publish(publish) = self.packet().expect("a message") {
                 return String::from_utf8(publish.payload.into()).unwrap();
@@ -81,7 +90,7 @@ impl Raw {
 }
 
 /// Runs `mosquitto_pub` or `mosquitto_sub`, and returns what it has printed.
-fn mosquitto(place: &Place, line: &str) -> String {
+pub(super) fn mosquitto(place: &Place, line: &str) -> String {
     let mut words = line.split(' ');
     let mut command = Command::new(format!("mosquitto_{}", words.next().unwrap()));
     command.args(["-h", &place.ip.to_string(), "-u", "romeo", "-P", "wherefore"]);
@@ -113,7 +122,7 @@ fn mqtt_3_1_keeps_a_session_and_uses_every_qos() {
     );
 }
 
-struct Site(Child);
+pub(super) struct Site(pub(super) Child);
 
 impl Drop for Site {
     fn drop(&mut self) {
@@ -138,11 +147,7 @@ fn a_mosquitto_bridges_in_both_directions_without_a_loop() {
     assert_eq!(state.payload(), "1");
     // The bridge has subscribed when the retained value has come.
     assert_eq!(mosquitto(&place, "sub -p 1884 -t cmd/mode -C 1 -W 60"), "eco\n");
-    let stream = TcpStream::connect((ip, 1884)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut local = Raw(stream, Version::V5).packets(&[Packet::Connect(Box::new(connect("local")))]);
-    assert_eq!(local.reason(), Some(Reason::SUCCESS));
-    let mut local = local.subscribed("both");
+    let mut local = Raw::watcher_at(&place, 1884, "both");
 
     // An echo would come before the next message.
     for (port, payload) in [(1884, "up"), (1883, "down"), (1884, "again"), (1883, "last")] {

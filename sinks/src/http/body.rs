@@ -1,0 +1,107 @@
+//! The body of a request: the text of each record, and how texts are joined.
+
+use reqwest::header::HeaderValue;
+
+use super::{
+    influx::Points,
+    template::{Escape, Template},
+};
+use crate::{Format, Record, Settings, lines::JsonLines};
+
+const RECORDS: u32 = 1000;
+
+/// How one sink writes its requests.
+pub(super) struct Body {
+    pub(super) content_type: HeaderValue,
+    pub(super) records_max: usize,
+    joint: Joint,
+    text: Text,
+}
+
+enum Joint {
+    Lines,
+    Array,
+    /// A body is the text of one record.
+    Document,
+}
+
+enum Text {
+    Json(JsonLines),
+    Template(Template),
+    Influx(Points),
+}
+
+impl Body {
+    /// The error is a sentence about the settings.
+    pub(super) fn of(settings: &Settings) -> Result<Self, String> {
+        let is_influx = settings.format == Some(Format::Influx);
+        if !is_influx && (settings.measurement.is_some() || !settings.tags.is_empty()) {
+            return Err("`measurement` and `tags` need the format influx".to_owned());
+        }
+        let usual = if is_influx {
+            "text/plain"
+        } else {
+            "application/x-ndjson"
+        };
+        let content_type = settings.content_type.as_deref().unwrap_or(usual);
+        let essence = content_type.split(';').next().unwrap_or_default().trim();
+        let essence = essence.to_ascii_lowercase();
+        let escape = escape_of(&essence)?;
+        let text = match (&settings.template, settings.format, escape) {
+            (Some(template), None, _) => Text::Template(Template::parse(template, &settings.columns, escape)?),
+            (Some(_), Some(_), _) => return Err("a sink has either a `format` or a `template`".to_owned()),
+            (None, Some(Format::Influx), Escape::Text) => Text::Influx(Points::of(settings)?),
+            (None, None | Some(Format::Json), Escape::Json | Escape::Text) => Text::Json(JsonLines::of(settings)),
+            (None, ..) => return Err(format!("{essence} needs a `template`")),
+        };
+        let records_max = match (settings.batch_records, escape) {
+            (Some(0), _) => return Err("`batch_records` is at least 1".to_owned()),
+            (None | Some(1), Escape::Form | Escape::Xml) => 1,
+            (_, Escape::Form | Escape::Xml) => return Err(format!("a request with {essence} has one record")),
+            (records, _) => records.unwrap_or(RECORDS) as usize,
+        };
+        let is_document = essence.ends_with("/json") || essence.ends_with("+json");
+        let joint = match escape {
+            Escape::Json if is_document && records_max > 1 => Joint::Array,
+            Escape::Form | Escape::Xml => Joint::Document,
+            _ => Joint::Lines,
+        };
+        Ok(Self {
+            content_type: content_type.parse().map_err(|_| "`content_type` is no media type")?,
+            records_max,
+            joint,
+            text,
+        })
+    }
+
+    /// The text of a record, or the reason why the record does not fit.
+    pub(super) fn text(&self, record: &Record) -> Result<String, String> {
+        match &self.text {
+            Text::Json(lines) => lines.line(record),
+            Text::Template(template) => template.fill(record),
+            Text::Influx(points) => points.line(record),
+        }
+    }
+
+    /// The body for at most `records_max` texts.
+    pub(super) fn join(&self, texts: &[String]) -> String {
+        match self.joint {
+            Joint::Lines => texts.join("\n") + "\n",
+            Joint::Array => format!("[{}]", texts.join(",")),
+            Joint::Document => texts.concat(),
+        }
+    }
+}
+
+fn escape_of(essence: &str) -> Result<Escape, String> {
+    match essence {
+        "application/x-www-form-urlencoded" => Ok(Escape::Form),
+        "text/plain" | "text/tab-separated-values" => Ok(Escape::Text),
+        _ if essence.contains("json") => Ok(Escape::Json),
+        _ if essence.ends_with("xml") => Ok(Escape::Xml),
+        _ => Err(format!(
+            "values cannot be escaped for {essence:?}: name JSON, JSON lines, XML, a form, text/plain or \
+             text/tab-separated-values"
+        )),
+    }
+}

@@ -1,0 +1,232 @@
+//! Points in the line protocol of InfluxDB: `MEASUREMENT,TAG=VALUE FIELD=VALUE NANOSECONDS`.
+
+use std::{collections::BTreeMap, fmt::Write as _};
+
+use serde_json::Value as Json;
+
+use super::template::backslashed;
+use crate::{Column, Record, Settings, Source, Type, Value, json, row};
+
+const MEASUREMENT: &str = "heronry_records";
+
+/// The column that is the time of a point. InfluxDB allows no tag or field of this name.
+const TIME: &str = "time";
+
+/// Fields that one payload becomes at most.
+const FIELDS_MAX: usize = 1000;
+const NAME_BYTES_MAX: usize = 256;
+
+/// How the records of one sink become points.
+pub(super) struct Points {
+    measurement: String,
+    columns: Vec<Column>,
+    /// One for each column.
+    roles: Vec<Role>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Tag,
+    Field,
+    Time,
+}
+
+impl Points {
+    pub(super) fn of(settings: &Settings) -> Result<Self, String> {
+        let mut columns = settings.columns.clone();
+        if columns.is_empty() {
+            columns.push(Column::of(Source::Topic));
+        }
+        let is_column = |name: &String| name != TIME && columns.iter().any(|column| column.name == *name);
+        if let Some(tag) = settings.tags.iter().find(|tag| !is_column(tag)) {
+            return Err(format!("the tag {tag:?} is no column of the sink"));
+        }
+        let is_tag = |column: &Column| match column.from {
+            _ if !settings.tags.is_empty() => settings.tags.contains(&column.name),
+            Source::Topic | Source::Level(_) | Source::Publisher | Source::Account | Source::Client => true,
+            _ => false,
+        };
+        let mut roles = Vec::new();
+        for column in &mut columns {
+            escaped(&column.name)?;
+            roles.push(if column.name == TIME {
+                column.kind = Some(Type::Time);
+                Role::Time
+            } else if is_tag(column) {
+                column.kind.get_or_insert(Type::Text);
+                Role::Tag
+            } else {
+                Role::Field
+            });
+        }
+        let measurement = settings.measurement.as_deref().unwrap_or(MEASUREMENT);
+        if measurement.starts_with('#') || measurement.contains('=') {
+            return Err("the name of a measurement has no = and does not begin with #".to_owned());
+        }
+        Ok(Self {
+            measurement: escaped(measurement)?,
+            columns,
+            roles,
+        })
+    }
+
+    /// The line for a record, or the reason why the record does not fit.
+    pub(super) fn line(&self, record: &Record) -> Result<String, String> {
+        // Points with equal tags and times replace each other. The part tells two records of one microsecond apart.
+        let mut time = i128::from(record.id.at) * 1000 + i128::from(record.id.part % 1000);
+        let (mut tags, mut fields) = (BTreeMap::new(), BTreeMap::new());
+        for ((column, role), value) in self.columns.iter().zip(&self.roles).zip(row(&self.columns, record)?) {
+            match (role, value) {
+                (Role::Time, Value::Time(at)) if column.from != Source::Time => {
+                    let nanoseconds = at.timestamp_nanos_opt();
+                    time = nanoseconds.ok_or("the time is not between 1678 and 2261")?.into();
+                }
+                (Role::Time, _) | (_, Value::Null) => {}
+                (Role::Tag, value) => _ = tags.insert(&column.name, value.to_text().into_owned()),
+                (Role::Field, value) => _ = fields.insert(column.name.clone(), field(value)),
+            }
+        }
+        if !self.roles.contains(&Role::Field) {
+            fields = self.fields_of_payload(record)?;
+        }
+        if fields.is_empty() {
+            return Err("the record has none of the fields".to_owned());
+        }
+        let mut line = self.measurement.clone();
+        for (name, value) in tags.iter().filter(|(_, value)| !value.is_empty()) {
+            let _ = write!(line, ",{}={}", escaped(name)?, escaped(value)?);
+        }
+        for (index, (name, value)) in fields.iter().enumerate() {
+            let before = if index == 0 { ' ' } else { ',' };
+            let _ = write!(line, "{before}{}={value}", escaped(name)?);
+        }
+        let _ = write!(line, " {time}");
+        Ok(line)
+    }
+
+    /// The id, and all values of the payload. A field has one type, so a plain value is named after its type.
+    fn fields_of_payload(&self, record: &Record) -> Result<BTreeMap<String, String>, String> {
+        let payload = match json::text(&record.payload) {
+            Some(text) => serde_json::from_str(text).map_err(|error| format!("the payload cannot be read: {error}"))?,
+            None => Json::from(str::from_utf8(&record.payload).map_err(|_| "the payload is neither JSON nor text")?),
+        };
+        let name = match payload {
+            Json::Object(_) => "",
+            Json::String(_) => "text",
+            Json::Bool(_) => "state",
+            _ => "value",
+        };
+        let mut found = Vec::new();
+        flatten(name.to_owned(), payload, &mut found)?;
+        let mut fields = BTreeMap::from([("id".to_owned(), field(Value::Text(record.id.to_string())))]);
+        for (mut name, value) in found {
+            while fields.contains_key(&name) || name == TIME || self.columns.iter().any(|column| column.name == name) {
+                name.insert_str(0, "payload_");
+            }
+            fields.insert(name, field(value));
+        }
+        Ok(fields)
+    }
+}
+
+/// Lists the values inside JSON, with names such as `air_t` and `cells_0`.
+fn flatten(name: String, json: Json, found: &mut Vec<(String, Value)>) -> Result<(), String> {
+    if name.len() > NAME_BYTES_MAX || found.len() >= FIELDS_MAX {
+        return Err(format!(
+            "the payload has more than {FIELDS_MAX} values, or a name of more than {NAME_BYTES_MAX} bytes"
+        ));
+    }
+    let inner = |key: String| if name.is_empty() { key } else { format!("{name}_{key}") };
+    let value = match json {
+        Json::Object(members) => {
+            return (members.into_iter()).try_for_each(|(key, member)| flatten(inner(key), member, found));
+        }
+        Json::Array(elements) => {
+            let mut elements = elements.into_iter().enumerate();
+            return elements.try_for_each(|(index, element)| flatten(inner(index.to_string()), element, found));
+        }
+        Json::Null => return Ok(()),
+        Json::Bool(truth) => Value::Boolean(truth),
+        Json::Number(number) => Value::Float(number.as_f64().unwrap_or_default()),
+        Json::String(text) => Value::Text(text),
+    };
+    found.push((name, value));
+    Ok(())
+}
+
+/// The value of a field. A number of JSON is a float also when it is whole, or 21 would conflict with 21.5.
+fn field(value: Value) -> String {
+    if let Value::Integer(number) = value {
+        return format!("{number}i");
+    }
+    match value.unwrapped() {
+        plain @ (Value::Integer(_) | Value::Float(_) | Value::Boolean(_)) => plain.to_text().into_owned(),
+        other => format!("\"{}\"", backslashed(&other.to_text())),
+    }
+}
+
+/// A name, or the value of a tag. The protocol has no way to write a line end there, and the versions of InfluxDB
+/// disagree about a backslash before anything but a letter or a digit.
+fn escaped(text: &str) -> Result<String, String> {
+    let mut behind_backslashes = text.split('\\').skip(1);
+    let is_ambiguous = behind_backslashes.any(|rest| !rest.starts_with(char::is_alphanumeric));
+    if text.is_empty() || is_ambiguous || text.contains(char::is_control) {
+        let beginning: String = text.chars().take(40).collect();
+        return Err(format!(
+            "the line protocol cannot have {beginning:?} as a name or a tag"
+        ));
+    }
+    Ok(text.replace(',', r"\,").replace('=', r"\=").replace(' ', r"\ "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::record;
+
+    fn line(columns: &str, tags: &[&str], topic: &str, payload: &str) -> Result<String, String> {
+        let settings = Settings {
+            columns: columns.split_whitespace().map(|text| text.parse().unwrap()).collect(),
+            tags: tags.iter().map(ToString::to_string).collect(),
+            measurement: Some("m".to_owned()),
+            ..Settings::default()
+        };
+        let line = Points::of(&settings)?.line(&record(7, topic, payload))?;
+        Ok(line.replace("0000000000000007-0000", "ID"))
+    }
+
+    #[test]
+    fn a_payload_becomes_fields_without_a_mapping() {
+        for (payload, fields) in [
+            ("21", r#"id="ID",value=21.0"#),
+            ("true", r#"id="ID",state=true"#),
+            ("a\"\nb", r#"id="ID",text="a\"\nb""#),
+            (r#"{"a b":{"c":[1]},"d":null}"#, r#"a\ b_c_0=1.0,id="ID""#),
+            (r#"{"id":1,"time":2}"#, r#"id="ID",payload_id=1.0,payload_time=2.0"#),
+        ] {
+            let expected = format!(r"m,topic=a\,b\=c {fields} 7000");
+            assert_eq!(line("", &[], "a,b=c", payload), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn columns_are_tags_fields_and_the_time() {
+        let payload = r#"{"t":21,"n":3,"room":"k","at":1798372800}"#;
+        for (columns, tags, expected) in [
+            ("d=topic.2 t=/t n:integer=/n", &[][..], "m,d=d1 n=3i,t=21 7000"),
+            ("d=topic.2 room=/room", &["room"][..], r#"m,room=k d="d1" 7000"#),
+            ("t=/t time=/at x:optional=/x", &[][..], "m t=21 1798372800000000000"),
+        ] {
+            assert_eq!(line(columns, tags, "air/d1", payload).as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn what_the_protocol_cannot_say_is_refused() {
+        for (topic, payload) in [("a\nb", "1"), ("a\\", "1"), ("a\\,b", "1"), ("a", r#"{"x\n":1}"#)] {
+            let reason = line("", &[], topic, payload).unwrap_err();
+            assert!(reason.starts_with("the line protocol cannot have"), "{reason}");
+        }
+        assert!(line("", &[], "a", &format!("[{}0]", "0,".repeat(FIELDS_MAX))).is_err());
+    }
+}

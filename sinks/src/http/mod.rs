@@ -1,0 +1,200 @@
+//! The HTTP target: records are posted in batches, in order, at least once.
+//!
+//! A request that is refused with 400, 413 or 422 is halved until single records are. Such a record is only a *suspect*,
+//! since an altered table refuses every record too. It is rejected once the target has taken another one.
+
+mod body;
+mod endpoint;
+mod influx;
+mod template;
+#[cfg(test)]
+mod tests;
+
+use futures::future::BoxFuture;
+
+use self::{body::Body, endpoint::Endpoint};
+use crate::{
+    Access, Batch, Context, Format, Problem, Record, RecordId, Rejected, Secret, Settings, Target, Written,
+    kinds::Kind, network, progress::Interruption,
+};
+
+/// Bytes of texts after which a request takes no further record.
+const REQUEST_BYTES: usize = 1 << 20;
+const HEADERS_MAX: usize = 32;
+
+/// Suspects in a row after which the target has to show that it takes anything, and records with which it may.
+const SUSPECTS_MAX: usize = 16;
+
+pub(crate) const KIND: Kind = Kind {
+    schemes: &["http", "https"],
+    settings: &[
+        "columns",
+        "format",
+        "template",
+        "content_type",
+        "headers",
+        "batch_records",
+        "measurement",
+        "tags",
+    ],
+    check,
+    open: |context| Box::pin(open(context)),
+    preview,
+    probe: |context| Box::pin(probe(context)),
+};
+
+struct Http {
+    endpoint: Endpoint,
+    body: Body,
+    /// [`REQUEST_BYTES`], or less after a 413.
+    bytes_max: usize,
+    /// The text that the target has taken last.
+    taken: Option<String>,
+    interruption: Interruption,
+}
+
+/// The records of a batch that have a text.
+#[derive(Default)]
+struct Delivery {
+    ids: Vec<RecordId>,
+    texts: Vec<String>,
+    /// How many of them are taken or rejected.
+    settled: usize,
+    rejected: Vec<Rejected>,
+}
+
+fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
+    let url = network::parse(&settings.to)?;
+    Body::of(settings)?;
+    let is_coarse = |(name, value): (&str, &str)| name == "precision" && !value.starts_with('n');
+    if settings.format == Some(Format::Influx) && url.query_pairs().any(|(name, value)| is_coarse((&name, &value))) {
+        return Err("the times of points are nanoseconds: take `precision` out of the URL".to_owned());
+    }
+    if settings.headers.len() > HEADERS_MAX {
+        return Err(format!("a sink has at most {HEADERS_MAX} headers"));
+    }
+    for (name, secret) in &settings.headers {
+        endpoint::header_name(name)?;
+        if let Secret::Value(text) = secret {
+            endpoint::header_value(name, text)?;
+        }
+    }
+    Ok(vec![network::host(&url).to_owned()])
+}
+
+async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+    let body = Body::of(&context.settings).map_err(Problem)?;
+    Ok(Box::new(Http {
+        endpoint: Endpoint::new(context, body.content_type.clone()).await?,
+        body,
+        bytes_max: REQUEST_BYTES,
+        taken: None,
+        interruption: Interruption::default(),
+    }))
+}
+
+fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
+    Body::of(settings)?.text(record).map(Some)
+}
+
+/// No request is harmless at every target, so this ends with the handshake.
+async fn probe(context: Context) -> Result<Settings, Problem> {
+    let url = network::parse(&context.settings.to).map_err(Problem)?;
+    let port = url.port_or_known_default().unwrap_or_default();
+    network::connect(&context, network::host(&url), port, url.scheme() == "https").await?;
+    open(context.clone()).await?;
+    Ok(context.settings)
+}
+
+impl Target for Http {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+        Box::pin(async move {
+            self.interruption.check()?;
+            let mut delivery = Delivery::default();
+            for record in &batch.records {
+                match self.body.text(record) {
+                    Ok(text) => {
+                        delivery.ids.push(record.id);
+                        delivery.texts.push(text);
+                    }
+                    Err(reason) => delivery.rejected.push(Rejected { id: record.id, reason }),
+                }
+            }
+            let outcome = self.deliver(&mut delivery).await;
+            let settled = &delivery.ids[..delivery.settled];
+            self.interruption.confirm(batch, outcome, settled, delivery.rejected)
+        })
+    }
+
+    fn broken(&mut self) -> BoxFuture<'_, Problem> {
+        Box::pin(self.interruption.problem())
+    }
+}
+
+impl Http {
+    async fn deliver(&mut self, delivery: &mut Delivery) -> Result<(), Problem> {
+        let (texts, mut next) = (&delivery.texts, 0);
+        // The sizes of the halves that are still to be sent, the next one last.
+        let mut halves = Vec::new();
+        let (mut suspects, mut suspects_max) = (Vec::new(), SUSPECTS_MAX);
+        while next < texts.len() {
+            let count = halves.pop().unwrap_or_else(|| self.fitting(&texts[next..]));
+            let refusal = self.post(&texts[next..next + count]).await?;
+            if refusal.is_some() && count > 1 {
+                halves.extend([count - count / 2, count / 2]);
+                continue;
+            }
+            next += count;
+            if let Some(answer) = refusal {
+                let (id, reason) = (delivery.ids[next - 1], format!("the target answers {answer}"));
+                suspects.push(Rejected { id, reason });
+                let is_alone = next == texts.len() && delivery.settled == 0;
+                if is_alone || suspects.len() == suspects_max {
+                    self.take_any(&texts[next..], &answer).await?;
+                    suspects_max *= 2;
+                } else if next < texts.len() {
+                    continue;
+                }
+            }
+            delivery.rejected.append(&mut suspects);
+            delivery.settled = next;
+        }
+        Ok(())
+    }
+
+    /// Has the target take something: the last text that it has taken, once more, or one of some later texts.
+    async fn take_any(&mut self, later: &[String], answer: &str) -> Result<(), Problem> {
+        let samples = later.iter().rev().step_by(later.len() / SUSPECTS_MAX + 1).cloned();
+        let witnesses: Vec<_> = self.taken.take().into_iter().chain(samples).collect();
+        for text in witnesses {
+            if self.post(&[text]).await?.is_none() {
+                return Ok(());
+            }
+        }
+        Err(Problem(format!("the target takes no record, and answers {answer}")))
+    }
+
+    /// How many of these texts the next request has.
+    fn fitting(&self, texts: &[String]) -> usize {
+        let mut bytes = 0;
+        let fitting = texts.iter().take(self.body.records_max).take_while(|text| {
+            bytes += text.len() + 1;
+            bytes <= self.bytes_max
+        });
+        fitting.count().max(1)
+    }
+
+    /// Sends texts in one request, and returns the answer if that is a refusal.
+    async fn post(&mut self, texts: &[String]) -> Result<Option<String>, Problem> {
+        let body = self.body.join(texts);
+        let bytes = body.len();
+        let Some(refusal) = self.endpoint.post(body).await? else {
+            self.taken = texts.last().cloned();
+            return Ok(None);
+        };
+        if refusal.is_too_large {
+            self.bytes_max = self.bytes_max.min(bytes / 2);
+        }
+        Ok(Some(refusal.text))
+    }
+}

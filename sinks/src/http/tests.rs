@@ -1,0 +1,277 @@
+//! The HTTP target against a receiver in the test, and against InfluxDB.
+
+use std::{
+    process::{Command, Stdio},
+    sync::{Arc, Mutex},
+};
+
+use axum::{
+    Router,
+    http::{HeaderMap, StatusCode},
+    response::{IntoResponse as _, Response},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    Batch, Position, Record, RecordId, Target, check, open,
+    servers::{self, Server},
+    testing::{Memory, access, batch, context, record, settings},
+};
+
+type Answer = Box<dyn FnMut(&str) -> Response + Send>;
+
+/// A web server that keeps the requests that it takes.
+struct Receiver {
+    url: String,
+    answer: Arc<Mutex<Answer>>,
+    taken: Arc<Mutex<Vec<(HeaderMap, String)>>>,
+    cluster: Arc<Memory>,
+}
+
+impl Receiver {
+    async fn start() -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let receiver = Self {
+            url: format!("http://{}/in", listener.local_addr().unwrap()),
+            answer: Arc::new(Mutex::new(Box::new(|_| status(200)))),
+            taken: Arc::default(),
+            cluster: Arc::default(),
+        };
+        let (answer, taken) = (Arc::clone(&receiver.answer), Arc::clone(&receiver.taken));
+        let router = Router::new().fallback(move |headers: HeaderMap, body: String| {
+            let response = (answer.lock().unwrap())(&body);
+            if response.status().is_success() {
+                taken.lock().unwrap().push((headers, body));
+            }
+            std::future::ready(response)
+        });
+        tokio::spawn(axum::serve(listener, router).into_future());
+        receiver
+    }
+
+    fn answers(&self, answer: impl FnMut(&str) -> Response + Send + 'static) {
+        *self.answer.lock().unwrap() = Box::new(answer);
+    }
+
+    async fn open(&self, mut more: Value) -> Box<dyn Target> {
+        more["to"] = self.url.as_str().into();
+        open(context(settings(more), &self.cluster)).await.unwrap()
+    }
+
+    /// A sink that sends bare payloads.
+    async fn open_bare(&self) -> Box<dyn Target> {
+        let bare = json!({"template": "{{payload}}", "content_type": "text/plain"});
+        self.open(bare).await
+    }
+
+    fn lines(&self) -> String {
+        let taken = self.taken.lock().unwrap();
+        let lines: Vec<_> = taken.iter().flat_map(|(_, body)| body.lines()).collect();
+        lines.join(" ")
+    }
+}
+
+fn status(code: u16) -> Response {
+    (StatusCode::from_u16(code).unwrap(), "as\nsaid").into_response()
+}
+
+/// A record for each word, from the time 1 on.
+fn words(text: &str) -> Batch {
+    batch((1..).zip(text.split(' ')).map(|(at, word)| record(at, "t", word)))
+}
+
+#[tokio::test]
+async fn a_batch_is_one_request_with_ids_and_secrets() {
+    let receiver = Receiver::start().await;
+    let secrets = json!({"password": {"value": "token"}, "headers": {"X-Key": {"value": "key"}}});
+    let written = receiver.open(secrets).await.write(&words("1 on")).await.unwrap();
+    assert_eq!(written.through, Position::from([(0, 2)]));
+
+    let (headers, body) = receiver.taken.lock().unwrap().remove(0);
+    let sent = ["content-type", "authorization", "x-key"].map(|name| headers[name].to_str().unwrap());
+    assert_eq!(sent, ["application/x-ndjson", "Bearer token", "key"]);
+    let lines: Vec<Value> = body.lines().map(|line| line.parse().unwrap()).collect();
+    let second = json!({"id": "0000000000000002-0000", "time": "1970-01-01T00:00:00.000002Z", "topic": "t",
+        "publisher": "fleet@localhost/c1", "payload": "on"});
+    assert_eq!((lines.len(), &lines[1]), (2, &second));
+}
+
+#[tokio::test]
+async fn the_content_type_decides_how_records_are_joined() {
+    for (content_type, records, bodies) in [
+        ("application/json", 2, "[1,2] [3]"),
+        ("application/json", 1, "1 2 3"),
+        ("application/x-www-form-urlencoded", 1, "1 2 3"),
+    ] {
+        let receiver = Receiver::start().await;
+        let more = json!({"template": "{{payload}}", "content_type": content_type, "batch_records": records});
+        receiver.open(more).await.write(&words("1 2 3")).await.unwrap();
+        assert_eq!(receiver.lines(), bodies);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_record_is_found_and_the_others_keep_their_order() {
+    for code in [400, 413, 422] {
+        let receiver = Receiver::start().await;
+        receiver.answers(move |body| status(if body.contains("bad") { code } else { 204 }));
+        let written = receiver.open_bare().await.write(&words("bad a b bad c d bad")).await;
+        let written = written.unwrap();
+        assert_eq!(receiver.lines(), "a b c d");
+        let times: Vec<_> = written.rejected.iter().map(|rejected| rejected.id.at).collect();
+        assert_eq!((times, written.through[&0]), (vec![1, 4, 7], 7));
+        assert!(written.rejected[0].reason.ends_with(": as said"));
+    }
+}
+
+#[tokio::test]
+async fn a_lone_record_is_rejected_only_while_the_target_takes_another() {
+    let receiver = Receiver::start().await;
+    receiver.answers(|body| status(if body.contains("bad") { 400 } else { 204 }));
+    let mut target = receiver.open_bare().await;
+    target.write(&words("a")).await.unwrap();
+    assert_eq!(target.write(&words("bad")).await.unwrap().rejected.len(), 1);
+
+    receiver.answers(|_| status(400));
+    let problem = target.write(&words("b")).await.unwrap_err();
+    assert_eq!(
+        problem.0,
+        "the target takes no record, and answers 400 Bad Request: as said"
+    );
+}
+
+#[tokio::test]
+async fn a_target_that_refuses_everything_gets_few_requests_and_makes_no_dead_letters() {
+    let (receiver, mut requests) = (Receiver::start().await, 0);
+    receiver.answers(move |_| {
+        requests += 1;
+        status(if requests < 64 { 400 } else { 500 })
+    });
+    let problem = receiver.open_bare().await.write(&words(&"a ".repeat(999))).await;
+    assert!(problem.unwrap_err().0.starts_with("the target takes no record"));
+}
+
+#[tokio::test]
+async fn many_bad_records_do_not_block_a_good_one() {
+    let receiver = Receiver::start().await;
+    receiver.answers(|body| status(if body.contains("bad") { 400 } else { 204 }));
+    let written = receiver
+        .open_bare()
+        .await
+        .write(&words(&("bad ".repeat(40) + "a")))
+        .await;
+    assert_eq!(written.unwrap().rejected.len(), 40);
+}
+
+#[tokio::test]
+async fn other_answers_are_the_sinks_problem() {
+    let receiver = Receiver::start().await;
+    for (code, end) in [
+        (307, "give the final URL"),
+        (401, "check the user, the password and the headers"),
+        (404, "404 Not Found: as said"),
+        (503, "503 Service Unavailable: as said"),
+    ] {
+        let location = [("location", receiver.url.clone())];
+        receiver.answers(move |_| (location.clone(), status(code)).into_response());
+        let problem = receiver.open_bare().await.write(&words("a b")).await.unwrap_err();
+        assert!(problem.0.ends_with(end), "{problem}");
+    }
+}
+
+#[tokio::test]
+async fn a_rate_limit_keeps_what_has_arrived_and_is_obeyed_by_the_next_runner() {
+    let receiver = Receiver::start().await;
+    receiver.answers(|body| match body.contains("late") {
+        true => ([("retry-after", "900")], status(429)).into_response(),
+        false => status(200),
+    });
+    let mut target = receiver.open(json!({"batch_records": 1})).await;
+    assert_eq!(target.write(&words("a b late c")).await.unwrap().through[&0], 2);
+    let problem = target.broken().await;
+    assert!(problem.0.ends_with("asks for a pause of 900s"), "{problem}");
+    assert_eq!(target.write(&words("d")).await, Err(problem.clone()));
+
+    let mut next = context(settings(json!({"to": receiver.url})), &receiver.cluster);
+    assert_eq!(open(next.clone()).await.err(), Some(problem));
+    next.version += 1;
+    assert!(open(next).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_tenant_does_not_reach_a_closed_address() {
+    let receiver = Receiver::start().await;
+    let mut tenant = context(settings(json!({"to": receiver.url})), &receiver.cluster);
+    tenant.access = access(false);
+    assert!(open(tenant).await.err().unwrap().0.contains("gateway.callbacks.allow"));
+}
+
+#[tokio::test]
+async fn wrong_settings_are_refused_in_a_sentence() {
+    for (mut wrong, words) in [
+        (json!({"headers": {"X": {"value": "a\r\nb: c"}}}), "has a line end"),
+        (json!({"headers": {"Host": {"value": "a"}}}), "cannot be set"),
+        (json!({"format": "influx", "tags": ["x"]}), "is no column"),
+        (json!({"format": "influx"}), "take `precision` out"),
+        (
+            json!({"template": "{{id}}", "content_type": "text/html"}),
+            "cannot be escaped",
+        ),
+        (json!({"batch_records": 0}), "at least 1"),
+    ] {
+        wrong["to"] = "http://127.0.0.1/write?precision=s".into();
+        let sentence = check(&settings(wrong), &access(true)).await.unwrap_err();
+        assert!(sentence.contains(words), "{sentence}");
+    }
+}
+
+#[tokio::test]
+async fn real_influxdb_gets_each_point_once_and_refuses_a_conflicting_one() {
+    servers::install("influxdb");
+    let (directory, address) = (tempfile::tempdir().unwrap(), servers::address());
+    let mut command = Command::new("influxd");
+    command.args(["run", "-config", "/dev/null"]).stderr(Stdio::null());
+    command.envs(
+        ["META_DIR", "DATA_DIR", "DATA_WAL_DIR"].map(|key| (format!("INFLUXDB_{key}"), directory.path().join(key))),
+    );
+    command.env("INFLUXDB_REPORTING_DISABLED", "true");
+    command.env("INFLUXDB_BIND_ADDRESS", servers::address().to_string());
+    command.env("INFLUXDB_HTTP_BIND_ADDRESS", address.to_string());
+    let _server = Server::start(&mut command).listening(address);
+    let query = |text: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--noproxy", "*", "--data-urlencode", &format!("q={text}")]);
+        let output = curl.arg(format!("http://{address}/query?db=iot&epoch=ns")).output();
+        let answer: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+        answer["results"][0]["series"][0]["values"].clone()
+    };
+    let to = format!("http://{address}/write?db=iot");
+    let sink = context(settings(json!({"to": to, "format": "influx"})), &Arc::default());
+    let records = batch([
+        record(1, "a b,c=d", r#"{"t":21,"note":"x\"\nother t=1"}"#),
+        Record {
+            id: RecordId { at: 1, part: 3 },
+            ..record(1, "a b,c=d", r#"{"t":21.5}"#)
+        },
+        record(2, "e", r#"{"t":"warm"}"#),
+        record(3, "e", r#"{"t":7}"#),
+    ]);
+
+    let problem = open(sink.clone()).await.unwrap().write(&records).await.unwrap_err();
+    assert!(problem.0.contains("database not found"), "{problem}");
+    query("create database iot");
+    let mut target = open(sink).await.unwrap();
+    target.write(&batch(records.records[..1].to_vec())).await.unwrap();
+    let rejected = target.write(&records).await.unwrap().rejected;
+    assert!(
+        rejected.len() == 1 && rejected[0].reason.contains("field type conflict"),
+        "{rejected:?}"
+    );
+    let points = json!([
+        [1000, "a b,c=d", 21, "x\"\\nother t=1"],
+        [1003, "a b,c=d", 21.5, null],
+        [3000, "e", 7, null]
+    ]);
+    assert_eq!(query("select topic, t, note from heronry_records"), points);
+    assert_eq!(query("show measurements"), json!([["heronry_records"]]));
+}

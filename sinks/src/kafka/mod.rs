@@ -1,0 +1,182 @@
+//! The Kafka target: records are produced at least once, and all replicas in sync have them before they count. The only
+//! user of `rskafka`.
+//!
+//! A partition has one request under way at a time, so the records of a key stay in order.
+
+mod partitioner;
+#[cfg(test)]
+mod tests;
+mod topic;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use chrono::DateTime;
+use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
+use rskafka::{client::partition::PartitionClient, record::Record as Message};
+use tokio::time::Instant;
+use url::Url;
+
+use self::topic::Topic;
+use crate::{
+    Access, Batch, Context, Problem, Record, Rejected, Settings, Source, Target, Type, Value, Written, kinds::Kind,
+    lines::JsonLines, network, source::Reading,
+};
+
+/// Partitions that are written at a time.
+const PARTITIONS_AT_ONCE: usize = 32;
+
+/// How old the number of partitions may be, as the Java client's `metadata.max.age.ms`.
+const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(300);
+
+pub(crate) const KIND: Kind = Kind {
+    schemes: &["kafka", "kafkas"],
+    settings: &["columns", "key", "sasl"],
+    check,
+    open: |context| Box::pin(open(context)),
+    preview,
+    probe: |context| Box::pin(probe(context)),
+};
+
+/// What `kafka://USER@HOST:PORT,HOST:PORT/TOPIC` names.
+struct Place {
+    /// At least one. The first has the login.
+    brokers: Vec<Url>,
+    topic: String,
+}
+
+/// How the records of one sink become messages.
+struct Messages {
+    key: Source,
+    /// Without it the value is the payload.
+    lines: Option<JsonLines>,
+}
+
+struct Kafka {
+    topic: Topic,
+    messages: Messages,
+    /// A connection to the leader of each partition, made when it is needed.
+    leaders: Vec<Option<PartitionClient>>,
+    counted: Instant,
+}
+
+fn check(settings: &Settings, access: &Access) -> Result<Vec<String>, String> {
+    // The library dials whatever addresses a broker advertises, and offers no place for a check.
+    if !access.is_trusted {
+        return Err(
+            "only an administrator of the cluster may make a sink to Kafka, whose brokers name further \
+                    addresses that `gateway.callbacks` cannot check"
+                .to_owned(),
+        );
+    }
+    let Place { brokers, .. } = Place::parse(&settings.to)?;
+    let has_password = settings.password.is_some() || brokers[0].password().is_some();
+    if has_password == brokers[0].username().is_empty() || (settings.sasl.is_some() && !has_password) {
+        return Err("a login to Kafka needs a user, as in kafkas://USER@HOST/TOPIC, and a password".to_owned());
+    }
+    Ok(brokers.iter().map(|url| network::host(url).to_owned()).collect())
+}
+
+async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+    let messages = Messages::of(&context.settings);
+    let topic = Topic::connect(context).await?;
+    let partitions = topic.partitions_on_demand().await?;
+    Ok(Box::new(Kafka {
+        topic,
+        messages,
+        leaders: (0..partitions).map(|_| None).collect(),
+        counted: Instant::now(),
+    }))
+}
+
+fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
+    let Message { key, value, .. } = Messages::of(settings).message(record)?;
+    let [key, value] = [key, value].map(|bytes| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned());
+    Ok(Some(format!("key {key}, value {value}")))
+}
+
+async fn probe(context: Context) -> Result<Settings, Problem> {
+    Topic::connect(context.clone()).await?.partitions().await?;
+    Ok(context.settings)
+}
+
+impl Place {
+    fn parse(url: &str) -> Result<Self, String> {
+        let rest = url.split_once("://").unwrap_or_default().1;
+        let (authority, topic) = rest.rsplit_once('/').unwrap_or_default();
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
+        if !(1..250).contains(&topic.len()) || !topic.chars().all(is_allowed) || authority.contains('/') {
+            return Err(
+                "write kafka://HOST:PORT/TOPIC, where the topic has letters, digits, `.`, `-` or `_`".to_owned(),
+            );
+        }
+        let (mut login, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        let broker = |host| network::parse(&format!("kafka://{}{host}", std::mem::take(&mut login)));
+        Ok(Self {
+            brokers: hosts.split(',').map(broker).collect::<Result<_, _>>()?,
+            topic: topic.to_owned(),
+        })
+    }
+}
+
+impl Messages {
+    fn of(settings: &Settings) -> Self {
+        Self {
+            key: settings.key.clone().unwrap_or(Source::Publisher),
+            lines: (!settings.columns.is_empty()).then(|| JsonLines::of(settings)),
+        }
+    }
+
+    /// The message for a record, or the reason why the record does not fit.
+    fn message(&self, record: &Record) -> Result<Message, String> {
+        let key = Reading::of(record).value(&self.key);
+        let Some(Ok(Value::Bytes(key))) = key.map(|key| key.convert(Type::Bytes)) else {
+            return Err(format!("the key {} is missing", self.key));
+        };
+        let value = match &self.lines {
+            Some(lines) => lines.line(record)?.into_bytes(),
+            None => record.payload.to_vec(),
+        };
+        let id = record.id.to_string();
+        let headers = [("id", &id), ("topic", &record.topic), ("publisher", &record.publisher)];
+        Ok(Message {
+            key: Some(key.into()),
+            value: Some(value),
+            headers: BTreeMap::from(headers.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec()))),
+            timestamp: DateTime::from_timestamp_micros(record.id.at.cast_signed()).unwrap_or_default(),
+        })
+    }
+}
+
+impl Target for Kafka {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+        Box::pin(async move {
+            if !batch.records.is_empty() && self.counted.elapsed() > PARTITIONS_AGE_MAX {
+                self.leaders.resize_with(self.topic.partitions().await?, || None);
+                self.counted = Instant::now();
+            }
+            let (mut queues, mut rejected) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+            for record in &batch.records {
+                match self.messages.message(record) {
+                    Ok(message) => {
+                        let key = message.key.as_deref().unwrap_or_default();
+                        let partition = partitioner::partition(key, self.leaders.len());
+                        queues.entry(partition).or_default().push((record.id, message));
+                    }
+                    Err(reason) => rejected.push(Rejected { id: record.id, reason }),
+                }
+            }
+            let mut producing = Vec::new();
+            for (partition, leader) in self.leaders.iter_mut().enumerate() {
+                producing.extend(
+                    queues
+                        .get(&partition)
+                        .map(|queue| self.topic.produce(partition, leader, queue)),
+                );
+            }
+            let producing = stream::iter(producing).buffer_unordered(PARTITIONS_AT_ONCE);
+            rejected.extend(producing.try_concat().await?);
+            let through = batch.through.clone();
+            Ok(Written { through, rejected })
+        })
+    }
+}

@@ -1,0 +1,129 @@
+//! The Kafka target against librdkafka's mock cluster.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::{
+    Batch, Context, check, open, probe,
+    servers::{self, Server},
+    testing::{access, batch, context, record, settings},
+};
+
+/// Partition, key, value and headers.
+type Message = (usize, String, String, BTreeMap<String, String>);
+
+struct Mock {
+    server: Server,
+    brokers: String,
+    certificate: NamedTempFile,
+}
+
+impl Mock {
+    fn start() -> Self {
+        let (address, certificate) = (servers::address(), NamedTempFile::new().unwrap());
+        servers::certify(address, certificate.path());
+        let arguments = [&*address.ip().to_string(), certificate.path().to_str().unwrap()];
+        let (requirements, script) = ("sinks/src/kafka/requirements.txt", "sinks/src/kafka/mock_cluster.py");
+        let mut server = Server::python(requirements, script, &arguments);
+        Self {
+            brokers: server.line(),
+            server,
+            certificate,
+        }
+    }
+
+    fn sink(&self, topic: &str) -> Context {
+        sink(json!({"to": format!("kafka://{}/{topic}", self.brokers), "key": "topic"}))
+    }
+
+    fn read(&mut self) -> Vec<Message> {
+        serde_json::from_str(&self.server.ask("read")).unwrap()
+    }
+}
+
+fn sink(json: Value) -> Context {
+    context(settings(json), &Arc::default())
+}
+
+/// A record with this time, as its payload too, for each topic.
+fn round(at: u64, topics: &[&str]) -> Batch {
+    batch(topics.iter().map(|topic| record(at, topic, at.to_string())))
+}
+
+#[tokio::test]
+async fn real_mock_has_each_key_in_its_partition_and_in_order_while_leaders_move() {
+    let (mut mock, keys) = (
+        Mock::start(),
+        ["a", "bc", "def", "ghij", "klmno", "pqrstuvw", "éléphant"],
+    );
+    let mut target = open(mock.sink("readings")).await.unwrap();
+    for (at, broker) in [(1, 1), (2, 2), (3, 1)] {
+        for partition in 0..4 {
+            mock.server.ask(&format!("leader {partition} {broker}"));
+        }
+        assert_eq!(target.write(&round(at, &keys)).await.unwrap().through[&0], at);
+    }
+    let partitions = mock.server.ask(&format!("partition {}", keys.join(" ")));
+    let (partitions, messages) = (serde_json::from_str::<Vec<usize>>(&partitions).unwrap(), mock.read());
+    for (key, partition) in keys.into_iter().zip(partitions) {
+        let own: Vec<_> = messages.iter().filter(|message| message.1 == key).collect();
+        let found: Vec<_> = own.iter().map(|message| (message.0, &*message.2)).collect();
+        assert_eq!(found, ["1", "2", "3"].map(|value| (partition, value)));
+        assert_eq!([&own[0].3["id"], &own[0].3["topic"]], ["0000000000000001-0000", key]);
+    }
+}
+
+#[tokio::test]
+async fn real_mock_refuses_one_record_that_is_too_large_and_all_without_a_right() {
+    let mut mock = Mock::start();
+    let mut target = open(mock.sink("readings")).await.unwrap();
+    // MESSAGE_TOO_LARGE, for both records and then for the first.
+    mock.server.ask("fail 10 10");
+    let written = target
+        .write(&batch([record(1, "t", "large"), record(2, "t", "s")]))
+        .await;
+    let rejected = written.unwrap().rejected;
+    assert!(rejected.len() == 1 && rejected[0].id.at == 1 && rejected[0].reason.contains("max.message.bytes"));
+    assert_eq!(mock.read().iter().map(|message| &*message.2).collect::<Vec<_>>(), ["s"]);
+
+    mock.server.ask("fail 29");
+    let problem = target.write(&round(3, &["t"])).await.unwrap_err();
+    assert_eq!(problem.0, "Kafka answers TopicAuthorizationFailed");
+    let problem = probe(mock.sink("other")).await.unwrap_err();
+    assert!(problem.0.starts_with("Kafka has no topic other"), "{problem}");
+}
+
+#[tokio::test]
+async fn real_mock_behind_tls_wants_the_password_and_its_end_is_noticed() {
+    let mut mock = Mock::start();
+    let address: String = serde_json::from_str(&mock.server.ask("secure")).unwrap();
+    let with = |password| {
+        let (to, ca) = (format!("kafkas://iot@{address}/readings"), mock.certificate.path());
+        sink(json!({"to": to, "password": {"value": password}, "ca": {"file": ca}}))
+    };
+    let (right, wrong) = (with("wherefore"), with("wrong"));
+    let mut target = open(right).await.unwrap();
+    target.write(&round(1, &["t"])).await.unwrap();
+    let problem = open(wrong).await.err().unwrap();
+    assert!(problem.0.contains("SaslAuthenticationFailed"), "{problem}");
+
+    drop(mock);
+    let problem = target.write(&round(2, &["t"])).await.unwrap_err();
+    assert!(problem.0.starts_with("Kafka cannot be used: IO Error"), "{problem}");
+}
+
+#[tokio::test]
+async fn wrong_settings_are_refused_in_a_sentence() {
+    for (to, is_trusted, words) in [
+        ("kafka://k1,k2:9093/t", false, "only an administrator"),
+        ("kafka://k1:9092", true, "write kafka://HOST:PORT/TOPIC"),
+        ("kafka://k1/a/b", true, "write kafka://HOST:PORT/TOPIC"),
+        ("kafka://k1,/t", true, "names no host"),
+        ("kafka://iot@k1/t", true, "and a password"),
+    ] {
+        let sentence = check(&settings(json!({"to": to})), &access(is_trusted)).await;
+        assert!(sentence.as_ref().unwrap_err().contains(words), "{sentence:?}");
+    }
+}

@@ -1,0 +1,319 @@
+//! The MQTT target: a bridge to another broker, at least once in both directions. Sections are those of MQTT 5.0.
+//!
+//! The bridge has no task. It runs while the runner waits for [`Target::write`] or [`Target::broken`].
+
+mod crossing;
+mod inward;
+mod link;
+mod outward;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::{sync::Arc, time::UNIX_EPOCH};
+
+use futures::future::BoxFuture;
+use heronry_mqtt::{Ack, Packet, Publish, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep_until};
+
+use self::{
+    crossing::Crossing,
+    inward::Inward,
+    link::{Link, refusal},
+    outward::Outward,
+    rules::Rules,
+};
+use crate::{
+    Access, Batch, Context, Problem, Record, Rejected, Settings, Target, Written, kinds::Kind, network,
+    progress::Interruption,
+};
+
+const CLIENT_ID_BYTES_MAX: usize = 256;
+
+pub(crate) const KIND: Kind = Kind {
+    schemes: &["mqtt", "mqtts"],
+    settings: &["bridge", "client_id"],
+    check,
+    open: |context| Box::pin(open(context)),
+    preview,
+    probe: |context| Box::pin(probe(context)),
+};
+
+/// The sink's note.
+#[derive(Serialize, Deserialize)]
+struct Note {
+    /// The bridge's mark on messages, and its usual client identifier. Sites have equal names, so it has a time too.
+    mark: String,
+    /// What its session may be subscribed to.
+    filters: Vec<String>,
+}
+
+struct Bridge {
+    context: Arc<Context>,
+    crossing: Arc<Crossing>,
+    link: Link,
+    inward: Inward,
+    outward: Outward,
+    /// Requests that the other broker has not answered: pings, SUBSCRIBE and UNSUBSCRIBE.
+    requests: usize,
+    /// When it has last answered, or was last sent a request or a publish.
+    progressed: Instant,
+    interruption: Interruption,
+}
+
+fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
+    let url = network::parse(&settings.to)?;
+    if url.path().len() > 1 || url.query().is_some() || url.fragment().is_some() {
+        return Err("write mqtt://USER@HOST:PORT, and the topics as `bridge`".to_owned());
+    }
+    if url.username().is_empty() && (settings.password.is_some() || url.password().is_some()) {
+        return Err("a password needs a user, as in mqtts://USER@HOST".to_owned());
+    }
+    let is_valid = |id: &str| (1..=CLIENT_ID_BYTES_MAX).contains(&id.len()) && !id.contains(char::is_control);
+    if !settings.client_id.as_deref().is_none_or(is_valid) {
+        return Err(format!(
+            "`client_id` has 1 to {CLIENT_ID_BYTES_MAX} bytes and no control character"
+        ));
+    }
+    Rules::of(settings)?;
+    Ok(vec![network::host(&url).to_owned()])
+}
+
+async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+    let rules = Rules::of(&context.settings).map_err(Problem)?;
+    let former = serde_json::from_str::<Note>(&context.note).ok();
+    let new_mark = || format!("heronry-{}-{:x}", context.sink, context.generation);
+    let note = Note {
+        mark: former.as_ref().map_or_else(new_mark, |note| note.mark.clone()),
+        filters: rules.subscriptions().map(|(filter, _)| filter.to_owned()).collect(),
+    };
+    let save = |note: &Note| {
+        context
+            .cluster
+            .save_note(serde_json::to_string(note).unwrap_or_default())
+    };
+    if former.is_none() {
+        // The mark is durable before a message has it.
+        save(&note).await?;
+    }
+    let client_id = context.settings.client_id.as_ref().unwrap_or(&note.mark);
+    let link = Link::open(&context, client_id, !note.filters.is_empty()).await?;
+    let mark = note.mark.as_str().into();
+    let mut bridge = Bridge::new(context.clone(), Crossing { rules, mark }, link);
+    let filters = former.as_ref().map_or(&note.filters, |former| &former.filters);
+    bridge.subscribe(filters.iter().filter(|filter| !note.filters.contains(filter)));
+    while bridge.requests > 0 {
+        bridge.turn().await?;
+    }
+    if *filters != note.filters {
+        save(&note).await?;
+    }
+    Ok(Box::new(bridge))
+}
+
+fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
+    let (rules, mark) = (Rules::of(settings)?, "heronry".into());
+    let publish = Crossing { rules, mark }.outward(record)?;
+    let text = |publish: Publish| format!("PUBLISH to {} with QoS {}", publish.topic.as_str(), publish.qos as u8);
+    Ok(Some(
+        publish.map_or_else(|| "nothing: it does not go out".to_owned(), text),
+    ))
+}
+
+/// Logs in under another client identifier, so that the sink keeps its session.
+async fn probe(context: Context) -> Result<Settings, Problem> {
+    let name = context.settings.client_id.as_deref().unwrap_or("heronry");
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros();
+    Link::open(&context, &format!("{name}-test-{now:x}"), false).await?;
+    Ok(context.settings)
+}
+
+impl Target for Bridge {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+        Box::pin(async move {
+            self.interruption.check()?;
+            for record in &batch.records {
+                match self.publish_of(record) {
+                    Ok(Some(publish)) => self.outward.push(record.id, publish),
+                    Ok(None) => {}
+                    Err(reason) => self.outward.rejected.push(Rejected { id: record.id, reason }),
+                }
+            }
+            let outcome = self.deliver().await;
+            let mut outward = std::mem::take(&mut self.outward);
+            let rejected = std::mem::take(&mut outward.rejected);
+            self.interruption.confirm(batch, outcome, outward.settled(), rejected)
+        })
+    }
+
+    fn broken(&mut self) -> BoxFuture<'_, Problem> {
+        Box::pin(async move {
+            loop {
+                if let Err(problem) = self.interruption.check() {
+                    return problem;
+                }
+                self.interruption.0 = self.turn().await.err();
+            }
+        })
+    }
+}
+
+impl Bridge {
+    fn new(context: Context, crossing: Crossing, link: Link) -> Self {
+        Self {
+            context: Arc::new(context),
+            crossing: Arc::new(crossing),
+            link,
+            inward: Inward::default(),
+            outward: Outward::default(),
+            requests: 0,
+            progressed: Instant::now(),
+            interruption: Interruption::default(),
+        }
+    }
+
+    /// Asks for the inward topics, and for no others that the session may have.
+    fn subscribe<'a>(&mut self, stale: impl Iterator<Item = &'a String>) {
+        let options = |qos| SubscriptionOptions {
+            qos,
+            no_local: true,
+            retain_as_published: true,
+            // A session that goes on has had the retained values.
+            retain_handling: RetainHandling::IfNew,
+        };
+        let unsubscribe = Unsubscribe {
+            id: 1,
+            filters: stale.map(|filter| filter.as_str().into()).collect(),
+            ..Unsubscribe::default()
+        };
+        if !unsubscribe.filters.is_empty() {
+            self.request(&Packet::Unsubscribe(unsubscribe));
+        }
+        let subscriptions = self.crossing.rules.subscriptions();
+        let subscribe = Subscribe {
+            id: 2,
+            filters: subscriptions
+                .map(|(filter, qos)| (filter.into(), options(qos)))
+                .collect(),
+            ..Subscribe::default()
+        };
+        if !subscribe.filters.is_empty() {
+            self.request(&Packet::Subscribe(subscribe));
+        }
+    }
+
+    /// The publish for a record as the other broker takes it, if it goes out, or the reason why it cannot.
+    fn publish_of(&self, record: &Record) -> Result<Option<Publish>, String> {
+        let Some(mut publish) = self.crossing.outward(record)? else {
+            return Ok(None);
+        };
+        let limits = &self.link.limits;
+        publish.qos = publish.qos.min(limits.qos_max);
+        publish.retain &= limits.has_retain;
+        let (bytes, bytes_max) = (publish.size(self.link.version), limits.packet_bytes_max);
+        if bytes > bytes_max {
+            return Err(format!(
+                "its packet has {bytes} bytes, and the other broker takes {bytes_max}"
+            ));
+        }
+        Ok(Some(publish))
+    }
+
+    async fn deliver(&mut self) -> Result<(), Problem> {
+        loop {
+            if self.outward.send(&mut self.link) {
+                self.progressed = Instant::now();
+            }
+            if self.outward.is_answered() {
+                break;
+            }
+            self.turn().await?;
+        }
+        if self.outward.needs_ping() {
+            self.request(&Packet::PingReq);
+            while self.requests > 0 {
+                self.turn().await?;
+            }
+        }
+        self.outward.finish()
+    }
+
+    /// Waits for one event and deals with it. It is cancel safe.
+    async fn turn(&mut self) -> Result<(), Problem> {
+        let (is_owed, timeout) = (
+            self.requests > 0 || !self.outward.is_answered(),
+            self.context.settings.timeout(),
+        );
+        let deadline = self.progressed
+            + if is_owed {
+                timeout
+            } else {
+                self.link.limits.keep_alive / 2
+            };
+        let may_read = self.inward.has_room();
+        tokio::select! {
+            biased;
+            acknowledgements = self.inward.committed(&self.context, &self.crossing) => {
+                acknowledgements?.iter().for_each(|packet| self.link.send(packet));
+                if !may_read {
+                    // Answers may have waited behind messages that there was no room for.
+                    self.progressed = Instant::now();
+                }
+            }
+            exchanged = self.link.exchange(may_read) => {
+                while let Some(packet) = self.link.received()? {
+                    self.take(packet)?;
+                }
+                exchanged?;
+            }
+            () = sleep_until(deadline), if may_read => match is_owed {
+                true => return Err(Problem(format!("the other broker has not answered within {timeout:?}"))),
+                false => self.request(&Packet::PingReq),
+            },
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, packet: Packet) -> Result<(), Problem> {
+        match packet {
+            Packet::Publish(publish) => self.inward.push(publish),
+            Packet::PubRel(ack) => self.link.send(&Packet::PubComp(Ack::new(ack.id))),
+            Packet::PubAck(ack) => {
+                self.outward.acknowledged(&ack)?;
+                self.progressed = Instant::now();
+            }
+            Packet::SubAck(ack) => self.subscribed(&ack)?,
+            Packet::PingResp | Packet::UnsubAck(_) => self.answered(),
+            Packet::Disconnect(why) => return Err(refusal("has ended the connection", why.reason, &why.properties)),
+            _ => {
+                return Err(Problem(
+                    "the other broker sends a packet that is not for a client".to_owned(),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn subscribed(&mut self, ack: &SubAck) -> Result<(), Problem> {
+        self.answered();
+        let mut answers = self.crossing.rules.subscriptions().zip(&ack.reasons);
+        match answers.find(|(_, reason)| reason.is_error()) {
+            Some(((filter, _), reason)) => Err(refusal(
+                &format!("refuses the subscription to {filter}"),
+                *reason,
+                &ack.properties,
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn request(&mut self, packet: &Packet) {
+        self.link.send(packet);
+        (self.requests, self.progressed) = (self.requests + 1, Instant::now());
+    }
+
+    fn answered(&mut self) {
+        (self.requests, self.progressed) = (self.requests.saturating_sub(1), Instant::now());
+    }
+}

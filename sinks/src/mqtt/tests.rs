@@ -1,0 +1,337 @@
+//! The bridge against a broker that the test plays, and against mosquitto.
+
+use std::{collections::VecDeque, fs, net::SocketAddr, process::Command, sync::Arc, time::Duration};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use heronry_mqtt::{
+    Ack, ConnAck, Dialect, Frame, Framer, Packet, Properties, Property, Publish, QoS, Reason, SubAck, Version,
+};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    join,
+    net::{TcpListener, TcpStream},
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    Cluster, Context, Problem, Record, Target, open,
+    servers::{self, PATIENCE, Server},
+    testing::{Memory, batch, context, record, settings},
+};
+
+/// The other end of a bridge.
+struct Peer {
+    socket: TcpStream,
+    framer: Framer,
+    frames: VecDeque<Frame>,
+    version: Version,
+}
+
+/// A cluster whose commits wait for the test.
+struct Slow(Semaphore);
+
+impl Peer {
+    async fn accept(listener: &TcpListener, version: Version) -> Self {
+        Self {
+            socket: listener.accept().await.unwrap().0,
+            framer: Framer::default(),
+            frames: VecDeque::new(),
+            version,
+        }
+    }
+
+    /// Accepts a login with MQTT 5.
+    async fn greeting(listener: &TcpListener, limits: impl IntoIterator<Item = Property>) -> Self {
+        let mut peer = Self::accept(listener, Version::V5).await;
+        peer.frame().await;
+        let properties = Properties::from_iter(limits);
+        peer.send(Packet::ConnAck(ConnAck {
+            properties,
+            ..ConnAck::default()
+        }))
+        .await;
+        peer
+    }
+
+    async fn frame(&mut self) -> Frame {
+        while self.frames.is_empty() {
+            let mut bytes = Vec::new();
+            assert!(self.socket.read_buf(&mut bytes).await.unwrap() > 0);
+            let mut rest = &bytes[..];
+            self.frames
+                .extend(std::iter::from_fn(|| self.framer.next(&mut rest, 1 << 20).unwrap()));
+        }
+        self.frames.pop_front().unwrap()
+    }
+
+    async fn packet(&mut self) -> Packet {
+        Packet::decode(self.frame().await, self.version).unwrap()
+    }
+
+    async fn send(&mut self, packet: Packet) {
+        let mut bytes = Vec::new();
+        packet.encode(self.version, &mut bytes);
+        self.socket.write_all(&bytes).await.unwrap();
+    }
+
+    /// Answers the next publish, which has to be the only one under way.
+    async fn acknowledge(&mut self, reason: Reason) {
+        let Packet::Publish(publish) = self.packet().await else {
+            panic!()
+        };
+        assert!(self.frames.is_empty() && self.framer.is_empty());
+        self.send(Packet::PubAck(Ack {
+            reason,
+            ..Ack::new(publish.id)
+        }))
+        .await;
+    }
+}
+
+impl Cluster for Slow {
+    fn save_note(&self, _: String) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn publish(&self, messages: Vec<Publish>) -> BoxFuture<'_, Result<Vec<Result<(), String>>, Problem>> {
+        Box::pin(async move {
+            drop(self.0.acquire().await);
+            Ok(vec![Ok(()); messages.len()])
+        })
+    }
+}
+
+async fn played(line: &str) -> (TcpListener, Context) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let json = json!({"to": format!("mqtt://{}", listener.local_addr().unwrap()), "bridge": [line]});
+    (listener, context(settings(json), &Arc::default()))
+}
+
+/// Runs a bridge between two batches, until something else has happened.
+async fn idle_until<T>(target: &mut dyn Target, event: impl Future<Output = T>) -> T {
+    tokio::select! {
+        problem = target.broken() => panic!("{problem}"),
+        outcome = timeout(PATIENCE, event) => outcome.unwrap(),
+    }
+}
+
+#[tokio::test]
+async fn the_position_moves_only_as_far_as_the_acknowledgements() {
+    let (listener, sink) = played("# out").await;
+    let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, [Property::ReceiveMaximum(1)]));
+    let (mut target, records) = (target.unwrap(), batch((1..=4).map(|at| record(at, "t", "x"))));
+    let (written, ()) = join!(target.write(&records), async move {
+        peer.acknowledge(Reason::SUCCESS).await;
+        peer.acknowledge(Reason::TOPIC_NAME_INVALID).await;
+        peer.packet().await;
+    });
+    let written = written.unwrap();
+    assert_eq!((written.through[&0], written.rejected[0].id.at), (2, 2));
+    assert!(target.broken().await.0.contains("is lost"));
+}
+
+#[tokio::test]
+async fn a_missing_right_is_a_records_fault_only_if_another_is_taken() {
+    let (listener, sink) = played("# out").await;
+    let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, [Property::ReceiveMaximum(1)]));
+    let (mut target, records) = (target.unwrap(), batch((1..=2).map(|at| record(at, "t", "x"))));
+    for (second, rejected) in [(Reason::SUCCESS, Some(1)), (Reason::NOT_AUTHORIZED, None)] {
+        let (written, ()) = join!(target.write(&records), async {
+            peer.acknowledge(Reason::NOT_AUTHORIZED).await;
+            peer.acknowledge(second).await;
+        });
+        assert_eq!(written.ok().map(|written| written.rejected.len()), rejected);
+    }
+}
+
+#[tokio::test]
+async fn a_message_is_acknowledged_after_its_commit_and_in_order() {
+    let ((listener, mut sink), cluster) = (played("# in").await, Arc::new(Slow(Semaphore::new(0))));
+    sink.cluster = Arc::<Slow>::clone(&cluster);
+    let (target, mut peer) = join!(open(sink), async {
+        let mut peer = Peer::greeting(&listener, []).await;
+        let Packet::Subscribe(request) = peer.packet().await else {
+            panic!()
+        };
+        assert!(request.filters[0].1.no_local && request.filters[0].1.retain_as_published);
+        let (id, reasons) = (request.id, vec![Reason::GRANTED_QOS_1]);
+        peer.send(Packet::SubAck(SubAck {
+            id,
+            reasons,
+            ..SubAck::default()
+        }))
+        .await;
+        peer
+    });
+    idle_until(&mut *target.unwrap(), async {
+        for id in [7, 3] {
+            let (qos, topic) = (QoS::AtLeastOnce, "t".into());
+            peer.send(Packet::Publish(Publish {
+                qos,
+                topic,
+                id,
+                ..Publish::default()
+            }))
+            .await;
+        }
+        // The answer to this shows that the bridge has read both.
+        peer.send(Packet::PubRel(Ack::new(1))).await;
+        assert_eq!(peer.packet().await, Packet::PubComp(Ack::new(1)));
+        assert!(peer.packet().now_or_never().is_none());
+        cluster.0.add_permits(1);
+        for id in [7, 3] {
+            assert_eq!(peer.packet().await, Packet::PubAck(Ack::new(id)));
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_older_broker_gets_the_bit_for_bridges_if_it_takes_that() {
+    for knows_bridges in [true, false] {
+        let (listener, sink) = played("# out").await;
+        let broker = async {
+            let mut accepted = Vec::new();
+            while accepted.len() < 2 {
+                let mut peer = Peer::accept(&listener, Version::V3_1_1).await;
+                let frame = peer.frame().await;
+                let is_bridge = Dialect::of_connect(&frame).is_bridge;
+                if Version::of_connect(&frame) == Some(Version::V5) {
+                    let reason = Reason::UNSUPPORTED_PROTOCOL_VERSION;
+                    peer.send(Packet::ConnAck(ConnAck {
+                        reason,
+                        ..ConnAck::default()
+                    }))
+                    .await;
+                } else if knows_bridges || !is_bridge {
+                    assert_eq!(is_bridge, knows_bridges);
+                    peer.send(Packet::ConnAck(ConnAck::default())).await;
+                    accepted.push(peer);
+                }
+            }
+            accepted.pop().unwrap()
+        };
+        let (target, mut peer) = join!(open(sink), broker);
+        let (mut target, records) = (target.unwrap(), batch([record(1, "t", "x")]));
+        let (written, ()) = join!(target.write(&records), peer.acknowledge(Reason::SUCCESS));
+        assert_eq!(written.unwrap().through[&0], 1);
+    }
+}
+
+/// A mosquitto with a plain listener for all, and one with TLS and a password for the bridge.
+struct Mosquitto {
+    _server: Server,
+    directory: TempDir,
+    plain: SocketAddr,
+    secure: SocketAddr,
+    cluster: Arc<Memory>,
+}
+
+impl Mosquitto {
+    fn start() -> Self {
+        servers::install("mosquitto");
+        servers::install("mosquitto-clients");
+        let (directory, plain, secure) = (tempfile::tempdir().unwrap(), servers::address(), servers::address());
+        servers::certify(secure, &directory.path().join("tls.pem"));
+        let [first, second] = [plain, secure].map(|address| format!("listener {} {}", address.port(), address.ip()));
+        let config = format!(
+            "per_listener_settings true\nuser root\nlog_dest none\nmax_packet_size 2000\n{first}\nallow_anonymous true\n\
+             {second}\ncertfile tls.pem\nkeyfile tls.pem\npassword_file users\n"
+        );
+        fs::write(directory.path().join("conf"), config).unwrap();
+        let mut add_user = Command::new("mosquitto_passwd");
+        add_user.args(["-c", "-b", "users", "site", "wherefore"]);
+        assert!(add_user.current_dir(&directory).status().unwrap().success());
+        let mut command = Command::new("/usr/sbin/mosquitto");
+        command.args(["-c", "conf"]).current_dir(&directory);
+        Self {
+            _server: Server::start(&mut command).listening(secure),
+            directory,
+            plain,
+            secure,
+            cluster: Arc::default(),
+        }
+    }
+
+    async fn open(&self, password: &str, bridge: Value) -> Result<Box<dyn Target>, Problem> {
+        let (to, ca) = (
+            format!("mqtts://site@{}", self.secure),
+            self.directory.path().join("tls.pem"),
+        );
+        let json = json!({"to": to, "password": {"value": password}, "ca": {"file": ca}, "bridge": bridge});
+        open(context(settings(json), &self.cluster)).await
+    }
+
+    /// What `mosquitto_pub` or `mosquitto_sub` prints.
+    fn client(&self, line: &str) -> String {
+        let (program, arguments) = line.split_once(' ').unwrap();
+        let mut command = Command::new(format!("mosquitto_{program}"));
+        command.args(["-h", &self.plain.ip().to_string(), "-p", &self.plain.port().to_string()]);
+        String::from_utf8(command.args(arguments.split(' ')).output().unwrap().stdout).unwrap()
+    }
+
+    /// The next messages that the bridge has published in the cluster, as `TOPIC=PAYLOAD`, with `!` for RETAIN.
+    async fn arrived(&self, target: &mut dyn Target, count: usize) -> Vec<String> {
+        idle_until(target, async {
+            while self.cluster.published.lock().unwrap().len() < count {
+                sleep(Duration::from_millis(5)).await;
+            }
+        })
+        .await;
+        let published = std::mem::take(&mut *self.cluster.published.lock().unwrap());
+        let text = |publish: &Publish| {
+            let (payload, mark) = (publish.payload.escape_ascii(), if publish.retain { "!" } else { "" });
+            format!("{}={payload}{mark}", publish.topic.as_str())
+        };
+        published.iter().map(text).collect()
+    }
+}
+
+fn retained(at: u64, topic: &str, payload: &str) -> Record {
+    Record {
+        retain: true,
+        ..record(at, topic, payload)
+    }
+}
+
+#[tokio::test]
+async fn real_mosquitto_and_the_bridge_exchange_retained_values_and_deletions_without_an_echo() {
+    let mosquitto = Mosquitto::start();
+    let problem = mosquitto.open("wrong", json!([])).await.err().unwrap();
+    assert!(problem.0.starts_with("the other broker refuses the login"), "{problem}");
+    mosquitto.client("pub -q 1 -r -t site/mode -m eco");
+    let mut target = mosquitto
+        .open("wherefore", json!(["# both 1 \"\" site/"]))
+        .await
+        .unwrap();
+    assert_eq!(mosquitto.arrived(&mut *target, 1).await, ["mode=eco!"]);
+
+    let volatile = Record {
+        qos: 0,
+        ..retained(3, "b", "2")
+    };
+    let large = record(4, "c", "x".repeat(2000));
+    let records = batch([retained(1, "a", "1"), retained(2, "a", ""), volatile, large]);
+    let rejected = target.write(&records).await.unwrap().rejected;
+    assert!(
+        rejected.len() == 1 && rejected[0].reason.ends_with("takes 2000"),
+        "{rejected:?}"
+    );
+    assert_eq!(mosquitto.client("sub -v -t site/a -t site/b -C 1 -W 100"), "site/b 2\n");
+
+    // An echo would have come first.
+    mosquitto.client("pub -q 1 -r -n -t site/mode");
+    assert_eq!(mosquitto.arrived(&mut *target, 1).await, ["mode=!"]);
+}
+
+#[tokio::test]
+async fn real_mosquitto_keeps_messages_while_the_bridge_is_away() {
+    let mosquitto = Mosquitto::start();
+    drop(mosquitto.open("wherefore", json!(["a in", "b in"])).await.unwrap());
+    mosquitto.client("pub -q 1 -t a -m 1 --repeat 100");
+    let mut target = mosquitto.open("wherefore", json!(["a in"])).await.unwrap();
+    assert_eq!(mosquitto.arrived(&mut *target, 100).await, ["a=1"; 100]);
+}

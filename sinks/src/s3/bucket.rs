@@ -1,0 +1,151 @@
+//! The bucket of an S3 target: its settings, credentials and requests. The crate's only user of `object_store`.
+
+use futures::TryStreamExt as _;
+use object_store::{
+    ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig,
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key},
+    client::{HttpClient, HttpConnector},
+    path::Path,
+};
+
+use crate::{Access, Context, Problem, Settings, network};
+
+/// How often a request is repeated before it is the sink's problem. S3 fails a few on purpose, to slow a client down.
+const RETRIES: usize = 2;
+
+/// A bucket, with the prefix of a sink's objects.
+pub(super) struct Bucket {
+    context: Context,
+    store: AmazonS3,
+    prefix: Path,
+}
+
+/// Gives the library the client that checks addresses.
+#[derive(Debug)]
+struct Connector(reqwest::Client);
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
+
+/// Finds mistakes in the settings of the bucket, and returns the host of the endpoint if they name one.
+pub(super) fn check(settings: &Settings, access: &Access) -> Result<Option<String>, String> {
+    location(settings)?;
+    if settings.password.is_some() || settings.access_key.is_some() != settings.secret_key.is_some() {
+        return Err("the credentials for S3 are `access_key` and `secret_key`, given together".to_owned());
+    }
+    if settings.access_key.is_none() && !access.is_trusted {
+        return Err("a tenant's sink needs its own `access_key` and `secret_key`".to_owned());
+    }
+    if !settings.region.as_deref().is_none_or(|region| is_name(region, "-")) {
+        return Err("`region` is a name such as eu-central-1".to_owned());
+    }
+    let Some(endpoint) = &settings.endpoint else {
+        return Ok(None);
+    };
+    // The library takes the text as it is, so that must be what has been checked.
+    let is_plain = |url: &url::Url| url.origin().ascii_serialization() == endpoint.trim_end_matches('/');
+    let url = network::parse(endpoint).ok();
+    let url = url.filter(|url| url.scheme().starts_with("http") && is_plain(url));
+    let url = url.ok_or("`endpoint` is a URL such as https://s3.example.org, with a port only if that is unusual")?;
+    Ok(Some(network::host(&url).to_owned()))
+}
+
+impl Bucket {
+    /// Finds out whether the bucket is there and knows the credentials. They need no right but to put objects.
+    pub(super) async fn open(context: Context) -> Result<Self, Problem> {
+        let settings = &context.settings;
+        let (name, prefix) = location(settings).map_err(Problem)?;
+        let mut builder = credentials(&context)?
+            .with_bucket_name(name)
+            .with_http_connector(Connector(network::http_client(&context)?))
+            .with_retry(RetryConfig {
+                max_retries: RETRIES,
+                ..RetryConfig::default()
+            });
+        if let Some(host) = check(settings, &context.access).map_err(Problem)? {
+            context.within(context.access.addresses(&host, 0)).await??;
+        }
+        if let Some(endpoint) = &settings.endpoint {
+            builder = builder.with_config(Key::S3Endpoint, endpoint);
+        }
+        if let Some(region) = &settings.region {
+            builder = builder.with_region(region);
+        }
+        let store = builder.build().map_err(|error| problem(&error))?;
+        let bucket = Self { context, store, prefix };
+        let mut listing = bucket.store.list(Some(&bucket.path("nothing")));
+        match bucket.context.within(listing.try_next()).await? {
+            Err(error) if !error.to_string().contains("<Code>AccessDenied<") => Err(problem(&error)),
+            _ => Ok(bucket),
+        }
+    }
+
+    /// Whether an object is known to be there.
+    pub(super) async fn has(&self, name: &str) -> Result<bool, Problem> {
+        Ok(self.context.within(self.store.head(&self.path(name))).await?.is_ok())
+    }
+
+    /// Writes an object, which appears whole or not at all.
+    pub(super) async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), Problem> {
+        let path = self.path(name);
+        let put = self.context.within(self.store.put(&path, content.into())).await?;
+        put.map(drop).map_err(|error| problem(&error))
+    }
+
+    fn path(&self, name: &str) -> Path {
+        self.prefix.parts().chain(Path::from(name).parts()).collect()
+    }
+}
+
+/// The bucket and the prefix of `s3://BUCKET/PREFIX`.
+fn location(settings: &Settings) -> Result<(&str, Path), String> {
+    let rest = settings.to.split_once("://").unwrap_or_default().1;
+    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    match Path::from_url_path(prefix) {
+        Ok(path) if is_name(bucket, ".-_") && !prefix.contains(['?', '#']) => Ok((bucket, path)),
+        _ => Err("write s3://BUCKET or s3://BUCKET/PREFIX; `endpoint` names a store that is not Amazon's".to_owned()),
+    }
+}
+
+fn is_name(text: &str, signs: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c))
+}
+
+/// The sink's own key, or else what the environment names.
+fn credentials(context: &Context) -> Result<AmazonS3Builder, Problem> {
+    let Context { settings, access, .. } = context;
+    if let (Some(id), Some(secret)) = (&settings.access_key, &settings.secret_key) {
+        let id = access.secret(id)?;
+        // The library panics at an ID that cannot be in a header.
+        if !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Problem("`access_key` is the ID of a key, one word".to_owned()));
+        }
+        let builder = AmazonS3Builder::new().with_access_key_id(id);
+        return Ok(builder.with_secret_access_key(access.secret(secret)?));
+    }
+    let builder = AmazonS3Builder::from_env();
+    let has = |key| builder.get_config_value(&key).is_some();
+    // Without any of these the library would ask the machine's metadata service, unbidden.
+    let is_named = has(Key::AccessKeyId)
+        || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn))
+        || has(Key::ContainerCredentialsRelativeUri)
+        || (has(Key::ContainerCredentialsFullUri) && has(Key::ContainerAuthorizationTokenFile))
+        || has(Key::MetadataEndpoint);
+    let sentence = "S3 needs `access_key` and `secret_key`, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY where the \
+                    sink runs";
+    is_named.then_some(builder).ok_or_else(|| Problem(sentence.to_owned()))
+}
+
+/// The code and the message of an answer, without the rest of its XML, which may have the signature.
+fn problem(error: &object_store::Error) -> Problem {
+    let cause = network::cause(error);
+    let element = |name: &str| Some(cause.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    Problem(network::quoted(&match (element("Code"), element("Message")) {
+        (Some(code), message) => format!("S3 answers {code}: {}", message.unwrap_or_default()),
+        (None, _) => format!("S3 cannot be used: {cause}"),
+    }))
+}
