@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::{
+    bridge,
     lines::{self, Line, Place, first_word},
     options::{Kind, kind_of},
     report::Omissions,
@@ -181,7 +182,7 @@ impl Reader {
     fn take(&mut self, lines: &[Line], is_main: bool, omissions: &mut Omissions) -> Result<(), Failure> {
         // Each file begins at the default listener.
         let mut current = None;
-        for Line { place, text } in lines {
+        for (index, Line { place, text }) in lines.iter().enumerate() {
             let (name, value) = first_word(text);
             let kind = kind_of(name);
             if value.is_empty() && kind != Kind::Unknown {
@@ -199,6 +200,7 @@ impl Reader {
                         self.take(&lines::read(&file)?, false, omissions)?;
                     }
                 }
+                "connection" => omissions.at(place, bridge::replacement(&value, &lines[index + 1..])),
                 "listener" => {
                     current = Some(self.named.len());
                     self.named.push(Settings::default());

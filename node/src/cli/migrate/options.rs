@@ -65,9 +65,6 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "disable_client_cert_date_checks"
         | "max_topic_alias_broker"
         | "proxy_protocol_v2_require_tls" => Kind::ListenerOmitted(NO_COUNTERPART),
-        "connection" => {
-            Kind::Omitted("Heronry opens no bridges; let the other broker, or a mosquitto between both, connect to it")
-        }
         "persistence" | "retained_persistence" => Kind::Omitted(
             "queued messages and stored subscriptions stay in mosquitto; clients find no session and have to subscribe again",
         ),
@@ -103,8 +100,9 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "store_clean_interval"
         | "websockets_log_level"
         | "websockets_headers_size" => Kind::Global,
-        // Parts of a bridge or a plugin, whose first line is reported.
-        "address"
+        // A bridge, which is reported with its sink, and parts of a plugin, whose first line is reported.
+        "connection"
+        | "address"
         | "addresses"
         | "topic"
         | "cleansession"

@@ -154,7 +154,7 @@ fn listeners_become_a_configuration_and_the_rest_is_listed() {
     .assert_eq(&translated.configuration);
     expect![[r##"
         DIR/conf.d/B.conf line 2: `mount_point`: topics get no prefix; a domain of their own keeps clients apart
-        DIR/conf.d/B.conf line 4: `connection`: Heronry opens no bridges; let the other broker, or a mosquitto between both, connect to it
+        DIR/conf.d/B.conf line 4: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add cloud --stream STREAM --to mqtt://cloud.example --bridge '# out'`
         DIR/m.conf line 6: `persistence`: queued messages and stored subscriptions stay in mosquitto; clients find no session and have to subscribe again
         DIR/m.conf line 9: `max_conections` is not a known option
         DIR/conf.d/B.conf line 1: this listener is left out: it has `mount_point`
