@@ -1,5 +1,6 @@
 //! A connection without a session: it negotiates, and asks its account's shard on the way.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::bound::{Bound, enabled};
@@ -24,7 +25,9 @@ pub(super) struct Negotiating {
     /// How far a registration with a key is.
     pub(super) redemption: Option<Box<Redemption>>,
     /// The outside login that is being judged, or has let the client in.
-    outside: Option<Box<Outside>>,
+    pub(super) outside: Option<Box<Outside>>,
+    /// The peer is a gateway, which may go on with MQTT.
+    pub(super) mqtt: Option<Arc<super::mqtt::Config>>,
     /// Whose credentials have been asked for last.
     claimed: Option<BareJid>,
     /// For whom attempts have failed, as often as that may be on one stream.
@@ -49,6 +52,7 @@ impl Negotiating {
             registering: None,
             redemption: None,
             outside: None,
+            mqtt: None,
             claimed: None,
             failed: Vec::new(),
             phase: NegotiationPhase::Header,
@@ -313,6 +317,9 @@ impl Connection {
                         request: Box::new(request),
                     };
                     negotiating.ask(account.as_str(), ask, io);
+                }
+                stream::Output::Bind(request) if negotiating.asks_for_mqtt(&request) => {
+                    return self.switch_to_mqtt(&request, io);
                 }
                 stream::Output::Bind(request) => {
                     let account = request.jid.bare();

@@ -25,6 +25,7 @@ mod dialect;
 mod encode;
 mod field;
 mod framer;
+pub mod gateway;
 mod packet;
 mod property;
 mod reason;

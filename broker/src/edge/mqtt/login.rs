@@ -14,6 +14,7 @@ use heronry_xmpp::sasl::{
 };
 use heronry_xmpp::stream::NegotiationPhase;
 
+use super::gateway::Proven;
 use super::renewal::{Enhanced, Tenure, UNDECIDED};
 use super::{Context, Listener, UNREACHABLE, session::Session, translate::Terms};
 use crate::edge::outside::{self, Expiry, Outside, Verdict};
@@ -41,6 +42,8 @@ pub(super) struct Login {
     pub(super) listener: Listener,
     /// The CONNECT that is anonymous unless the shard knows its user name.
     undecided: Option<Box<Connect>>,
+    /// The login of a gateway, whose CONNECT has no credentials.
+    pub(super) proven: Option<Box<Proven>>,
 }
 
 impl Login {
@@ -53,6 +56,7 @@ impl Login {
             outside: None,
             listener: Listener::default(),
             undecided: None,
+            proven: None,
         }
     }
 
@@ -81,6 +85,7 @@ impl Login {
                 .account(name.as_str(), responder)
                 .map_or_else(|| name.as_str().into(), |it| it.to_string())
         });
+        let named = self.proven.as_ref().map(|it| it.account.to_string()).or(named);
         cx.io.out.push(Output::Claims {
             account: named.unwrap_or_default().into(),
             client: connect.client_id.as_str().into(),
@@ -93,6 +98,9 @@ impl Login {
                 Reason::SERVER_UNAVAILABLE,
                 "the cluster's feature level is too low for MQTT",
             ));
+        }
+        if let Some(proven) = self.proven.take() {
+            return proven.open(terms, cx).map(Some);
         }
         let enhanced = Enhanced::of(&connect.properties);
         enhanced.check(responder.outside.tokens && !self.listener.is_by_certificate)?;

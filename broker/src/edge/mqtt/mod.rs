@@ -6,6 +6,7 @@
 
 mod aliases;
 mod deliveries;
+mod gateway;
 mod limits;
 mod listener;
 mod login;

@@ -49,6 +49,7 @@ pub(super) struct Session {
     /// CONNECT has asked for a session that outlives the connection.
     is_persistent: bool,
     has_will: bool,
+    is_gateway: bool,
     /// The shard waits for [`Action::Checked`].
     is_checked: bool,
     /// How many aliases the client may be sent.
@@ -88,6 +89,7 @@ impl Session {
             held: 0,
             is_persistent: terms.request.session_expiry > 0,
             has_will: terms.request.will.is_some(),
+            is_gateway: terms.is_gateway,
             is_checked: false,
             aliases_max: terms.aliases_max,
             aliases: None,
@@ -326,6 +328,7 @@ impl Session {
     fn deliver(&mut self, delivery: Delivery, cx: &mut Context<'_, '_>) {
         let (seq, id, awaits) = (delivery.seq, delivery.id as u16, Awaits::after(&delivery));
         let publish = match self.deliveries.offer(delivery) {
+            Verdict::Write(delivery) if self.is_gateway => super::gateway::outgoing(delivery),
             Verdict::Write(delivery) => translate::outgoing(delivery, cx.writer.version),
             Verdict::RepeatReceived => return self.tell(Action::Received(seq), cx),
             Verdict::Nothing => return,

@@ -33,6 +33,8 @@ pub(super) struct Terms {
     pub(super) method: Option<Box<str>>,
     /// The term of the login, once that is verified.
     pub(super) tenure: Option<Box<Tenure>>,
+    /// The client is a [gateway](super::gateway).
+    pub(super) is_gateway: bool,
     /// When CONNECT was read.
     since: Duration,
     /// What the edge has decided otherwise than the client, for CONNACK.
@@ -50,6 +52,7 @@ impl Terms {
             request: session_request(connect)?,
             method: None,
             tenure: None,
+            is_gateway: false,
             since: io.elapsed,
             overridden: Vec::new(),
         };
@@ -111,10 +114,12 @@ impl Terms {
         ];
         let is_shortened = granted.session_expiry != self.request.session_expiry;
         let expiry = is_shortened.then_some(Property::SessionExpiry(granted.session_expiry));
+        let window = self.is_gateway.then(|| super::gateway::window(granted));
+        let properties = self.overridden.into_iter().chain(expiry).chain(window);
         ConnAck {
             session_present: granted.session_present,
             reason: Reason::SUCCESS,
-            properties: self.overridden.into_iter().chain(expiry).chain(limits).collect(),
+            properties: properties.chain(limits).collect(),
         }
     }
 }

@@ -299,6 +299,9 @@ pub struct Connected {
     /// The session expiry that was granted, in seconds.
     #[prost(uint32, tag = "2")]
     pub session_expiry: u32,
+    /// How many deliveries may be in flight. Older programs neither set nor read it.
+    #[prost(uint32, tag = "300")]
+    pub window: u32,
 }
 
 /// The answer to a frame.

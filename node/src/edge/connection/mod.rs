@@ -578,6 +578,9 @@ fn connection_at(edge: &Edge, begins: Begins, conn: Conn, tls: Option<ChannelBin
     let mut connection = Connection::new(conn, Arc::clone(config), tls);
     if begins == Begins::Gateway {
         connection.trust_as_gateway();
+        if let Some(mqtt) = edge.mqtt.get() {
+            connection.offer_mqtt(Arc::clone(&mqtt.config));
+        }
     }
     connection
 }

@@ -96,6 +96,7 @@ impl MqttService<'_> {
         let connected = Connected {
             session_present: row.was_present,
             session_expiry: row.expiry,
+            window: row.window,
         };
         transaction.cause(Task::Connected(client.frame_ref(name, 0), connected));
         self.note_arrival(name, &row);
