@@ -22,8 +22,10 @@ mod jobs;
 mod link;
 mod listener;
 mod losses;
+mod matches;
 mod messages;
 pub mod metrics;
+mod mqtt;
 mod payload;
 mod peers;
 mod pool;
@@ -43,6 +45,7 @@ pub mod tls;
 mod tokens;
 mod topic;
 pub mod units;
+mod wildcards;
 pub mod xml;
 
 pub use heronry_client::{
@@ -64,6 +67,7 @@ pub use self::{
     jobs::{Job, Jobs},
     link::Tap,
     losses::Loss,
+    matches::{Match, Matches},
     messages::{Connection, Connections, Message},
     metrics::Protocol,
     payload::{Payload, Value},
@@ -80,6 +84,7 @@ pub use self::{
     targets::{NOT_PUBLIC, Network, behind_nat64},
     tokens::{NewToken, TokenInfo},
     topic::Topic,
+    wildcards::{Wildcards, is_wildcard},
 };
 
 /// Locks state that stays consistent when a holder panics.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    net::IpAddr,
     sync::{Arc, Mutex},
 };
 
@@ -24,6 +25,8 @@ pub(crate) const NOT_READING: i8 = -1;
 
 pub(crate) struct Link {
     pub(crate) account: BareJid,
+    /// That of the client for which it was opened.
+    pub(crate) address: IpAddr,
     pub(crate) owner: Owner,
     pub(crate) closed: CancellationToken,
     /// The tokens in use, by id. Each is cancelled when it is revoked.
@@ -49,7 +52,7 @@ pub struct Tap {
 }
 
 impl Link {
-    pub(crate) async fn open(client: Client, gateway: &Gateway) -> Result<Arc<Self>, Error> {
+    pub(crate) async fn open(client: Client, address: IpAddr, gateway: &Gateway) -> Result<Arc<Self>, Error> {
         let owner = Owner::attach(client.clone()).map_err(|_| Error::disconnected())?;
         keep_messages(&client).await?;
         client
@@ -57,6 +60,7 @@ impl Link {
             .await?;
         Ok(Arc::new(Self {
             account: client.jid().bare(),
+            address,
             owner,
             closed: gateway.0.stopped.child_token(),
             tokens: Mutex::default(),

@@ -13,7 +13,7 @@ use heronry_client::{
 };
 use heronry_xmpp::xep::{delay, offline, payload};
 
-use crate::{Error, Payload, Session, Tap, random_id};
+use crate::{Error, Payload, Session, Tap, random_id, wildcards::CLIENT_PREFIX};
 
 /// Devices that one reader knows to be connected. Full: a change of status of another is reported as a connection.
 const CONNECTED_MAX: usize = 1 << 20;
@@ -97,11 +97,18 @@ impl Session {
     /// devices.
     pub fn connections(&self) -> Connections {
         let own = Jid::from(self.jid());
+        let is_own = move |from: &Jid| {
+            let is_of_wildcards = from.resource().is_some_and(|name| name.starts_with(CLIENT_PREFIX));
+            *from == own || (is_of_wildcards && from.bare_str() == own.bare_str())
+        };
         let tap = self.tap(move |stanza| {
             matches!(
                 stanza.kind,
                 Kind::Presence(PresenceType::Available | PresenceType::Unavailable)
-            ) && stanza.from.as_ref().is_some_and(|from| !from.is_bare() && *from != own)
+            ) && stanza
+                .from
+                .as_ref()
+                .is_some_and(|from| !from.is_bare() && !is_own(from))
         });
         Connections {
             tap,

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use heronry_client::{Client, ClientKeys, ConnectError, Events, Mechanism, Password, jid::BareJid};
+use heronry_client::{Client, ClientKeys, ConnectError, Events, Mechanism, Options, Password, jid::BareJid};
 use heronry_xmpp::sasl::Condition;
 use tokio::time::{Instant, timeout};
 
@@ -268,7 +268,7 @@ impl Gateway {
             pool.close_unused_relayed(&account);
         }
         pool.make_room(self.limits().sessions_max)?;
-        let link = Link::open(client, self).await?;
+        let link = Link::open(client, attempt.address, self).await?;
         let entry = Entry {
             link: Arc::clone(&link),
             users: Arc::default(),
@@ -292,18 +292,7 @@ impl Gateway {
         password: Option<Password>,
         known: Option<Arc<Proof>>,
     ) -> Result<Option<(Client, Events, Proof)>, Error> {
-        // Keys that no longer fit make the client fall back to the password: for a grant that is one which no account
-        // has.
-        let password = password.or_else(|| Password::new(&random_id()).ok());
-        let secret = heronry_client::Secret::new(password.ok_or_else(Error::unauthorized)?);
-        let options = |secret| self.options(account.clone(), secret, Origin::Client(address));
-        let options = match known.as_deref() {
-            Some(Proof::Keys(keys)) => options(secret.with_keys(keys.clone())).mechanism(Mechanism::Scram {
-                hash: keys.server_side().hash(),
-                plus: true,
-            }),
-            _ => options(secret),
-        };
+        let options = self.scram_options(account, address, password, known.as_deref())?;
         let connected = Client::connect(options).await;
         let (client, events) = match connected.inspect_err(|_| self.0.pool.distrust(account, address)) {
             Ok(connected) => connected,
@@ -314,6 +303,28 @@ impl Gateway {
         };
         let keys = client.keys().cloned();
         Ok(keys.map(|keys| (client, events, Proof::Keys(keys))))
+    }
+
+    /// The options of a login by SCRAM, with the keys that are `known` if there are any.
+    pub(crate) fn scram_options(
+        &self,
+        account: &BareJid,
+        address: IpAddr,
+        password: Option<Password>,
+        known: Option<&Proof>,
+    ) -> Result<Options, Error> {
+        // Keys that no longer fit make the client fall back to the password: for a grant that is one which no account
+        // has.
+        let password = password.or_else(|| Password::new(&random_id()).ok());
+        let secret = heronry_client::Secret::new(password.ok_or_else(Error::unauthorized)?);
+        let options = |secret| self.options(account.clone(), secret, Origin::Client(address));
+        Ok(match known {
+            Some(Proof::Keys(keys)) => options(secret.with_keys(keys.clone())).mechanism(Mechanism::Scram {
+                hash: keys.server_side().hash(),
+                plus: true,
+            }),
+            _ => options(secret),
+        })
     }
 
     pub(crate) fn login_error(&self, error: &ConnectError) -> Error {

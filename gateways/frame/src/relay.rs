@@ -5,7 +5,7 @@
 
 use std::{io, net::IpAddr};
 
-use heronry_client::{Client, ConnectError, Events, Mechanism, jid::BareJid};
+use heronry_client::{Client, ConnectError, Events, Mechanism, Options, jid::BareJid};
 use heronry_xmpp::sasl::{Condition, Presented, is_jwt};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -112,18 +112,10 @@ impl Gateway {
         account: Option<&BareJid>,
         address: IpAddr,
     ) -> Result<Option<(Client, Events)>, Error> {
-        let preamble = login.preamble(address, self.secret()).ok_or_else(Error::unauthorized)?;
-        // One mechanism, so that a refused login is tried once.
-        let own = self.own_client().await?;
-        let hash = own.keys().ok_or_else(Error::disconnected)?.server_side().hash();
-        let connect = |account: BareJid| {
-            let secret = heronry_client::Secret::new(self.secret().password());
-            let options = self.options(account, secret, Origin::Relay(address));
-            let options = options.mechanism(Mechanism::Scram { hash, plus: true });
-            Client::connect(options.preamble(preamble.clone()))
-        };
         let expected = account.cloned().or_else(|| login.named());
-        let mut connected = connect(expected.unwrap_or_else(|| self.0.service_account.clone())).await;
+        let expected = expected.unwrap_or_else(|| self.0.service_account.clone());
+        let options = self.relay_options(login, expected, address).await?;
+        let mut connected = Client::connect(options).await;
         if let Err(ConnectError::NotAuthenticated(failure)) = &connected
             && failure.condition == Condition::InvalidAuthzid
             && account.is_none()
@@ -132,8 +124,26 @@ impl Gateway {
                 return Ok(None);
             };
             let account = BareJid::parse(account).map_err(|_| Error::unauthorized())?;
-            connected = connect(account).await;
+            let options = self.relay_options(login, account, address).await?;
+            connected = Client::connect(options).await;
         }
         connected.map(Some).map_err(|error| self.login_error(&error))
+    }
+
+    /// The options of a connection that relays a login, which is expected to be of this account.
+    pub(crate) async fn relay_options(
+        &self,
+        login: &RelayedLogin,
+        account: BareJid,
+        address: IpAddr,
+    ) -> Result<Options, Error> {
+        let preamble = login.preamble(address, self.secret()).ok_or_else(Error::unauthorized)?;
+        // One mechanism, so that a refused login is tried once.
+        let own = self.own_client().await?;
+        let hash = own.keys().ok_or_else(Error::disconnected)?.server_side().hash();
+        let secret = heronry_client::Secret::new(self.secret().password());
+        let options = self.options(account, secret, Origin::Relay(address));
+        let options = options.mechanism(Mechanism::Scram { hash, plus: true });
+        Ok(options.preamble(preamble))
     }
 }

@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::{Error, ErrorKind, Loss, Position, Topic, Value, lock, metrics, payload::expiry};
 
 /// For how long the broker's word holds that the account may read a value which waits for a slow reader.
-const RIGHT_HOLDS: Duration = Duration::from_secs(1);
+pub(crate) const RIGHT_HOLDS: Duration = Duration::from_secs(1);
 
 /// The broker's subscription to a topic; locked while it is made or ended.
 type Shared = Arc<tokio::sync::Mutex<Option<Subscribed>>>;

@@ -8,9 +8,9 @@ use heronry_client::{
 };
 use heronry_xmpp::{xep::payload::TOPIC_FIELD, xml::are_chars};
 
-use crate::{Error, ErrorKind, History, Payload, Session, Value, claims::ignore_conflict, random_id};
+use crate::{Error, ErrorKind, History, Payload, Session, Value, claims::ignore_conflict, is_wildcard, random_id};
 
-const NAME_BYTES_MAX: usize = 1023;
+pub(crate) const NAME_BYTES_MAX: usize = 1023;
 
 /// Among how many of the newest items the time of one is looked for.
 const TIMED_MAX: usize = 100;
@@ -31,10 +31,10 @@ impl Session {
     /// `BadRequest` for a name that is empty, too long, or has control characters or an MQTT wildcard as a level.
     pub fn topic(&self, name: &str) -> Result<Topic, Error> {
         check_name("a topic", name, NAME_BYTES_MAX)?;
-        if name.split('/').any(|level| matches!(level, "+" | "#")) {
+        if is_wildcard(name) {
             return Err(Error::new(
                 ErrorKind::BadRequest,
-                "wildcards are for MQTT subscriptions only",
+                "one topic is needed here, and no wildcard",
             ));
         }
         Ok(Topic {
