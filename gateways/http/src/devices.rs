@@ -14,7 +14,7 @@ use serde_json::{Map, Value as JsonValue, json};
 use crate::{
     problem::{Answer, Json, Problem},
     request::{Caller, Query, address, json_body, payload},
-    topics::limit,
+    topics::{LIMIT_MAX, limit},
 };
 
 /// Bounds that keep a request within the broker's limits for a stanza.
@@ -51,7 +51,8 @@ pub(crate) async fn list(Caller(session): Caller, uri: Uri) -> Answer {
     if cursor.len() > ORDER_BYTES_MAX || !are_chars(&cursor) {
         return Err(Problem::bad_request("`cursor` is not one of this list"));
     }
-    let page = session.things().things_from(&cursor, Some(limit(&query)?)).await;
+    let limit = limit(&query, LIMIT_MAX)?;
+    let page = session.things().things_from(&cursor, Some(limit)).await;
     let page = page.map_err(Error::from)?;
     let things: Vec<_> = page.items.iter().map(thing).collect();
     Ok(Json(

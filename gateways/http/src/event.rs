@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use heronry_gateway::{Connection, Message, Payload, Value};
+use heronry_gateway::{Connection, Message, Payload, StreamRecord, Value};
 use serde_json::json;
 
 /// Topics of one stream or webhook.
@@ -12,14 +12,19 @@ pub(crate) const TOPICS_MAX: usize = 100;
 pub(crate) type Event = serde_json::Value;
 
 pub(crate) fn value(value: &Value) -> Event {
-    let event = json!({
-        "type": "value",
-        "topic": value.topic,
-        "id": value.id,
-        "time": value.time.map(time),
-        "publisher": value.publisher,
-    });
-    with_payload(event, &value.payload)
+    with_payload(published("value", value), &value.payload)
+}
+
+pub(crate) fn record(record: &StreamRecord) -> Event {
+    let mut event = published("record", &record.value);
+    if record.tries > 0 {
+        event["tries"] = record.tries.into();
+    }
+    if record.is_too_large {
+        event["too_large"] = true.into();
+        return event;
+    }
+    with_payload(event, &record.value.payload)
 }
 
 pub(crate) fn message(message: &Message) -> Event {
@@ -40,6 +45,16 @@ pub(crate) fn connection(connection: &Connection) -> Event {
 
 pub(crate) fn time(time: SystemTime) -> String {
     humantime::format_rfc3339_micros(time).to_string()
+}
+
+fn published(type_: &str, value: &Value) -> Event {
+    json!({
+        "type": type_,
+        "topic": value.topic,
+        "id": value.id,
+        "time": value.time.map(time),
+        "publisher": value.publisher,
+    })
 }
 
 fn with_payload(mut event: Event, payload: &Payload) -> Event {

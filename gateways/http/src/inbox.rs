@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// How long a client stays after a message to accept it.
-const STAY: Duration = Duration::from_secs(5);
+pub(crate) const STAY: Duration = Duration::from_secs(5);
 
 /// Messages and bytes that wait for that. Beyond them a client that has stayed once accepts the oldest, so that a
 /// busy stream does not fill the account's store.

@@ -7,8 +7,10 @@ mod cors;
 mod devices;
 mod event;
 mod inbox;
+mod matches;
 mod pages;
 mod problem;
+mod records;
 mod request;
 mod stream;
 mod tokens;
@@ -70,6 +72,10 @@ fn router(api: Api) -> Router {
         .route("/v1/topics/{*topic}", topic)
         .route("/v1/history/{*topic}", get(topics::history))
         .route("/v1/events", get(stream::open))
+        .route("/v1/streams/{stream}/records", get(records::read))
+        .route("/v1/streams/{stream}/events", get(records::follow))
+        .route("/v1/queues/{stream}/{consumer}/fetch", post(records::fetch))
+        .route("/v1/queues/{stream}/{consumer}/{verb}", post(records::settle))
         .route("/v1/inbox/{receipt}", delete(inbox::accept))
         .route("/v1/messages/{*jid}", post(devices::send))
         .route("/v1/things", get(devices::list))

@@ -40,11 +40,17 @@ pub(crate) struct Query(Vec<(String, String)>);
 impl Query {
     /// Refuses parameters that are not `known`: a misspelt one would change the meaning silently.
     pub(crate) fn of(uri: &Uri, known: &[&str]) -> Answer<Self> {
-        let pairs = server::query(uri);
+        let mut pairs = server::query(uri);
+        let written = uri.query().unwrap_or_default().split('&');
+        let topics = written.filter_map(|pair| pair.strip_prefix("topic="));
+        for (written, (_, topic)) in topics.zip(pairs.iter_mut().filter(|pair| pair.0 == "topic")) {
+            *topic = with_wildcards(topic, written);
+        }
         match pairs
             .iter()
             .find(|(name, _)| name != ACCESS_TOKEN && !known.contains(&name.as_str()))
         {
+            Some((name, _)) if known.is_empty() => Err(Problem::bad_request(format!("unknown parameter `{name}`"))),
             Some((name, _)) => Err(Problem::bad_request(format!(
                 "unknown parameter `{name}`; known are: {}",
                 known.join(", ")
@@ -65,6 +71,16 @@ impl Query {
         let value = self.all(name).last().map(|value| value.parse()).transpose();
         value.map_err(|error| Problem::bad_request(format!("parameter `{name}`: {error}")))
     }
+}
+
+/// A decoded topic, in which a level that was `written` as a bare `+` is the wildcard and no space.
+fn with_wildcards(topic: &str, written: &str) -> String {
+    if topic.split('/').count() != written.split('/').count() {
+        return topic.to_owned();
+    }
+    let levels = topic.split('/').zip(written.split('/'));
+    let levels = levels.map(|(level, written)| if written == "+" { written } else { level });
+    levels.collect::<Vec<_>>().join("/")
 }
 
 /// A JSON body, whatever its declared type. An empty one is `{}`.

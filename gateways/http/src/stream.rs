@@ -1,26 +1,27 @@
 //! `/v1/events`: server-sent events. An event's id lists the position of each topic and then, after `;`, the messages
-//! that wait to be accepted. So a client resumes at any gateway process.
+//! that wait to be accepted, and after `~` how far its wildcards are. So a client resumes at any gateway process.
 
 use std::{convert::Infallible, ops::RangeInclusive};
 
 use axum::{
     http::{HeaderMap, Uri},
     response::{
-        IntoResponse, Sse,
+        IntoResponse, Response, Sse,
         sse::{self, KeepAlive},
     },
 };
 use futures::{
-    StreamExt as _,
+    Stream, StreamExt as _,
     future::ready,
     stream::{self, BoxStream},
 };
-use heronry_gateway::{Position, Session, Subscription};
+use heronry_gateway::{Position, Session, Subscription, is_wildcard};
 use serde_json::json;
 
 use crate::{
     event::{self, Event, TOPICS_MAX},
     inbox::Reader,
+    matches::{self, Bookmark},
     problem::{Answer, Problem},
     request::{Caller, Query},
 };
@@ -32,6 +33,8 @@ enum Progress {
     /// The number of a topic, and the position there.
     Topic(usize, Position),
     Messages(RangeInclusive<u64>),
+    /// The stamp of a wildcard's value.
+    Wildcards(u64),
 }
 
 /// The id of an event.
@@ -39,6 +42,7 @@ enum Progress {
 struct Id {
     positions: Vec<Option<Position>>,
     stamps: Option<RangeInclusive<u64>>,
+    bookmark: Option<Bookmark>,
 }
 
 pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) -> Answer<impl IntoResponse> {
@@ -53,11 +57,21 @@ pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) 
         ["explicit"] => true,
         _ => return Err(Problem::bad_request("parameter `accept` can only be `explicit`")),
     };
-    let (mut sources, mut id, last) = (Vec::new(), Id::default(), Id::last(&headers, topics.len())?);
-    for (name, after) in topics.iter().zip(last.positions) {
+    let names: Vec<_> = topics.iter().copied().filter(|topic| !is_wildcard(topic)).collect();
+    let (mut sources, mut id, last) = (Vec::new(), Id::default(), Id::last(&headers, names.len())?);
+    for (name, after) in names.iter().zip(last.positions) {
         let subscription = subscribe(&session, name, after).await?;
         id.positions.push(subscription.position().cloned());
         sources.push(values(sources.len(), subscription));
+    }
+    let mut first = json!({"type": "ready", "jid": session.jid().as_str()});
+    if let Some((reader, bookmark)) = matches::Reader::open(&session, &topics, last.bookmark).await? {
+        (first["resumed"], id.bookmark) = (reader.is_resumed().into(), Some(bookmark));
+        let events = stream::unfold(reader, |mut reader| async move {
+            let (event, stamp) = reader.next().await?;
+            Some(((event, stamp.map(Progress::Wildcards)), reader))
+        });
+        sources.push(events.boxed());
     }
     if let Some(stamps) = last.stamps {
         session.accept(stamps).await?;
@@ -76,14 +90,22 @@ pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) 
         });
         sources.push(events.boxed());
     }
-    let first = (json!({"type": "ready", "jid": session.jid().as_str()}), None);
-    let events = stream::iter([first])
+    let events = stream::iter([(first, None)])
         .chain(merge(sources))
         .map(move |update| Ok::<_, Infallible>(encode(update, &mut id)));
-    Ok((
-        [("x-accel-buffering", "no")],
-        Sse::new(events).keep_alive(KeepAlive::default()),
-    ))
+    Ok(respond(events))
+}
+
+/// The response that sends events as they come.
+pub(crate) fn respond(events: impl Stream<Item = Result<sse::Event, Infallible>> + Send + 'static) -> Response {
+    let events = Sse::new(events).keep_alive(KeepAlive::default());
+    ([("x-accel-buffering", "no")], events).into_response()
+}
+
+/// An event, named by its type.
+pub(crate) fn sent_as(event: &Event, id: &str) -> sse::Event {
+    let name = event["type"].as_str().unwrap_or_default();
+    sse::Event::default().event(name).id(id).data(event.to_string())
 }
 
 /// A stream that is resumed does not bring a deleted topic back.
@@ -121,10 +143,10 @@ fn encode((event, progress): Update, id: &mut Id) -> sse::Event {
     match progress {
         Some(Progress::Topic(number, position)) => id.positions[number] = Some(position),
         Some(Progress::Messages(stamps)) => id.stamps = Some(stamps),
+        Some(Progress::Wildcards(stamp)) => id.bookmark.iter_mut().for_each(|bookmark| bookmark.stamp = stamp),
         None => {}
     }
-    let name = event["type"].as_str().unwrap_or_default();
-    sse::Event::default().event(name).id(id.text()).data(event.to_string())
+    sent_as(&event, &id.text())
 }
 
 impl Id {
@@ -132,7 +154,7 @@ impl Id {
         let Some(text) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
             return Ok(Self {
                 positions: vec![None; topics],
-                stamps: None,
+                ..Self::default()
             });
         };
         let id = text.to_str().ok().and_then(|text| Self::parse(text, topics));
@@ -140,6 +162,10 @@ impl Id {
     }
 
     fn parse(text: &str, topics: usize) -> Option<Self> {
+        let (text, bookmark) = match text.split_once('~') {
+            Some((text, bookmark)) => (text, Some(bookmark.parse().ok()?)),
+            None => (text, None),
+        };
         let (positions, stamps) = match text.split_once(';') {
             Some((positions, stamps)) => {
                 let (first, last) = stamps.split_once('-')?;
@@ -150,15 +176,18 @@ impl Id {
         let position = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose().ok();
         let positions = positions.split(',').filter(|_| topics > 0 || !positions.is_empty());
         let positions = positions.map(position).collect::<Option<Vec<_>>>()?;
-        (positions.len() == topics).then_some(Self { positions, stamps })
+        (positions.len() == topics).then_some(Self {
+            positions,
+            stamps,
+            bookmark,
+        })
     }
 
     fn text(&self) -> String {
         let text = |position: &Option<Position>| position.as_ref().map(ToString::to_string).unwrap_or_default();
         let positions = self.positions.iter().map(text).collect::<Vec<_>>().join(",");
-        match &self.stamps {
-            Some(stamps) => format!("{positions};{}-{}", stamps.start(), stamps.end()),
-            None => positions,
-        }
+        let stamps = self.stamps.as_ref().map(|it| format!(";{}-{}", it.start(), it.end()));
+        let bookmark = self.bookmark.as_ref().map(|it| format!("~{it}"));
+        [positions, stamps.unwrap_or_default(), bookmark.unwrap_or_default()].concat()
     }
 }

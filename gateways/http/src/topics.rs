@@ -18,12 +18,12 @@ use crate::{
 };
 
 const LIMIT_DEFAULT: usize = 100;
-const LIMIT_MAX: usize = 10_000;
+pub(crate) const LIMIT_MAX: usize = 10_000;
 
 pub(crate) async fn list(Caller(session): Caller, uri: Uri) -> Answer {
     let query = Query::of(&uri, &["prefix", "after", "limit"])?;
     let text = |name| query.get::<String>(name).map(Option::unwrap_or_default);
-    let limit = limit(&query)?;
+    let limit = limit(&query, LIMIT_MAX)?;
     let mut topics = session
         .topics_after(&text("prefix")?, &text("after")?, limit + 1)
         .await?;
@@ -85,7 +85,7 @@ pub(crate) async fn delete(Caller(session): Caller, Path(name): Path<String>, ur
 pub(crate) async fn history(Caller(session): Caller, Path(name): Path<String>, uri: Uri) -> Answer {
     let query = Query::of(&uri, &["limit", "oldest", "since", "until"])?;
     let wanted = History {
-        max: limit(&query)?,
+        max: limit(&query, LIMIT_MAX)?,
         oldest: query.get("oldest")?.unwrap_or(false),
         begin: time(&query, "since")?,
         end: time(&query, "until")?,
@@ -96,12 +96,10 @@ pub(crate) async fn history(Caller(session): Caller, Path(name): Path<String>, u
     ))
 }
 
-pub(crate) fn limit(query: &Query) -> Answer<usize> {
+pub(crate) fn limit(query: &Query, max: usize) -> Answer<usize> {
     match query.get("limit")?.unwrap_or(LIMIT_DEFAULT) {
-        limit @ 1..=LIMIT_MAX => Ok(limit),
-        _ => Err(Problem::bad_request(format!(
-            "parameter `limit` is from 1 to {LIMIT_MAX}"
-        ))),
+        limit if (1..=max).contains(&limit) => Ok(limit),
+        _ => Err(Problem::bad_request(format!("parameter `limit` is from 1 to {max}"))),
     }
 }
 

@@ -8,32 +8,68 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::future::join_all;
-use heronry_gateway::{Backoff, Error, Job, Loss, Outgoing, random_id};
+use heronry_client::streams::WAIT_MAX;
+use heronry_gateway::{Backoff, Error, ErrorKind, Job, Loss, Outcome, Outgoing, Queue, random_id};
 use ring::hmac;
 use serde_json::json;
 
-use super::Webhook;
+use super::{Webhook, matches};
 use crate::event::{self, Event};
 
-/// The longest wait before a topic that is gone or forbidden is tried again.
-const RESUBSCRIBE_MAX: Duration = Duration::from_secs(60);
+/// The longest wait before a source that is gone or forbidden is tried again.
+pub(super) const RESUBSCRIBE_MAX: Duration = Duration::from_secs(60);
 
 /// Runs until the webhook is removed or its session ends.
 pub(crate) async fn deliver(job: Job<Webhook>) -> Result<(), Error> {
-    let topics: Vec<_> = job.spec.topics.iter().map(|topic| follow_topic(&job, topic)).collect();
-    tokio::join!(follow_connections(&job), join_all(topics));
+    let job = &job;
+    let names = job.spec.names().into_iter();
+    let topics = names.map(|name| follow(job, format!("the topic {name}"), move || post_values(job, name)));
+    let topics: Vec<_> = topics.collect();
+    let queue = async {
+        if let Ok(Some(queue)) = job.spec.queue(&job.session) {
+            follow(job, "the queue".to_owned(), || post_records(job, &queue)).await;
+        }
+    };
+    tokio::join!(follow_connections(job), join_all(topics), matches::follow(job), queue);
     Ok(())
 }
 
-async fn follow_topic(job: &Job<Webhook>, topic: &str) {
+/// Posts what a source has, and begins again after an error.
+async fn follow<F>(job: &Job<Webhook>, source: String, post_all: impl Fn() -> F)
+where
+    F: Future<Output = Result<Infallible, Error>>,
+{
     let (mut backoff, mut reported) = (Backoff::up_to(RESUBSCRIBE_MAX), None);
     loop {
         let began = Instant::now();
-        let Err(error) = post_values(job, topic).await;
+        let Err(error) = post_all().await;
         if reported.replace(error.kind) != Some(error.kind) {
-            report(job, format!("the topic {topic} cannot be followed: {error}")).await;
+            report(job, format!("{source} cannot be followed: {error}")).await;
         }
         backoff.wait(began.elapsed()).await;
+    }
+}
+
+/// Takes one record at a time, so that a receiver that is away uses up the tries of no other.
+async fn post_records(job: &Job<Webhook>, queue: &Queue) -> Result<Infallible, Error> {
+    let member = queue.member();
+    loop {
+        for record in member.fetch(1, WAIT_MAX).await? {
+            let (id, name) = (&record.value.id, job.spec.queue.as_deref().unwrap_or_default());
+            let parts = [job.session.account().as_str(), name, id].map(str::as_bytes);
+            let webhook_id = job.gateway.secret().sign("webhook id", &parts);
+            let outcome = match send(job, &webhook_id, &event::record(&record)).await {
+                Ok(()) => Outcome::Acknowledge,
+                Err(error) => {
+                    report(job, format!("the record {id} was not delivered: {error}")).await;
+                    match error.kind {
+                        ErrorKind::BadRequest => Outcome::Reject(error.text),
+                        _ => Outcome::Release,
+                    }
+                }
+            };
+            queue.settle(&[id], &outcome).await?;
+        }
     }
 }
 
@@ -71,7 +107,15 @@ async fn follow_connections(job: &Job<Webhook>) {
     }
 }
 
-async fn post(job: &Job<Webhook>, id: &str, event: &Event) {
+/// Sends an event, or drops it and says so.
+pub(super) async fn post(job: &Job<Webhook>, id: &str, event: &Event) {
+    if let Err(error) = send(job, id, event).await {
+        job.gateway.report_loss(job.session.account(), Loss::Callback, 1).await;
+        report(job, format!("an event was dropped: {error}")).await;
+    }
+}
+
+async fn send(job: &Job<Webhook>, id: &str, event: &Event) -> Result<(), Error> {
     let body = event.to_string();
     let key = hmac::Key::new(hmac::HMAC_SHA256, &job.spec.key().unwrap_or_default());
     let request = || {
@@ -86,14 +130,11 @@ async fn post(job: &Job<Webhook>, id: &str, event: &Event) {
             .header("webhook-signature", format!("v1,{}", STANDARD.encode(signature)))
             .body("application/json", body.clone())
     };
-    if let Err(error) = job.gateway.http().deliver_with(request).await {
-        job.gateway.report_loss(job.session.account(), Loss::Callback, 1).await;
-        report(job, format!("an event was dropped: {error}")).await;
-    }
+    job.gateway.http().deliver_with(request).await.map(drop)
 }
 
 /// Sets the webhook's `last_error`.
-async fn report(job: &Job<Webhook>, detail: String) {
+pub(super) async fn report(job: &Job<Webhook>, detail: String) {
     if let Err(error) = job
         .save(&json!({"time": event::time(SystemTime::now()), "detail": detail}))
         .await

@@ -1,8 +1,9 @@
 //! `/v1/webhooks`. A webhook is a job of its account.
 
 mod delivery;
+mod matches;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use axum::{
     extract::{Path, State},
@@ -10,7 +11,7 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use heronry_gateway::{Session, random_id};
+use heronry_gateway::{Error, ErrorKind, Queue, Session, Wildcards, is_wildcard, random_id};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -25,6 +26,9 @@ use crate::{
 const SECRET_PREFIX: &str = "whsec_";
 const MISSING: &str = "there is no such webhook";
 
+/// How long the values of wildcards wait while no process runs their webhook.
+const WILDCARDS_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
 /// As it is put, and as it is stored.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -32,6 +36,9 @@ pub(crate) struct Webhook {
     url: String,
     #[serde(default)]
     topics: BTreeSet<String>,
+    /// `STREAM/CONSUMER`. Without it, older versions read the webhook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    queue: Option<String>,
     #[serde(default)]
     connections: bool,
     #[serde(default)]
@@ -45,10 +52,30 @@ impl Webhook {
         (24..=64).contains(&key.len()).then_some(key)
     }
 
+    /// Its topics without the filters.
+    fn names(&self) -> Vec<&str> {
+        let topics = self.topics.iter().map(String::as_str);
+        topics.filter(|topic| !is_wildcard(topic)).collect()
+    }
+
+    fn wildcards(&self, session: &Session, id: &str) -> Result<Option<Wildcards>, Error> {
+        session.wildcards(&format!("webhook/{id}"), &self.topics, WILDCARDS_LIFETIME)
+    }
+
+    fn queue(&self, session: &Session) -> Result<Option<Queue>, Error> {
+        let malformed = || Error::new(ErrorKind::BadRequest, "a `queue` is STREAM/CONSUMER");
+        let queue = self.queue.as_ref().map(|name| {
+            let (stream, consumer) = name.split_once('/').ok_or_else(malformed)?;
+            session.queue(stream, consumer)
+        });
+        queue.transpose()
+    }
+
     fn check(&self) -> Answer<()> {
-        if self.topics.len() > TOPICS_MAX || (self.topics.is_empty() && !self.connections) {
+        let has_source = !self.topics.is_empty() || self.queue.is_some() || self.connections;
+        if self.topics.len() > TOPICS_MAX || !has_source {
             return Err(Problem::bad_request(format!(
-                "a webhook has 1 to {TOPICS_MAX} `topics`, or `connections`"
+                "a webhook has 1 to {TOPICS_MAX} `topics`, or a `queue`, or `connections`"
             )));
         }
         self.key()
@@ -72,18 +99,35 @@ pub(crate) async fn put(
     };
     if webhook.secret.is_empty() {
         let fresh = || format!("{SECRET_PREFIX}{}", STANDARD.encode(random_id()));
-        webhook.secret = former.map_or_else(fresh, |former| former.secret);
+        webhook.secret = former.as_ref().map_or_else(fresh, |former| former.secret.clone());
     }
     webhook.check()?;
     api.gateway.http().check(&webhook.url).await?;
-    let topics: Vec<_> = webhook.topics.iter().collect();
-    for name in &topics {
-        session.topic(name)?.ensure().await?;
-    }
-    api.webhooks.put_following(&session, &id, &webhook, &topics).await?;
+    store(&api, &session, &id, &webhook, former.as_ref()).await?;
     let mut described = describe(&api, &session, &id, &webhook).await?;
     described["secret"] = webhook.secret.into();
     Ok((status, Json(described)))
+}
+
+/// Has the broker keep all that is published for a webhook from now on, and starts it.
+async fn store(api: &Api, session: &Session, id: &str, webhook: &Webhook, former: Option<&Webhook>) -> Answer<()> {
+    let (names, wildcards) = (webhook.names(), webhook.wildcards(session, id)?);
+    let former = former.map_or(Ok(None), |former| former.wildcards(session, id))?;
+    if let Some(queue) = webhook.queue(session)? {
+        queue.fetch(0, Duration::ZERO).await?;
+    }
+    for name in &names {
+        session.topic(name)?.ensure().await?;
+    }
+    if let Some(wildcards) = &wildcards {
+        wildcards.replace(former.as_ref()).await?;
+    }
+    let stored = api.webhooks.put_following(session, id, webhook, &names).await;
+    match (&stored, former, wildcards) {
+        (Ok(()), Some(unused), None) | (Err(_), None, Some(unused)) => unused.discard().await?,
+        _ => {}
+    }
+    Ok(stored?)
 }
 
 pub(crate) async fn read(State(api): State<Api>, Caller(session): Caller, Path(id): Path<String>) -> Answer {
@@ -108,7 +152,11 @@ pub(crate) async fn delete(
     Caller(session): Caller,
     Path(id): Path<String>,
 ) -> Answer<StatusCode> {
+    let webhook = api.webhooks.get(session.account(), &id).await?;
     let existed = api.webhooks.remove(session.account(), &id).await?;
+    if let Some(Ok(Some(wildcards))) = webhook.map(|webhook| webhook.wildcards(&session, &id)) {
+        wildcards.discard().await?;
+    }
     existed
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(|| Problem::not_found(MISSING))
@@ -121,6 +169,7 @@ async fn describe(api: &Api, session: &Session, id: &str, webhook: &Webhook) -> 
         "id": id,
         "url": webhook.url,
         "topics": webhook.topics,
+        "queue": webhook.queue,
         "connections": webhook.connections,
         "active": active,
         "last_error": last_error,

@@ -48,8 +48,8 @@ class Api:
             assert_described(method, path.split("?")[0], answer)
         return answer
 
-    def events(self, query: str, *flags: str) -> "Events":
-        command = [*self.command, "-N", *flags, f"{self.url}/v1/events?{query}"]
+    def events(self, query: str, *flags: str, path: str = "events") -> "Events":
+        command = [*self.command, "-N", *flags, f"{self.url}/v1/{path}?{query}"]
         return Events(self.bench.spawn(command, stdout=subprocess.PIPE, encoding="utf-8"))
 
 
@@ -58,7 +58,8 @@ class Events:
 
     def __init__(self, process: subprocess.Popen) -> None:
         self.process, self.id = process, ""
-        assert self.next()["type"] == "ready"
+        self.ready = self.next()
+        assert self.ready["type"] == "ready"
 
     def next(self) -> Any:
         """The next event; None when the gateway has ended the stream."""

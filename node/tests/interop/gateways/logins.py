@@ -91,11 +91,12 @@ def check_tokens_of_a_provider(bench: Bench) -> None:
     brief, receiver = provider.token(seconds=6), Receiver(bench)
     device, client = mqtt(bench, "ann", brief), api.with_token({"token": brief})
     client(201, "PUT", "/v1/webhooks/h", {"url": receiver.url, "topics": ["open/t"]})
-    stream = client.events("topic=open/t")
+    stream, wild_stream = client.events("topic=open/t"), client.events("topic=open/%23")
     api(200, "PUT", "/v1/topics/open/t", b"early")
     assert stream.next()["text"] == json.loads(receiver.next().body)["text"] == "early"
+    assert wild_stream.next()["text"] == "early"
     assert device.wait("disconnect")[1].value == 0xA0
-    assert stream.next() is None
+    assert (stream.next(), wild_stream.next()) == (None, None)
     client(401, "GET", "/v1/topics/open/t")
     assert not of_a(200, "GET", "/v1/webhooks/h").json()["active"]
 

@@ -75,14 +75,21 @@ def check_a_killed_core_is_not_noticed(bench: Bench) -> None:
     second = second.with_token(first(201, "POST", "/v1/tokens").json())
     receiver, stream, seen = Receiver(bench), first.events("topic=t"), set()
     first(201, "PUT", "/v1/webhooks/h", {"url": receiver.url, "topics": ["t"]})
+    wild_receiver, wild_stream = Receiver(bench), first.events("topic=%23")
+    first(201, "PUT", "/v1/webhooks/wild", {"url": wild_receiver.url, "topics": ["+"]})
     publish(second, "12")
     max(cores, key=lambda core: core.metric('heronry_shard_sessions{state="attached"}')).kill()
     publish(second, "34")
-    assert [stream.next()["text"] for _ in range(4)] == list("1234")
-    expect(receiver, "1234", seen)
+    for events, hook in [(stream, receiver), (wild_stream, wild_receiver)]:
+        assert [events.next()["text"] for _ in range(4)] == list("1234")
+        expect(hook, "1234", seen)
     edges[0].kill()
     publish(second, "5")
     expect(receiver, "5", seen)
+    expect(wild_receiver, "5", seen)
+    resumed = second.events("topic=%23", "-H", f"last-event-id: {wild_stream.id}")
+    while resumed.next()["text"] != "5":
+        pass
 
 
 def check_restart_and_restore(bench: Bench) -> None:

@@ -13,6 +13,16 @@ fn webhooks_are_signed_retried_and_ordered() {
 }
 
 #[test]
+fn events_and_webhooks_take_wildcards() {
+    checks("http_wildcards.py", 3);
+}
+
+#[test]
+fn curl_reads_streams_and_consumes_queues() {
+    checks("http_records.py", 3);
+}
+
+#[test]
 fn a_devices_page_opens_in_chromium_apart_from_the_api() {
     checks("http_pages.py", 3);
 }
