@@ -14,6 +14,7 @@ use crate::engine::Creators;
 use crate::pubsub::attachments;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::social_feed;
+use crate::pubsub::topic::recording;
 use crate::sizes::Bound;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::stanza::StanzaError;
@@ -59,6 +60,7 @@ impl Evaluation<'_> {
             self.compare(&node, form)?;
         }
         self.fits(&node, items)?;
+        recording::admit_items(self, &node, items)?;
         if let Some(target) = &target {
             self.are_attachments(items)?;
             for item in items {

@@ -7,6 +7,7 @@ use crate::link::mqtt::{Action, Message, Request};
 use crate::mqtt::Mqtt;
 use crate::pubsub::Pubsub;
 use crate::pubsub::topic::peer::{PeerBody, PeerMessage};
+use crate::pubsub::topic::recording;
 
 impl Request {
     /// The message that it publishes, if that has QoS 0 and is not retained.
@@ -19,7 +20,7 @@ impl Request {
 }
 
 /// Whether a request reads no row: a QoS 0 publish of a client that waits for nothing else, to a topic whose rights
-/// are known.
+/// are known and that no stream records.
 pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request: &Request) -> bool {
     let Some(message) = request.volatile_message() else {
         return false;
@@ -29,6 +30,7 @@ pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
     };
     only_publishes(mqtt, &request.client, Some(&topic))
         && !is_birth(engine.config(), &message.topic)
+        && !recording::matches(engine, &topic)
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub
                 .topics

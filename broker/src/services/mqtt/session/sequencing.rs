@@ -16,6 +16,7 @@ use crate::link::mqtt::{self as link, FRAMES_MAX};
 use crate::mqtt::rows::{SequencedRow, sequenced_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
+use crate::pubsub::topic::recording;
 use crate::pubsub::{Pubsub, PubsubService};
 use heronry_mqtt::Reason;
 
@@ -23,7 +24,7 @@ use heronry_mqtt::Reason;
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     open: VecDeque<Turn>,
-    /// How many of them need a commit or an answer: all but those with QoS 0 and without RETAIN.
+    /// How many of them need a commit or an answer: all but those with QoS 0 that are neither retained nor recorded.
     kept: usize,
     /// The first one waits for room in an outbox.
     is_strained: bool,
@@ -40,6 +41,8 @@ struct Turn {
     id: u32,
     /// As in [`link::Publish`].
     is_strict: bool,
+    /// A stream records it if its topic takes it.
+    is_recorded: bool,
     /// It has QoS 0 and its topic's shard is silent, so it is dropped rather than waited for.
     is_dispensable: bool,
     since: Duration,
@@ -145,20 +148,32 @@ impl MqttService<'_> {
             io.count_refusal(RefusalReason::ForwardTimeout);
             known = Some(Reason::UNSPECIFIED_ERROR);
         }
+        let mut is_recorded = false;
         if known.is_none() && publish.is_sequenced {
-            self.choose_way(&mut publish, io);
+            match recording::admit(self.engine, &publish) {
+                Ok(is_admitted) => {
+                    is_recorded = is_admitted;
+                    self.choose_way(&mut publish, is_recorded, io);
+                }
+                Err(quota) => {
+                    let (client, topic) = (&publish.publisher, &publish.message.topic);
+                    io.count_refusal(quota.refusal());
+                    io.report(Incident::of_mqtt_refusal(client, topic, quota.reason()));
+                    known = Some(quota.reason());
+                }
+            }
         }
         match known {
             Some(_) if publish.frame == 0 => {}
             None if publish.frame == 0 && !publish.is_sequenced => {
                 self.engine.defer(PeerBody::Publish(publish).to(to, 0));
             }
-            _ => self.add_turn(to, publish, (packet.id, packet.is_strict), known, io),
+            _ => self.add_turn(to, publish, (packet.id, packet.is_strict, is_recorded), known, io),
         }
     }
 
-    /// Has a message take the shortcut, or follow those that have.
-    fn choose_way(&mut self, publish: &mut Publish, io: &mut Io<'_>) {
+    /// Has a message take the shortcut, or follow those that have. One that is recorded has to come back.
+    fn choose_way(&mut self, publish: &mut Publish, is_recorded: bool, io: &mut Io<'_>) {
         let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
             return;
         };
@@ -168,6 +183,7 @@ impl MqttService<'_> {
             .is_none_or(|frames| frames.turns.are_over(self.engine.pipeline()));
         let is_possible = self.engine.is_alone()
             && publish.message.is_volatile()
+            && !is_recorded
             && !births::is_birth(self.engine.config(), &publish.message.topic);
         if let Some(topic) = client.shortcut.choose(publish, is_possible, is_first) {
             self.fence(&publish.publisher, publish.connection, topic, io);
@@ -184,7 +200,7 @@ impl MqttService<'_> {
             is_fence: true,
             ..Publish::default()
         };
-        self.add_turn(to, fence, (0, false), None, io);
+        self.add_turn(to, fence, (0, false, false), None, io);
     }
 
     /// Adds a turn, and asks its topic's shard unless the answer is known.
@@ -192,7 +208,7 @@ impl MqttService<'_> {
         &mut self,
         to: ShardId,
         publish: Publish,
-        (id, is_strict): (u32, bool),
+        (id, is_strict, is_recorded): (u32, bool, bool),
         known: Option<Reason>,
         io: &mut Io<'_>,
     ) {
@@ -217,12 +233,13 @@ impl MqttService<'_> {
             &mut client.frames.get_or_insert_default().turns,
             publish.message.is_volatile(),
         );
-        turns.kept += usize::from(!is_volatile);
+        turns.kept += usize::from(!is_volatile || is_recorded);
         turns.open.push_back(Turn {
             call,
             publish,
             id,
             is_strict,
+            is_recorded,
             is_dispensable: is_volatile && calls.is_silent(to),
             since: io.elapsed,
             answer: known.map(|reason| {
@@ -379,7 +396,7 @@ impl Turning<'_> {
             self.client.refusal = Some(reason);
         }
         let Some(turns) = self.turns() else { return };
-        turns.kept -= usize::from(!is_volatile);
+        turns.kept -= usize::from(!is_volatile || turn.is_recorded);
         let committing = turns.committing;
         let waits = turn.publish.message.qos > 0 || !self.engine.pipeline().is_committed(committing);
         let frame_ref = waits.then(|| self.client.frame_ref(&*turn.publish.publisher, frame));
@@ -429,8 +446,19 @@ impl Turning<'_> {
                 self.engine.enqueue_effect(&mut transaction, to, effect.into(), io);
             }
         }
-        if let Some(routing) = routing.filter(|routing| !routing.audiences.is_empty()) {
-            self.note_frame(&mut transaction, &publish, Reason::SUCCESS, io);
+        let Some(routing) = routing.filter(|routing| turn.is_recorded || !routing.audiences.is_empty()) else {
+            return transaction;
+        };
+        self.note_frame(&mut transaction, &publish, Reason::SUCCESS, io);
+        if turn.is_recorded && publish.message.qos > 0 {
+            recording::record(self.engine, &mut transaction, (&publish, &routing), io);
+        } else if turn.is_recorded {
+            // The delivery waits for no commit.
+            let mut own = Transaction::of_shard();
+            recording::record(self.engine, &mut own, (&publish, &routing), io);
+            self.engine.finish(own, io);
+        }
+        if !routing.audiences.is_empty() {
             PubsubService::new(self.engine, self.pubsub).send_routed(&mut transaction, publish, routing, io);
         }
         transaction

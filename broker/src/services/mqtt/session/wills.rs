@@ -16,6 +16,7 @@ use crate::mqtt::calls::Call;
 use crate::mqtt::rows::{SessionRow, WillRow};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{EffectBody, Publish, Reply, Returned, account_of};
+use crate::pubsub::topic::recording;
 use crate::rows::for_each_row;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, RowsError};
@@ -216,6 +217,10 @@ impl MqttService<'_> {
             shard,
             number: will.frame,
         };
+        // The topic has refused a will that has no stamp.
+        if routing.at != 0 {
+            recording::record(self.engine, transaction, (&will, &routing), io);
+        }
         self.topics().send_routed(transaction, will, routing, io);
         if self.mqtt.sessions.wills.is_last(&name, row) {
             transaction.delete(will_key(self.engine.id(), &name));

@@ -225,6 +225,7 @@ impl PubsubService<'_> {
         evaluation.rooted = self.pubsub.rooted.get(&address.service).copied();
         evaluation.directed_presence = self.pubsub.directed_presence.get(&address.service);
         evaluation.topic.topics = Some(&self.pubsub.topics);
+        evaluation.topic.engine = Some(&*self.engine);
         evaluation.topic.watched = self.pubsub.topics.watches.is_active().then(Vec::new);
         evaluation.usage.topics = Some(&self.pubsub.topics);
         evaluation.usage.meter = Some(self.engine.meter());

@@ -88,6 +88,11 @@ impl Access {
         self.readers.0.get(&shard).unwrap_or(&self.readers.1)
     }
 
+    /// Whether some account of the domain may not read the topic.
+    pub(super) fn is_closed(&self) -> bool {
+        !(self.readers.0.is_empty() && self.readers.1.is_everybody())
+    }
+
     /// Whether the readers in a shard differ for this account from those for any other.
     pub(super) fn lists_reader(&self, account: &str, shard: ShardId) -> bool {
         self.readers_in(shard).lists(account)

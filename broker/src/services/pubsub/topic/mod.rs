@@ -4,7 +4,7 @@
 //! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes` and `group` find
 //! their subscribers, `sending` delivers them, and `retained` finds retained values.
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
-//! `import` takes the retained values of another broker.
+//! `import` takes the retained values of another broker, and `recording` gives messages to streams.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
 //! `usage` removes the topics that nobody needs.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
@@ -23,6 +23,7 @@ mod node;
 mod passing;
 pub mod peer;
 mod publishing;
+pub(crate) mod recording;
 mod retained;
 mod routes;
 pub(crate) mod rows;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use super::Topics;
 use super::access::Access;
+use super::recording::{self, Recorded};
 use crate::browse;
 use crate::engine::account::anonymous::is_temporary;
-use crate::engine::{Io, Transaction};
+use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
 use crate::link::mqtt::{Message, SECOND};
 use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
@@ -28,6 +29,10 @@ use heronry_xmpp::xml::{Element, Limits};
 pub(crate) struct AsTopic<'a> {
     /// `None` if no MQTT client is to get the published items.
     pub(crate) topics: Option<&'a Topics>,
+    /// The engine that has the streams; `None` where nothing is published.
+    pub(crate) engine: Option<&'a Engine>,
+    /// Whether the streams have admitted the published items.
+    pub(super) is_admitted: bool,
     /// The message that the item was made of.
     pub(super) source: Option<Message>,
     /// The policy's `keep` for the node's name, once it is looked up.
@@ -43,13 +48,18 @@ pub(crate) struct AsTopic<'a> {
     has_published: bool,
     /// The messages for subscribers.
     messages: Vec<Message>,
+    /// Those for streams.
+    recorded: Vec<Message>,
 }
 
 /// The consequences of an evaluation for MQTT.
 pub(crate) struct Outcome {
     changes_access: bool,
     has_published: bool,
-    routed: Option<(Publication, Arc<Access>)>,
+    /// The rights at the topic, if there are messages for subscribers or for streams.
+    access: Option<Arc<Access>>,
+    routed: Option<Publication>,
+    recorded: Option<Recorded>,
     watched: Option<Vec<browse::Publication>>,
 }
 
@@ -134,11 +144,17 @@ impl Evaluation<'_> {
         }
         self.topic.has_published = true;
         let is_routed = node.config.deliver_notifications && !self.routed_shards().is_empty();
+        let is_recorded = recording::is_recorded(self);
+        if is_recorded && items.is_empty() {
+            let nothing = Payload::new(bytes::Bytes::new(), None);
+            let message = Message::of_payload(self.address.node.as_str(), nothing);
+            self.topic.recorded.push(message);
+        }
         for (id, item) in items {
             let is_current = node.config.topic && id == RETAINED_ITEM;
             let source = self.topic.source.take();
             let is_native = source.is_some();
-            if !(is_native || is_routed || is_current || item.payload.contains(payload::NS)) {
+            if !(is_native || is_routed || is_recorded || is_current || item.payload.contains(payload::NS)) {
                 continue;
             }
             let mut message = source.unwrap_or_else(|| self.message_of(item));
@@ -146,6 +162,7 @@ impl Evaluation<'_> {
             if message.retain && self.topic.unwritten.is_none() {
                 self.retain(node, id, item, &message, is_native);
             }
+            self.topic.recorded.extend(is_recorded.then(|| message.clone()));
             if !node.config.deliver_payloads {
                 message.payload.clear();
             }
@@ -315,22 +332,29 @@ impl Evaluation<'_> {
         let mut outcome = Outcome {
             changes_access: self.changes_access(),
             has_published: self.topic.has_published,
+            access: None,
             routed: None,
+            recorded: None,
             watched: self.topic.watched.take(),
         };
-        if self.topic.messages.is_empty() {
+        if self.topic.messages.is_empty() && self.topic.recorded.is_empty() {
             return Ok(outcome);
         }
         let cache = self.topic.topics.map(|topics| &topics.cache);
         let access = self.access_now(cache.and_then(|cache| cache.current(self.address.entity(), self.config)))?;
         let has_stamps = self.feature_level >= crate::levels::SEQUENCER;
-        let publication = Publication {
+        outcome.routed = (!self.topic.messages.is_empty()).then(|| Publication {
             topic: self.address.entity().to_owned(),
             publisher: self.origin.to_string(),
             messages: std::mem::take(&mut self.topic.messages),
             at: if has_stamps { self.now.0 } else { 0 },
-        };
-        outcome.routed = Some((publication, access));
+        });
+        outcome.recorded = (!self.topic.recorded.is_empty()).then(|| Recorded {
+            publisher: self.origin.to_string(),
+            messages: std::mem::take(&mut self.topic.recorded),
+            is_admitted: self.topic.is_admitted,
+        });
+        outcome.access = Some(access);
         Ok(outcome)
     }
 }
@@ -354,9 +378,13 @@ impl PubsubService<'_> {
         } else if outcome.has_published {
             cache.take_unstored(address.entity());
         }
-        if let Some((publication, access)) = outcome.routed {
-            let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
-            cache.add(address.entity(), &access, bytes_max);
+        let Some(access) = outcome.access else { return };
+        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
+        cache.add(address.entity(), &access, bytes_max);
+        if let Some(recorded) = outcome.recorded {
+            recorded.append(self.engine, transaction, (address.entity(), access.is_closed()), io);
+        }
+        if let Some(publication) = outcome.routed {
             let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
             let audiences = self.audiences(&publication.topic, &access, acknowledged, io);
             self.send_publication(transaction, publication, audiences, io);

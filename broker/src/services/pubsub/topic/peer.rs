@@ -160,6 +160,9 @@ pub(crate) struct Routing {
     /// It has QoS 2, and the topic wants it as a durable effect, to store it.
     #[prost(bool, tag = "4")]
     pub(crate) is_stored_later: bool,
+    /// Not every account of the domain may read the topic. Older programs neither set nor read it.
+    #[prost(bool, tag = "250")]
+    pub(crate) is_closed: bool,
 }
 
 /// The subscribers of a message in one shard, as in [`Deliver`].

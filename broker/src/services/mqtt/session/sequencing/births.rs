@@ -57,6 +57,7 @@ impl MqttService<'_> {
             publish,
             id: 0,
             is_strict: false,
+            is_recorded: true,
             is_dispensable: false,
             since,
             answer: None,

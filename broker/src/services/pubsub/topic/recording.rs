@@ -1,0 +1,150 @@
+//! Recording: the messages of a topic go into the streams of its domain, in the transaction that sends them to its MQTT
+//! subscribers. That is the publisher's for the message of an MQTT client, and the node's for any other.
+
+use super::index::unqualified;
+use super::peer::{Publish, Routing, account_of};
+use crate::engine::streams::{self, Claim, Entry};
+use crate::engine::{Engine, Io, Transaction};
+use crate::link::mqtt::Message;
+use crate::pubsub::payload::NewItem;
+use crate::pubsub::{Evaluation, Node, Waiver};
+use crate::quotas::Quota;
+use heronry_xmpp::stanza::StanzaError;
+
+/// The messages that an evaluation has published for streams.
+pub(super) struct Recorded {
+    pub(super) publisher: String,
+    pub(super) messages: Vec<Message>,
+    /// Whether they have passed [`admit_items`]. The service's own have not.
+    pub(super) is_admitted: bool,
+}
+
+/// The domain of a qualified topic, if any domain has a stream.
+fn domain_of<'e>(engine: &'e Engine, topic: &str) -> Option<&'e str> {
+    let has_streams = !streams::catalogs(engine).is_empty();
+    has_streams.then(|| engine.config().domain_of(account_of(topic)))?
+}
+
+/// Whether a stream records a qualified topic.
+pub(crate) fn matches(engine: &Engine, topic: &str) -> bool {
+    let recording = |domain| streams::catalogs(engine).recording(domain, unqualified(topic)).next();
+    domain_of(engine, topic).and_then(recording).is_some()
+}
+
+/// Whether streams record the message of an MQTT client.
+///
+/// # Errors
+/// When one of them has no room for it. A message with QoS 0 is delivered nevertheless, and a repeated one has been
+/// admitted by a former leader.
+pub(crate) fn admit(engine: &Engine, publish: &Publish) -> Result<bool, Quota> {
+    let Some(domain) = domain_of(engine, &publish.topic) else {
+        return Ok(false);
+    };
+    let message = &publish.message;
+    match streams::admission(
+        engine,
+        domain,
+        &message.topic,
+        message.payload.len() + message.properties.len(),
+    ) {
+        Err(_) if message.qos == 0 || publish.repeat => Ok(true),
+        admission => admission,
+    }
+}
+
+/// Appends the message or the will of an MQTT client, which its topic has taken.
+pub(crate) fn record(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    (publish, routing): (&Publish, &Routing),
+    io: &mut Io<'_>,
+) {
+    let claim = match publish.message.qos {
+        _ if publish.is_will() => Claim::Unrefusable,
+        0 => Claim::Volatile,
+        _ => Claim::Admitted,
+    };
+    let sent = (publish.publisher.as_str(), &publish.message);
+    append(
+        engine,
+        transaction,
+        &publish.topic,
+        sent,
+        (routing.is_closed, claim),
+        io,
+    );
+}
+
+/// Whether streams record the items that an evaluation publishes.
+pub(super) fn is_recorded(evaluation: &Evaluation<'_>) -> bool {
+    domain_at(evaluation).is_some_and(|(engine, _)| matches(engine, evaluation.address.entity()))
+}
+
+/// Lets the items of a publish into the streams that record their node.
+///
+/// # Errors
+/// `resource-constraint`, when one of them has no room.
+pub(crate) fn admit_items(evaluation: &mut Evaluation<'_>, node: &Node, items: &[NewItem]) -> Result<(), StanzaError> {
+    let may_refuse = |_: &_| evaluation.waiver == Waiver::None && !evaluation.is_no_topic(node);
+    if let Some((engine, domain)) = domain_at(evaluation).filter(may_refuse) {
+        let payloads = items.iter().filter_map(|item| item.payload.as_ref());
+        let bytes = payloads.map(|payload| payload.xml().len()).sum();
+        streams::admission(engine, domain, evaluation.address.node.as_str(), bytes).map_err(Quota::error)?;
+        evaluation.topic.is_admitted = true;
+    }
+    Ok(())
+}
+
+/// The domain whose streams may record what an evaluation publishes, unless another shard sends that on.
+fn domain_at<'a>(evaluation: &Evaluation<'a>) -> Option<(&'a Engine, &'a str)> {
+    let engine = evaluation.topic.engine.filter(|_| evaluation.topic.topics.is_some())?;
+    let domain = domain_of(engine, evaluation.address.entity())?;
+    evaluation.has_topic_name().then_some((engine, domain))
+}
+
+impl Recorded {
+    /// Appends them in the transaction of their qualified topic.
+    pub(super) fn append(
+        &self,
+        engine: &mut Engine,
+        transaction: &mut Transaction,
+        (topic, is_closed): (&str, bool),
+        io: &mut Io<'_>,
+    ) {
+        let claim = if self.is_admitted {
+            Claim::Admitted
+        } else {
+            Claim::Unrefusable
+        };
+        for message in &self.messages {
+            append(
+                engine,
+                transaction,
+                topic,
+                (&self.publisher, message),
+                (is_closed, claim),
+                io,
+            );
+        }
+    }
+}
+
+fn append(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    topic: &str,
+    (publisher, message): (&str, &Message),
+    (is_closed, claim): (bool, Claim),
+    io: &mut Io<'_>,
+) {
+    let entry = domain_of(engine, topic).map(|domain| Entry {
+        domain,
+        publisher,
+        message,
+        is_closed,
+        claim,
+    });
+    if entry.is_some_and(|entry| streams::append(engine, transaction, &entry, io)) {
+        engine.trace_client("appended to a stream", publisher, Some(message), io.now);
+    }
+}
