@@ -5,6 +5,7 @@ mod lock;
 mod open;
 mod open_stores;
 mod pressure;
+mod reclaimer;
 mod rows;
 mod snapshot;
 mod staging;
@@ -29,6 +30,7 @@ pub use self::open_stores::wait_until_closed;
 use self::{
     open_stores::OpenStore,
     pressure::Pressure,
+    reclaimer::Reclaimer,
     writer::{Op, Pending, Writer},
 };
 use crate::{
@@ -69,6 +71,7 @@ struct Shared {
     generations: Mutex<BTreeMap<ShardId, Arc<AtomicU32>>>,
     queue: Mutex<Option<mpsc::Sender<Pending>>>,
     pressure: Pressure,
+    reclaimer: Reclaimer,
     failure: OnceLock<StoreError>,
     options: Options,
     /// The data directory.
@@ -101,6 +104,7 @@ impl RocksStore {
             generations: Mutex::new(opened.generations),
             queue: Mutex::default(),
             pressure: Pressure::new(),
+            reclaimer: Reclaimer::default(),
             failure: OnceLock::new(),
             options,
             path: path.to_owned(),
@@ -116,6 +120,7 @@ impl RocksStore {
             shared,
             writer: Mutex::new(Some(writer)),
         };
+        Reclaimer::start(&store.shared).map_err(failed)?;
         store.remove_doomed().map_err(failed)?;
         Ok(store)
     }
@@ -504,9 +509,11 @@ impl Store for RocksStore {
         drop(self.shared.queue().take());
         let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
         if writer.as_ref().is_some_and(Writer::is_current) {
+            Reclaimer::stop(&self.shared);
             return Ok(());
         }
         let ended = writer.map_or(Ok(()), Writer::join);
+        Reclaimer::stop(&self.shared);
         match self.shared.fail(ended.err().unwrap_or(StoreError::Closed)) {
             StoreError::Closed => Ok(()),
             error => Err(error),
@@ -532,7 +539,7 @@ impl Shared {
         applied: &Bytes,
     ) -> Result<(), StoreError> {
         let rows = self.family(ROWS);
-        let mut writes = 0;
+        let (mut writes, mut deleted) = (0, Vec::new());
         for write in net_writes(batches) {
             let Some(disk) = key::row(write.key(), generation) else {
                 return Err(StoreError::Corrupt("a row's key has no slot".to_owned()));
@@ -545,7 +552,8 @@ impl Shared {
                     let Some(end) = key::row(end, generation).filter(|_| is_range) else {
                         return Err(StoreError::Corrupt("a range of rows is not within one slot".to_owned()));
                     };
-                    batch.delete_range_cf(&rows, disk, end);
+                    batch.delete_range_cf(&rows, &disk, &end);
+                    deleted.push((disk, end));
                 }
             }
             writes += 1;
@@ -557,6 +565,9 @@ impl Shared {
             .rocks
             .write(batch)
             .map_err(|failure| self.fail(error(failure)))?;
+        for range in deleted {
+            self.reclaimer.note(range);
+        }
         metrics::applied(writes, bytes);
         Ok(())
     }

@@ -1,0 +1,200 @@
+//! The reclaimer: a thread that gives the room of deleted ranges back to the disk.
+//!
+//! RocksDB drops deleted rows when it happens to compact their files, which a quiet store may never do. So the ranges
+//! are compacted once they hold enough to be worth it, in a fifth of the time at most.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use super::{ROWS, Shared, lock::io_error};
+use crate::StoreError;
+
+/// How long deletions are collected before their room is measured.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// The pause grows by so many times what the last compactions have taken.
+const PAUSE_FOR_WORK: u32 = 4;
+
+/// Deleted ranges are compacted when they hold a sixteenth of the files of rows, within these bounds in bytes.
+const WORTH_BYTES: (u64, u64) = (1 << 20, 256 << 20);
+
+/// Ranges that wait for the thread, and ranges that it remembers. Full: RocksDB finds further ones in its own time.
+const RANGES_MAX: usize = 4096;
+
+/// The first key of a range and the key after it, as they are on the disk.
+pub(super) type Range = (Vec<u8>, Vec<u8>);
+
+/// The way to the thread.
+#[derive(Default)]
+pub(super) struct Reclaimer(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// `None` once the store closes.
+    running: Option<(mpsc::SyncSender<Range>, thread::JoinHandle<()>)>,
+    is_compacting: bool,
+}
+
+/// Deleted ranges that may still take room: the first key of each by its end.
+#[derive(Default)]
+struct Deleted(BTreeMap<Vec<u8>, Vec<u8>>);
+
+impl Reclaimer {
+    /// Starts the thread of a store.
+    pub(super) fn start(shared: &Arc<Shared>) -> Result<(), StoreError> {
+        let ((sender, queue), own) = (mpsc::sync_channel(RANGES_MAX), Arc::clone(shared));
+        let thread = thread::Builder::new().name("reclaimer".to_owned());
+        let thread = thread.spawn(move || run(&own, &queue));
+        shared.reclaimer.state().running = Some((sender, thread.map_err(|error| io_error(&error))?));
+        Ok(())
+    }
+
+    /// Takes a range whose deletion is applied.
+    pub(super) fn note(&self, range: Range) {
+        if let Some((sender, _)) = &self.state().running {
+            let _ = sender.try_send(range);
+        }
+    }
+
+    /// Ends the thread of a store that writes no more, and breaks its compaction off.
+    pub(super) fn stop(shared: &Shared) {
+        let mut state = shared.reclaimer.state();
+        let Some((sender, thread)) = state.running.take() else {
+            return;
+        };
+        if state.is_compacting {
+            shared.db.rocks.cancel_all_background_work(false);
+        }
+        drop((state, sender));
+        let _ = thread.join();
+    }
+
+    /// Notes whether a compaction is under way, and returns whether the store is still open.
+    fn set_compacting(&self, is_compacting: bool) -> bool {
+        let mut state = self.state();
+        state.is_compacting = is_compacting;
+        state.running.is_some()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn run(shared: &Shared, queue: &mpsc::Receiver<Range>) {
+    let (mut deleted, mut due, mut rests_until) = (Deleted::default(), None::<Instant>, Instant::now());
+    loop {
+        let next = match due.map(|due| due.saturating_duration_since(Instant::now())) {
+            Some(Duration::ZERO) => Err(RecvTimeoutError::Timeout),
+            Some(left) => queue.recv_timeout(left),
+            None => queue.recv().map_err(RecvTimeoutError::from),
+        };
+        match next {
+            Ok(range) => {
+                deleted.add(range);
+                due.get_or_insert_with(|| rests_until.max(Instant::now() + PAUSE));
+            }
+            Err(RecvTimeoutError::Timeout) => {
+                let began = Instant::now();
+                let is_done = deleted.reclaim(shared);
+                rests_until = Instant::now() + PAUSE + began.elapsed() * PAUSE_FOR_WORK;
+                due = (!is_done).then_some(rests_until);
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+impl Deleted {
+    /// A range that begins where another one ends becomes one with it.
+    fn add(&mut self, (first, end): Range) {
+        let first = self.0.remove(&first).unwrap_or(first);
+        if self.0.len() < RANGES_MAX {
+            self.0.insert(end, first);
+        }
+    }
+
+    /// Compacts the ranges if they hold enough. Returns `false` if the store cannot afford that now.
+    fn reclaim(&mut self, shared: &Shared) -> bool {
+        if shared.alive().is_err() {
+            return true;
+        }
+        let rows = shared.family(ROWS);
+        let bytes_in = |first: &[u8], end: &[u8]| -> u64 {
+            let range = [rocksdb::Range::new(first, end)];
+            shared.db.rocks.get_approximate_sizes_cf(&rows, &range).iter().sum()
+        };
+        let mut bytes = 0;
+        self.0.retain(|end, first| {
+            let held = bytes_in(first, end);
+            bytes += held;
+            held > 0
+        });
+        let worth =
+            (shared.family_number(ROWS, "rocksdb.live-sst-files-size") / 16).clamp(WORTH_BYTES.0, WORTH_BYTES.1);
+        if bytes < worth && self.0.len() < RANGES_MAX / 2 {
+            return true;
+        }
+        // The ranges that are left alone hold less than half of that together.
+        let least = worth / 2 / (self.0.len() as u64).max(1);
+        while let Some((end, first)) = self.0.pop_first() {
+            // A compaction needs room of its own.
+            if shared.full() || shared.would_delay() {
+                self.0.insert(end, first);
+                return false;
+            }
+            // One for a range before may have taken the same files.
+            if bytes_in(&first, &end) > least && shared.reclaimer.set_compacting(true) {
+                shared.db.rocks.compact_range_cf(&rows, Some(first), Some(end));
+                shared.reclaimer.set_compacting(false);
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Batch, Key, Options, RocksStore, Rows, ShardId, Store, Timestamp, Write};
+
+    #[test]
+    fn the_files_of_a_quiet_store_shrink_when_ranges_are_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(directory.path(), Options::default()).unwrap();
+        let key = |number: u32| Key::from([&[0, 0, 1][..], &number.to_be_bytes()].concat());
+        let apply = |writes| {
+            let at = Timestamp(1);
+            store.apply(ShardId(0), &[Batch { at, writes }], "1".into()).unwrap();
+        };
+        let row = |number| {
+            let mut row = vec![0; 4096];
+            getrandom::fill(&mut row).unwrap();
+            Write::Put(key(number), row.into())
+        };
+        apply((0..2048).map(row).collect());
+        let shared = &store.shared;
+        shared.db.rocks.flush_cf(&shared.family(ROWS)).unwrap();
+        let on_disk = || shared.family_number(ROWS, "rocksdb.total-sst-files-size");
+        assert!(on_disk() > 8 << 20);
+
+        // None of them is worth a compaction by itself.
+        for first in (0..2000).step_by(100) {
+            apply(vec![Write::DeleteRange(key(first), key(first + 100))]);
+        }
+        let began = Instant::now();
+        while on_disk() > 2 << 20 {
+            assert!(began.elapsed() < Duration::from_secs(60), "the files never shrink");
+            thread::sleep(Duration::from_millis(50));
+        }
+        let left = store.rows(ShardId(0)).scan(&key(0)[..3], &key(0), 100).unwrap();
+        assert_eq!((left.len(), &left[0].0), (48, &key(2000)));
+    }
+}
