@@ -192,6 +192,8 @@ pub struct Stats {
     pub restoring: bool,
     /// Load is being shed: some stanzas are refused with `resource-constraint`.
     pub shedding: bool,
+    /// Some domain has a sink.
+    pub has_sinks: bool,
     /// Notifications that have not reached all their subscribers in this shard.
     pub notifications: usize,
     /// For how long the oldest of them had waited at the last tick.

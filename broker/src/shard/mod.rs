@@ -101,6 +101,7 @@ impl Shard {
             detached: stats.detached + disconnected,
             notifications: pubsub.notifications(),
             behind: pubsub.behind,
+            has_sinks: self.engine.is_leading() && crate::streams::has_sinks(&self.engine),
             needed_nodes_permille: pubsub.topics.usage.needed_permille,
             ..stats
         }

@@ -182,6 +182,7 @@ impl Table {
             | Self::GeoChange => OnRestore::Belonging,
             Self::ThingIndex => OnRestore::MadeAnew,
             Self::StreamCatalog => OnRestore::Catalog,
+            Self::SinkLease | Self::SinkNote => OnRestore::WithPart,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRestore::WithPart,
             // Deadlines are those of notes about frames.
             Self::Session
@@ -260,6 +261,7 @@ impl Table {
             Self::SoftwarePackage | Self::GeoChange => OnRemoval::Stay,
             // Its consumers. What it has published belongs to its domain.
             Self::StreamCatalog => OnRemoval::Forgotten,
+            Self::SinkLease | Self::SinkNote => OnRemoval::Stay,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRemoval::Stay,
             // Its nodes, and its relations to other nodes.
             Self::PubsubNode

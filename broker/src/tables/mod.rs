@@ -294,6 +294,10 @@ pub enum Table {
     StreamFloor = 232,
     /// (stream, part, stamp): marks that record as a dead letter. Written with it.
     StreamDeadLetter = 233,
+    /// (stream, part 0, sink): the runner that has a sink. Written by the first shard.
+    SinkLease = 240,
+    /// (stream, part 0, sink): what a sink's target keeps in the cluster. Written by the first shard.
+    SinkNote = 241,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

@@ -83,6 +83,10 @@ impl StreamsService<'_> {
             Change::PutConsumer(consumer) => (&consumer.stream, &consumer.name, Some(consumer)),
             Change::RemoveConsumer(consumer) => (&consumer.stream, &consumer.name, None),
             Change::RemoveStream(name) => return self.remove_stream(transaction, domain, name, io),
+            Change::RemoveSink(name) => {
+                self.forget_sink(transaction, domain, name);
+                return streams::change(self.engine, transaction, domain, change);
+            }
             Change::PutStream(stream) => {
                 let id = stream.id;
                 streams::change(self.engine, transaction, domain, change);

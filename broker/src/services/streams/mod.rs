@@ -5,7 +5,7 @@
 //!
 //! - `changes` and `checks`: what the first shard makes of a change of a catalog; `catalog`: how all shards take it;
 //! - `retention` deletes records by age and by size, and `sizes` tells it what the other shards have;
-//! - `reading` and `figures` answer operators and sinks;
+//! - `reading` and `figures` answer operators and sinks, and `leases` gives each sink to one runner;
 //! - `consumers`: positions, members and dead letters.
 
 mod catalog;
@@ -13,6 +13,7 @@ mod changes;
 mod checks;
 mod consumers;
 mod figures;
+mod leases;
 mod limits;
 mod reading;
 mod retention;
@@ -20,6 +21,7 @@ mod service;
 mod sizes;
 
 pub use crate::levels::STREAMS as FEATURE_LEVEL;
+pub(crate) use leases::has_sinks;
 pub use limits::Limits;
 pub use reading::WAIT_MAX;
 pub(crate) use service::StreamsService;
@@ -33,6 +35,7 @@ pub(crate) struct Streams {
     retention: retention::Retention,
     sizes: sizes::Reports,
     readers: reading::Readers,
+    leases: leases::Leases,
     consumers: consumers::Consumers,
 }
 

@@ -40,6 +40,9 @@ impl hooks::Streams for StreamsService<'_> {
             Some(What::Catalog(())) => Some(self.catalogs(&domain)),
             Some(What::Figures(stream)) => Some(self.figures(&domain, &stream, io)),
             Some(What::Commit(commit)) => self.commit(&mut transaction, &domain, &commit, io),
+            Some(What::Renew(renewal)) => self.renew(&mut transaction, &renewal, io),
+            Some(What::Note(note)) => self.note(&mut transaction, &domain, &note, io),
+            Some(What::Sinks(())) => Some(self.sink_states(&domain, io)),
             None => None,
         };
         transaction.cause(answer(ticket, found));

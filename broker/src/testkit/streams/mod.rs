@@ -1,6 +1,8 @@
 //! Streams in the world: `catalog` for their definitions, `recording` for publishes of every kind while leaders fail,
 //! `reading`, `retention`, and `backups`.
 
+mod leases;
+
 use super::World;
 use crate::link::streams::{
     Answer, Change, Changing, PartFigures, Read, Record, Refusal, Request, Stream, What, shard_of_part,
