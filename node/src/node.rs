@@ -26,6 +26,7 @@ mod secret;
 mod settings;
 #[cfg(test)]
 mod simulation;
+mod sinks;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use heronry_cluster::{GroupsHandle, Leadership, Store, map::METADATA, member::Member};
 
 use tokio::{sync::watch, time::Instant};
@@ -112,6 +114,7 @@ impl Listening {
 
 /// What ends with the node. Fields are dropped in this order.
 struct Running {
+    sinks: Option<sinks::SinkPart>,
     gateways: Option<gateways::GatewayPart>,
     /// Of listeners that are not open yet.
     addresses: Addresses,
@@ -292,10 +295,9 @@ impl Running {
     async fn stop(self) {
         drop(self.gateways);
         drop(self.listeners);
-        if tokio::time::timeout(DEVICES_TIMEOUT, self.edge_part.edge.stop())
-            .await
-            .is_err()
-        {
+        let devices = tokio::time::timeout(DEVICES_TIMEOUT, self.edge_part.edge.stop());
+        let sinks = OptionFuture::from(self.sinks.map(sinks::SinkPart::stop));
+        if tokio::join!(devices, sinks).0.is_err() {
             tracing::warn!("not every connection could be ended in time");
         }
         self.shards.stop().await;

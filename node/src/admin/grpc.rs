@@ -24,6 +24,7 @@ use heronry_proto::admin::{
     UserShowRequest, UserTokensReply, UserTokensRequest, WhyNotReply, WhyNotRequest, admin_server,
 };
 use heronry_proto::admin::{ApplyReply, ApplyRequest};
+use heronry_proto::admin::{SinkRelayReply, SinkRelayRequest};
 use heronry_proto::browse;
 use heronry_proto::federation;
 use heronry_proto::keys::{KeyCommand, KeyList};
@@ -192,6 +193,11 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     async fn pubsub_list(&self, request: Request<PubsubListRequest>) -> Answer<Self::PubsubListStream> {
         self.node_pages(&request.get_ref().service).map(Response::new)
+    }
+
+    async fn sink_relay(&self, request: Request<SinkRelayRequest>) -> Answer<SinkRelayReply> {
+        let relayed = crate::sinks::relay(self.broker(), self.config(), request.into_inner());
+        relayed.await.map(Response::new)
     }
 
     async fn retained_import(&self, request: Request<RetainedImportRequest>) -> Answer<RetainedImportReply> {

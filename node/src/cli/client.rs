@@ -99,10 +99,24 @@ pub(super) fn ask_within<T, E: Into<Interruption>>(
     })
 }
 
+/// A client of the admin port at `HOST:PORT`, which connects when it is used, and again after a failure.
+pub(super) fn lasting(config: &Config, address: &str) -> Result<Client, Failure> {
+    if address.rsplit_once(':').is_none_or(|(host, port)| host.contains('/') || port.parse::<u16>().is_err()) {
+        return Err(Failure::usage(format!("`{address}` is no address: write HOST:PORT")));
+    }
+    with_token(config, endpoint(config, address, None)?.connect_lazy())
+}
+
 async fn connect(config: &Config, timeout: Option<Duration>) -> Result<Client, Failure> {
-    let address = config.admin_address();
+    let endpoint = endpoint(config, &config.admin_address().to_string(), timeout)?;
+    let channel = endpoint.connect().await;
+    // The token is read only now: without a broker it is not missed.
+    with_token(config, channel.map_err(|error| not_connected(config, &error))?)
+}
+
+fn endpoint(config: &Config, address: &str, timeout: Option<Duration>) -> Result<Endpoint, Failure> {
     let endpoint = Endpoint::from_shared(format!("{}://{address}", config.admin.scheme()))
-        .map_err(|error| Failure::usage(format!("admin.listen {address} cannot be an address: {error}")))?
+        .map_err(|error| Failure::usage(format!("{address} cannot be an address: {error}")))?
         .connect_timeout(CONNECT_TIMEOUT)
         // A broker that is gone is noticed, however long its answer may take.
         .http2_keep_alive_interval(CONNECT_TIMEOUT)
@@ -111,16 +125,14 @@ async fn connect(config: &Config, timeout: Option<Duration>) -> Result<Client, F
         Some(timeout) => endpoint.timeout(timeout),
         None => endpoint,
     };
-    let endpoint = if config.admin.tls {
-        with_tls(endpoint, config)?
+    if config.admin.tls {
+        with_tls(endpoint, config)
     } else {
-        endpoint
-    };
-    let channel = endpoint
-        .connect()
-        .await
-        .map_err(|error| not_connected(config, &error))?;
-    // Only now: without a broker its token is not missed.
+        Ok(endpoint)
+    }
+}
+
+fn with_token(config: &Config, channel: Channel) -> Result<Client, Failure> {
     let token = Token::of_client(config.data()).map_err(|error| {
         let file = config.data().join(crate::admin::token::FILE);
         let sentence = format!(

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// How often what histograms have gathered is put into buckets, whether or not somebody reads `/metrics`.
-const METRICS_UPKEEP: Duration = Duration::from_secs(5);
+pub(super) const METRICS_UPKEEP: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(super) struct BrokerArgs {

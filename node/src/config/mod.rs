@@ -32,6 +32,7 @@ mod push;
 mod registration;
 mod sections;
 mod show;
+mod sinks;
 pub mod things;
 mod tls;
 mod upload;
@@ -78,6 +79,7 @@ pub use self::{
     registration::{Inviters, Registration},
     sections::{Config, Limits},
     show::{markdown, toml},
+    sinks::Sinks,
     tls::{ExpiredList, Tls, TlsVersion},
     upload::Upload,
 };

@@ -53,6 +53,8 @@ pub struct Config {
     pub federation: Federation,
     /// `[push]`
     pub push: Push,
+    /// `[sinks]`
+    pub sinks: super::Sinks,
     /// `[data_policy]`
     pub data_policy: DataPolicy,
     /// `[upload]`
@@ -99,6 +101,7 @@ impl Default for Config {
             archive: Archive::default(),
             federation: Federation::default(),
             push: Push::default(),
+            sinks: super::Sinks::default(),
             data_policy: DataPolicy::default(),
             upload: Upload::default(),
             gateway: Gateway::default(),

@@ -115,6 +115,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         agreed,
         tls: Arc::clone(&edge_part.tls),
         running: Mutex::new(Some(Running {
+            sinks: None,
             gateways: None,
             addresses,
             listeners: Listeners::default(),
@@ -180,6 +181,7 @@ impl Node {
         } else if tokio::time::timeout(LEAD_TIMEOUT, led).await.is_err() {
             return Err(StartError::Failed("not every shard has got a leader".to_owned()));
         }
+        self.open_sinks();
         if !self.config.roles.contains(&Role::Edge) {
             self.broker.opens();
             return Ok(());

@@ -52,6 +52,11 @@ impl Threads {
         Self::start(Run::Apart, Builder::new_multi_thread().enable_all(), "gateway", count)
     }
 
+    /// Starts `count` threads for sinks.
+    pub(super) fn of_sinks(count: usize) -> Result<Self, StartError> {
+        Self::start(Run::Apart, Builder::new_multi_thread().enable_all(), "sink", count)
+    }
+
     /// Runs `work` on these threads.
     pub(super) async fn run<T: Send + 'static>(
         &self,

@@ -29,6 +29,8 @@ pub(crate) struct Statuses {
     pub(crate) audit: Arc<AuditTrail>,
     /// How many shards are on this node, and how many of them lead.
     counts: watch::Sender<Counts>,
+    /// Whether one that leads knows a sink.
+    has_sinks: watch::Sender<bool>,
     entries: AtomicU64,
     batches: AtomicU64,
 }
@@ -64,6 +66,7 @@ impl Statuses {
             shards: (0..shards).map(|_| Status::default()).collect(),
             audit: Arc::default(),
             counts: watch::Sender::new(Counts::default()),
+            has_sinks: watch::Sender::new(false),
             entries: AtomicU64::new(0),
             batches: AtomicU64::new(0),
         }
@@ -107,6 +110,15 @@ impl Statuses {
         if let Some(status) = self.shards.get(usize::from(shard.0)) {
             *status.stats.lock().unwrap_or_else(PoisonError::into_inner) = stats;
         }
+        if stats.has_sinks != *self.has_sinks.borrow() {
+            let knows = |status: &Status| status.stats.lock().unwrap_or_else(PoisonError::into_inner).has_sinks;
+            self.has_sinks.send_modify(|has_sinks| *has_sinks = self.shards.iter().any(knows));
+        }
+    }
+
+    /// Whether a shard that this node leads knows a sink, some moments ago.
+    pub(crate) fn has_sinks(&self) -> watch::Receiver<bool> {
+        self.has_sinks.subscribe()
     }
 
     /// Who is slowest to take notifications in a shard.

@@ -17,8 +17,9 @@ use heronry_mqtt::Publish;
 use heronry_sinks::{Access, Cluster, Context, Position, Problem, Record, Settings, Trial};
 
 pub(crate) use self::{
+    parts::record,
     runner::Runner,
-    shards::{Local, Shards, Unanswered, relay},
+    shards::{Local, Shards, relay},
 };
 use crate::{config::Config, text_file};
 

@@ -43,7 +43,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 22] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 23] {
     use crate::{admin, edge, gateways, health, links, node, shard, tls, upload};
     [
         (
@@ -99,6 +99,7 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 22] {
             "The gateways for HTTP, CoAP, O-MI, oneM2M and AMQP.",
             gateways::METRICS,
         ),
+        ("sinks", "The [sinks](sinks.md) that this process runs.", crate::sinks::metrics::METRICS),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (
             "link",
@@ -183,6 +184,7 @@ pub fn metrics() -> Result<Recorded, StartError> {
         .for_each(Metric::begin);
     metrics::gauge!("heronry_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     crate::gateways::begin_metrics();
+    crate::sinks::metrics::running(0);
     Ok(Recorded::new(INSTALLED.get_or_init(|| handle).clone()))
 }
 
