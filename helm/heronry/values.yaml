@@ -174,6 +174,20 @@ gateways:
     tolerations: []
     affinity: {}
 
+# Where the sinks of streams run (docs/sinks.md). They read their passwords from files.existingSecret.
+sinks:
+  pods:
+    # Pods of their own; with two, one takes over from the other within seconds. 0: the cores run them.
+    count: 0
+    # A secret whose keys are variables of these pods, such as AWS_ACCESS_KEY_ID.
+    existingSecret: ""
+    resources:
+      requests: {cpu: 100m, memory: 256Mi}
+      limits: {memory: 2Gi}
+    nodeSelector: {}
+    tolerations: []
+    affinity: {}
+
 # The certificate that devices see: of a secret with tls.crt and tls.key, or of an issuer of cert-manager. With neither the chart signs one
 # itself. A renewed one is used without a restart.
 tls:

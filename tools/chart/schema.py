@@ -40,6 +40,8 @@ OURS = {
     "peer.seeds",
     "peer.settings",
     "peer.zone",
+    "sinks.broker",
+    "sinks.run",
     "storage.data",
     "tls.certificate",
     "tls.key",

@@ -1,4 +1,4 @@
-{{/* The broker's configuration file: dict "root" $ "role" core|edge|single|gateway. What the chart knows goes before what `config` says. */}}
+{{/* The broker's configuration file: dict "root" $ "role" core|edge|single|gateway|sink. What the chart knows goes before what `config` says. */}}
 {{- define "heronry.config" -}}
 {{- $values := .root.Values }}
 {{- $any := include "heronry.any" .root }}
@@ -27,6 +27,8 @@
 {{- $ours = mergeOverwrite $ours (include "heronry.webConfig" . | fromYaml) }}
 {{- if eq .role "gateway" }}
 {{- $ours = pick $ours "domains" "storage" "admin" "tls" "gateway" }}
+{{- else if eq .role "sink" }}
+{{- $ours = pick $ours "domains" "storage" "admin" "tls" }}
 {{- else if ne .role "single" }}
 {{- /* Cores beyond the third join those three, so more of them change nothing here, and restart nobody. */}}
 {{- $seeds := list }}

@@ -39,6 +39,9 @@ spec:
         - name: HERONRY_GATEWAY__MQTT__WILL_GRACE
           value: {{ quote $willGrace }}
         {{- end }}
+        {{- if and (dig "pods" "count" 0 (.root.Values.sinks | default dict)) (ne .role "edge") }}
+        - {name: HERONRY_SINKS__RUN, value: "false"}
+        {{- end }}
         {{- include "heronry.tokenVariable" .root | nindent 8 }}
         {{- if and (include "heronry.hasGateways" .root) (ne .role "core") }}
         {{- include "heronry.gatewaySecretVariable" .root | nindent 8 }}
@@ -194,9 +197,9 @@ app.kubernetes.io/component: helper
 {{- if dig "admin" "tls" false .Values.config }}true{{ end }}
 {{- end }}
 
-{{/* Not empty when a role needs the certificate: dict "root" $ "role" ROLE. A core does only for its admin port. */}}
+{{/* Not empty when a role needs the certificate: dict "root" $ "role" ROLE. A core or sink does only for its admin port. */}}
 {{- define "heronry.showsCertificate" -}}
-{{- if or (ne .role "core") (include "heronry.adminTls" .root) }}true{{ end }}
+{{- if or (not (has .role (list "core" "sink"))) (include "heronry.adminTls" .root) }}true{{ end }}
 {{- end }}
 
 {{/* The certificate, without its key, by which a pod that asks knows an admin port with TLS. */}}

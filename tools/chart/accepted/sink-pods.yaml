@@ -1,0 +1,5 @@
+sinks:
+  pods:
+    count: 2
+networkPolicy:
+  enabled: true
