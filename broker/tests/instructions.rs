@@ -17,9 +17,10 @@ use std::{env, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use heronry_broker::link::streams::{Change, Request, Stream, What};
 use heronry_broker::policy::{Action, PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicsRow};
 use heronry_broker::shard::{Account, Administer};
-use heronry_broker::{link::Conn, testkit::Lone};
+use heronry_broker::{link::Conn, tables::Table, testkit::Lone};
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Version};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Mechanism, Password, ScramHash, ScramKeys};
@@ -58,6 +59,9 @@ const RULES: [Shape; 3] = [
     }),
 ];
 
+/// At the end come the two with QoS 1 again, with a stream that records them. It may add so many per cent.
+const STREAM_ADDS_MAX: f64 = 15.0;
+
 type Shape = (&'static str, fn(u32) -> RuleRow);
 
 const REPETITIONS: u32 = 200;
@@ -79,7 +83,7 @@ fn instructions_per_operation_do_not_grow() {
     print!("{measured}");
     let plain = number_after("mqtt-qos0", &measured);
     let added = Vec::from_iter(
-        counts[OPERATIONS.len()..]
+        counts[OPERATIONS.len()..][..RULES.len()]
             .iter()
             .map(|count| 100.0 * (count / plain - 1.0)),
     );
@@ -87,6 +91,12 @@ fn instructions_per_operation_do_not_grow() {
         println!("rules for 10 000 {shape} add {added:.1} % to mqtt-qos0");
     }
     assert!(added.iter().all(|added| *added <= 10.0), "rules add more than 10 %");
+    let recorded = &counts[OPERATIONS.len() + RULES.len()..];
+    for (operation, count) in OPERATIONS[OPERATIONS.len() - 2..].iter().zip(recorded) {
+        let added = 100.0 * (count / number_after(operation, &measured) - 1.0);
+        println!("a stream adds {added:.1} % to {operation}");
+        assert!(added <= STREAM_ADDS_MAX, "a stream adds more than {STREAM_ADDS_MAX} %");
+    }
     if mode == "record" {
         return fs::write(BASELINE, measured).unwrap();
     }
@@ -134,7 +144,7 @@ fn count() -> Vec<f64> {
     };
     take(&file);
     let of_dump = |dump| number_after("totals:", &take(&format!("{file}.{dump}"))) / f64::from(REPETITIONS);
-    (1..=OPERATIONS.len() + RULES.len()).map(of_dump).collect()
+    (1..=OPERATIONS.len() + RULES.len() + 2).map(of_dump).collect()
 }
 
 fn number_after(label: &str, text: &str) -> f64 {
@@ -145,8 +155,7 @@ fn number_after(label: &str, text: &str) -> f64 {
 }
 
 fn workload() {
-    // With SCRAM on offer a login would derive keys for each hash, which is slow under valgrind.
-    let mut broker = Lone::new(|responder, _, _| responder.mechanisms = vec![Mechanism::Plain]);
+    let mut broker = lone();
     let [juliet, romeo] = ["juliet", "romeo"].map(|name| log_in(&mut broker, name));
     broker.say(juliet, &pubsub("<create node='n'/>"));
     broker.say(romeo, &pubsub("<subscribe node='n' jid='romeo@example.org'/>"));
@@ -161,7 +170,39 @@ fn workload() {
     }
     let clients = ["juliet", "romeo"].map(|name| connect_mqtt(&mut broker, name));
     count_mqtt(&mut broker, clients, "plant/0", QoS::AtMostOnce, &text);
-    count_mqtt(&mut broker, clients, "plant/1", QoS::AtLeastOnce, &text);
+    count_qos_1(&mut broker, clients, &text);
+    count_rules(&mut broker, clients, &text);
+
+    let mut broker = lone();
+    let clients = ["juliet", "romeo"].map(|name| {
+        log_in(&mut broker, name);
+        connect_mqtt(&mut broker, name)
+    });
+    let stream = Stream {
+        name: "plant".into(),
+        topics: vec!["plant/#".into()],
+        ..Stream::default()
+    };
+    broker.administer(Administer::Streams(Box::new(Request {
+        domain: "example.org".into(),
+        what: Some(What::Change(Box::new(Change::PutStream(stream).into()))),
+    })));
+    count_qos_1(&mut broker, clients, &text);
+    let records = broker.rows_of_shard();
+    let records = records
+        .iter()
+        .filter(|key| Table::of_key(key) == Some(Table::StreamRecord));
+    assert!(records.count() >= 2 * REPETITIONS as usize);
+}
+
+fn lone() -> Lone {
+    // With SCRAM on offer a login would derive keys for each hash, which is slow under valgrind.
+    Lone::new(|responder, _, _| responder.mechanisms = vec![Mechanism::Plain])
+}
+
+/// Counts QoS 1 to a topic with a history, and then with `keep = 0`.
+fn count_qos_1(broker: &mut Lone, clients: [Conn; 2], text: &str) {
+    count_mqtt(broker, clients, "plant/1", QoS::AtLeastOnce, text);
     broker.administer(Administer::Policy(PolicyRequest {
         domain: "example.org".into(),
         policy: Some(PolicyRow::new(
@@ -174,7 +215,10 @@ fn workload() {
         )),
         ..PolicyRequest::default()
     }));
-    count_mqtt(&mut broker, clients, "plant/2", QoS::AtLeastOnce, &text);
+    count_mqtt(broker, clients, "plant/2", QoS::AtLeastOnce, text);
+}
+
+fn count_rules(broker: &mut Lone, clients: [Conn; 2], text: &str) {
     for (shape, rule) in RULES {
         let policy = PolicyRow {
             rules: (0..10_000).map(rule).collect(),
@@ -186,7 +230,7 @@ fn workload() {
             ..PolicyRequest::default()
         }));
         // One topic for all shapes: a second one would close the shortcut that `mqtt-qos0` has taken.
-        count_mqtt(&mut broker, clients, "plant/mqtt", QoS::AtMostOnce, &text);
+        count_mqtt(broker, clients, "plant/mqtt", QoS::AtMostOnce, text);
     }
 }
 

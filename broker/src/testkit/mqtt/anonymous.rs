@@ -164,3 +164,13 @@ fn they_wait_for_their_feature_level() {
     let client = world.stranger(Anonymous::WithoutCredentials, Connect::default());
     assert_eq!(world.reason(client), Reason::SERVER_UNAVAILABLE);
 }
+
+#[test]
+fn a_stream_records_anonymous_clients() {
+    let mut world = world();
+    world.put_stream(crate::testkit::streams::stream("s", "#"));
+    let client = world.anonymous("pump", Connect::default());
+    world.publish(client, message("t", "21", 1));
+    let publishers = Vec::from_iter(world.records("s").into_iter().map(|record| record.publisher));
+    assert_eq!(publishers, [format!("{}@example.org/pump", crate::link::mqtt::ANONYMOUS)]);
+}

@@ -400,3 +400,36 @@ fn a_removed_domain_leaves_nothing_to_its_successor_and_takes_nothing_of_others(
     let again = world.change_domain(DomainChange::to(ACME, DomainState::Added));
     assert_eq!((again.version, again.admins.len()), (4, 0));
 }
+
+#[test]
+fn a_stream_records_its_own_domain_and_goes_with_it() {
+    use crate::link::streams::{Change, Request, What};
+    use crate::testkit::streams::stream;
+
+    let mut world = tenants();
+    world.put_stream(stream("s", "#"));
+    let what = Some(What::Change(Box::new(Change::PutStream(stream("s", "#")).into())));
+    let domain = ACME.to_owned();
+    world.carried_out(0, Administer::Streams(Box::new(Request { domain, what })));
+    for (account, domain) in [(ANN, "example.org"), (ZED, ACME)] {
+        let publish = format!("<publish node='t'><item><a xmlns='{domain}'/></item></publish>");
+        let to = format!("pubsub.{domain}");
+        let iq = format!("<iq type='set' id='1' to='{to}'><pubsub xmlns='{PUBSUB}'>{publish}</pubsub></iq>");
+        assert_in(&world.sent_by(account, &iq), "type='result'");
+    }
+    let rows = |world: &World| [Table::StreamCatalog, Table::StreamRecord].map(|table| world.rows_in(table));
+    assert_eq!(rows(&world), [6, 2]);
+
+    world.change_domain(DomainChange::to(ACME, DomainState::Removing));
+    for shard in 0..world.disks().count() {
+        let mut next = Some(0);
+        while let Some(slot) = next {
+            let name = ACME.to_owned();
+            let answer = world.domain_step(shard, DomainStep::Purge(Purge { name, slot }));
+            next = answer.has_more.then_some(answer.next_slot);
+            world.drain();
+        }
+    }
+    assert_eq!(rows(&world), [3, 1]);
+    assert_eq!(world.recorded("s"), ["t <a xmlns='example.org'/>"]);
+}

@@ -326,3 +326,20 @@ fn an_administrator_gets_the_counters_at_once_and_then_their_changes() {
     assert_eq!(world.got(one), ["$SYS/broker/subscriptions/count 4"]);
     assert!(world.got(other).is_empty() && world.got(all).is_empty());
 }
+
+#[test]
+fn the_records_of_streams_count_as_stored_bytes_until_they_are_gone() {
+    let mut world = metered(storing(10_000));
+    world.put_stream(crate::testkit::streams::stream("s", "#"));
+    let client = world.client("ann/c");
+    (0..20).for_each(|_| world.publish(client, message("t", &"x".repeat(1000), 0)));
+    let recorded: u64 = world.part_figures("s").iter().map(|part| part.bytes).sum();
+    assert!((7_000..12_000).contains(&recorded), "{recorded}");
+    world.fail_over();
+    assert_eq!(world.figure(Figure::StoredBytes), recorded + world.bytes_on_disks());
+    world.publish(client, message("t", "more", 1));
+    world.assert_refused(client, "stored bytes");
+    let removal = crate::link::streams::Change::RemoveStream("s".to_owned());
+    world.try_change(removal).unwrap();
+    assert_eq!(world.figure(Figure::StoredBytes), world.bytes_on_disks());
+}

@@ -1,7 +1,12 @@
 //! Streams in the world: `catalog` for their definitions, `recording` for publishes of every kind while leaders fail,
 //! `reading`, `retention`, and `backups`.
 
+mod backups;
+mod catalog;
 mod leases;
+mod reading;
+mod recording;
+mod retention;
 
 use super::World;
 use crate::link::streams::{

@@ -93,6 +93,10 @@ impl World {
     }
 
     pub(super) fn of(topology: Topology, seed: u64, devices: Vec<Device>) -> Self {
+        Self::of_shards(topology, seed, devices, 3)
+    }
+
+    pub(super) fn of_shards(topology: Topology, seed: u64, devices: Vec<Device>, shards: u16) -> Self {
         let features = FEATURES.get_or_init(|| {
             let counter: &'static dyn Feature = &Counter;
             std::iter::once(counter)
@@ -127,7 +131,7 @@ impl World {
                 invitation_lifetime: Duration::from_secs(3600),
                 ..keys::Settings::default()
             },
-            ..Config::alone("example.org", 3)
+            ..Config::alone("example.org", shards)
         };
         let mut world = Self {
             topology,
@@ -154,8 +158,8 @@ impl World {
             stalled: Vec::new(),
             unaware_of_deaths: None,
         };
-        for shard in 0..3 {
-            world.found_shard(shard);
+        for shard in 0..shards {
+            world.found_shard(shard.into());
         }
         for edge in 0..if alone { 1 } else { 2 } {
             world.edges.push(None);
