@@ -59,6 +59,7 @@ mod secret;
 mod security;
 mod seen;
 mod sessions;
+mod sinks;
 mod slow;
 mod stop_order;
 mod things;

@@ -1,0 +1,115 @@
+//! Runners of sinks, on a core and in processes of their own. The targets are tested in their crate.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use axum::{Router, http::StatusCode, routing::post};
+use serde_json::Value;
+
+use crate::process::{Broker, PATIENCE, Place, heronry};
+
+/// An HTTP target, which keeps the column `n` of its rows. It is down while that is `None`.
+struct Receiver {
+    url: String,
+    numbers: Arc<Mutex<Option<Vec<u64>>>>,
+    _threads: tokio::runtime::Runtime,
+}
+
+impl Receiver {
+    fn start() -> Self {
+        let (threads, numbers) = (tokio::runtime::Runtime::new().unwrap(), Arc::<Mutex<Option<Vec<u64>>>>::default());
+        let listener = threads.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let (url, kept) = (format!("http://{}/", listener.local_addr().unwrap()), Arc::clone(&numbers));
+        let take = move |body: String| {
+            let rows = body.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+            let numbers = rows.map(|row| row["n"].as_u64().unwrap());
+            let taken = kept.lock().unwrap().as_mut().map(|kept| kept.extend(numbers));
+            std::future::ready(taken.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK))
+        };
+        threads.spawn(axum::serve(listener, Router::new().route("/", post(take))).into_future());
+        Self { url, numbers, _threads: threads }
+    }
+
+    fn open(&self) {
+        *self.numbers.lock().unwrap() = Some(Vec::new());
+    }
+
+    fn numbers(&self) -> Vec<u64> {
+        self.numbers.lock().unwrap().clone().unwrap()
+    }
+}
+
+fn run(place: &Place, line: &str) -> String {
+    place.run(&line.split(' ').collect::<Vec<_>>()).ok().stdout
+}
+
+fn add_sink(place: &Place, receiver: &Receiver) {
+    run(place, "stream add all --topics air");
+    run(place, &format!("sink add out --stream all --to {} --column n:integer=/n --where /n!=0", receiver.url));
+}
+
+/// Waits for a state of the sink.
+#[track_caller]
+fn state(place: &Place, is_it: impl Fn(&Value) -> bool) -> Value {
+    let began = Instant::now();
+    loop {
+        let state: Value = serde_json::from_str(&run(place, "sink show out --json")).unwrap();
+        if is_it(&state) {
+            return state;
+        }
+        assert!(began.elapsed() < PATIENCE, "{state}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn a_core_waits_for_the_target_passes_what_does_not_fit_and_follows_a_seek() {
+    let (place, receiver) = (Place::new(), Receiver::start());
+    let _broker = place.start();
+    add_sink(&place, &receiver);
+    for n in ["1", "0", "2.5", "3"] {
+        run(&place, &format!(r#"publish air {{"n":{n}}}"#));
+    }
+    let waiting = state(&place, |state| state["problem"].as_str().is_some_and(|it| it.contains("503")));
+    assert_ne!(waiting["lag"], 0);
+
+    receiver.open();
+    state(&place, |state| state["lag"] == 0 && state["problem"].is_null());
+    assert_eq!(receiver.numbers(), [1, 3]);
+    let dead = run(&place, "stream read all --dead-letters");
+    assert_eq!(dead.matches("which is no integer").count(), 1, "{dead}");
+
+    run(&place, "sink seek out --to beginning");
+    state(&place, |state| state["lag"] == 0);
+    assert_eq!(receiver.numbers(), [1, 3, 1, 3]);
+}
+
+#[test]
+fn a_process_that_stops_hands_its_sink_to_another() {
+    let (place, receiver) = (Place::new().with(&["--set", "sinks.run=false"]), Receiver::start());
+    let _broker = place.start();
+    // Nothing listens at the first port.
+    let brokers = format!("sinks.broker={0}:5279,{0}:5280", place.ip);
+    let start = || {
+        let mut command = heronry(&["sink", "run", "--set", &brokers, "--set", "admin.listen=127.0.0.1:0"]);
+        command.current_dir(place.directory.path());
+        Broker::start(command.env("HERONRY_ADMIN_TOKEN", place.token()))
+    };
+    let is_at = |state: &Value, process: &Broker| {
+        let name = format!("process {} ", process.pid());
+        state["lag"] == 0 && state["runner"].as_str().is_some_and(|it| it.starts_with(&name))
+    };
+    receiver.open();
+    add_sink(&place, &receiver);
+    let first = start();
+    run(&place, r#"publish air {"n":1}"#);
+    state(&place, |state| is_at(state, &first));
+
+    let second = start();
+    first.end_with("TERM", PATIENCE).ok();
+    run(&place, r#"publish air {"n":2}"#);
+    state(&place, |state| is_at(state, &second));
+    assert_eq!(receiver.numbers(), [1, 2]);
+}
