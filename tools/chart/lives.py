@@ -171,6 +171,10 @@ def live(release: Release, count: int) -> None:
         start(*cores[:3], *edges[:2])
         settle(cores[0], 3, 2)
         release.passes_hooks(edges[1])
+    with step("a stream gets a consumer, and a sink that has nothing to write"):
+        cores[0].heronry("stream", "add", "readings", "--topics", "readings/#")
+        cores[0].heronry("consumer", "add", "readings", "billing")
+        cores[0].heronry("sink", "add", "hook", "--stream", "readings", "--to", f"http://{cores[0].ip}:5280/nowhere")
     with step(f"{count} devices log in and talk"):
         devices = Devices(release.root, count, DOMAIN, edges)
     suffer(cores[:3], edges[:2], devices)

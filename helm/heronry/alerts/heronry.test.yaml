@@ -455,3 +455,60 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HeronryPubsubBehind", alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: HeronrySinkBehind
+    interval: 1m
+    input_series:
+      # Another node reports it from the twelfth minute on.
+      - {series: 'heronry_consumer_lag_seconds{job="bad", instance="1", consumer="db", kind="sink"}', values: '0+60x11 stale'}
+      - {series: 'heronry_consumer_lag_seconds{job="bad", instance="2", consumer="db", kind="sink"}', values: '_x12 720+60x20'}
+      # Its database was restarted.
+      - {series: 'heronry_consumer_lag_seconds{job="good", instance="1", consumer="db", kind="sink"}', values: '0+60x8 1x20'}
+      - {series: 'heronry_consumer_lag_seconds{job="good", instance="1", consumer="bills", kind="queue"}', values: '0+60x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronrySinkBehind", alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: HeronryConsumerBehind
+    interval: 1m
+    input_series:
+      - {series: 'heronry_consumer_lag_seconds{job="bad", instance="1", consumer="bills", kind="queue"}', values: '0+60x80'}
+      - {series: 'heronry_consumer_lag_seconds{job="good", instance="1", consumer="bills", kind="queue"}', values: '1800x80'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryConsumerBehind", alertstate="firing"})
+        eval_time: 75m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: HeronryRecordsMissed
+    interval: 1m
+    input_series:
+      - {series: 'heronry_consumer_missed_records{job="bad", instance="1", consumer="db"}', values: '0x20 1x20'}
+      # A loss of half an hour ago, which another node goes on to report.
+      - {series: 'heronry_consumer_missed_records{job="good", instance="1", consumer="db"}', values: '0 5x20 stale'}
+      - {series: 'heronry_consumer_missed_records{job="good", instance="2", consumer="db"}', values: '_x22 5x20'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryRecordsMissed", alertstate="firing"})
+        eval_time: 28m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: HeronryDeadLetters
+    interval: 1m
+    input_series:
+      - {series: 'heronry_consumer_dead_letters{job="bad", instance="1", consumer="db"}', values: '7x20 stale'}
+      - {series: 'heronry_consumer_dead_letters{job="bad", instance="2", consumer="db"}', values: '_x21 8x20'}
+      - {series: 'heronry_consumer_dead_letters{job="good", instance="1", consumer="db"}', values: '0 5x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryDeadLetters", alertstate="firing"})
+        eval_time: 28m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
+  - name: HeronryStreamRefuses
+    interval: 1m
+    input_series:
+      - {series: 'heronry_stream_refusing{job="bad", instance="1", stream="readings"}', values: '1 0 1 0 1 0 1 0 1 0 1'}
+      - {series: 'heronry_stream_refusing{job="good", instance="1", stream="readings"}', values: '0x4 1 0x10'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryStreamRefuses", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

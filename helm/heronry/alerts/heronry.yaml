@@ -399,3 +399,63 @@ groups:
           summary: Notifications are late
           description: The oldest notification of {{ $labels.job }} has waited {{ $value | humanizeDuration }} for all its subscribers to be given it.
           runbook_url: docs/runbook.md#heronrypubsubbehind
+
+  # One node reports all streams, and another takes over when it fails: so no rule here looks at `instance`.
+  - name: heronry-streams
+    rules:
+      # A sink that works is seconds behind. Lag is measured at the stream, so it also grows when no process runs the sink.
+      - alert: HeronrySinkBehind
+        expr: max by (namespace, job, domain, stream, consumer) (heronry_consumer_lag_seconds{kind="sink"}) > 300
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A sink does not keep up
+          description: The sink {{ $labels.consumer }} of {{ $labels.domain }} is {{ $value | humanizeDuration }} behind its stream.
+          runbook_url: docs/runbook.md#heronrysinkbehind
+
+      # Back ends work in batches and are deployed, so they get more time than sinks.
+      - alert: HeronryConsumerBehind
+        expr: max by (namespace, job, domain, stream, consumer) (heronry_consumer_lag_seconds{kind="queue"}) > 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A consumer does not keep up
+          description: The consumer {{ $labels.stream }}/{{ $labels.consumer }} of {{ $labels.domain }} is {{ $value | humanizeDuration }} behind.
+          runbook_url: docs/runbook.md#heronryconsumerbehind
+
+      # A single record counts: it was acknowledged to its device.
+      - alert: HeronryRecordsMissed
+        expr: |
+          max by (namespace, job, domain, stream, consumer) (heronry_consumer_missed_records)
+          - min by (namespace, job, domain, stream, consumer) (min_over_time(heronry_consumer_missed_records[15m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Records are deleted before they are consumed
+          description: '{{ $labels.stream }}/{{ $labels.consumer }} of {{ $labels.domain }} has missed {{ $value | printf "%.0f" }} records in 15 minutes.'
+          runbook_url: docs/runbook.md#heronryrecordsmissed
+
+      # A single record counts. It is kept, but only as long as the stream keeps any.
+      - alert: HeronryDeadLetters
+        expr: |
+          max by (namespace, job, domain, stream, consumer) (heronry_consumer_dead_letters)
+          - min by (namespace, job, domain, stream, consumer) (min_over_time(heronry_consumer_dead_letters[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Records are given up
+          description: '{{ $labels.stream }}/{{ $labels.consumer }} of {{ $labels.domain }} has given up {{ $value | printf "%.0f" }} records in 15 minutes.'
+          runbook_url: docs/runbook.md#heronrydeadletters
+
+      # A full stream takes a few publishes whenever its slowest consumer moves, so it need not refuse all the time.
+      - alert: HeronryStreamRefuses
+        expr: max by (namespace, job, domain, stream) (max_over_time(heronry_stream_refusing[2m])) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: A full stream refuses publishes
+          description: Devices cannot publish to the topics of the stream {{ $labels.stream }} of {{ $labels.domain }}.
+          runbook_url: docs/runbook.md#heronrystreamrefuses
