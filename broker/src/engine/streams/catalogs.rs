@@ -72,7 +72,7 @@ impl Catalogs {
     }
 
     /// Puts or removes one entry. A consumer or sink without its stream is ignored.
-    pub(super) fn apply(&mut self, domain: &str, change: Change) {
+    pub(crate) fn apply(&mut self, domain: &str, change: Change) {
         let streams = self.0.entry(domain.into()).or_default();
         match change {
             Change::PutStream(stream) => {

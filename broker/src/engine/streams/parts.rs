@@ -103,6 +103,32 @@ impl Part {
         times.filter_map(|at| self.record(rows, at).transpose()).collect()
     }
 
+    /// Up to `limit` committed records before a time, the latest first: all, or only the dead letters.
+    ///
+    /// # Errors
+    /// When the rows cannot be read.
+    pub(crate) fn read_back(
+        &self,
+        rows: &dyn Rows,
+        before: u64,
+        limit: usize,
+        only_dead: bool,
+    ) -> Result<Vec<Stored>, RowsError> {
+        // A search from here would step over deleted rows.
+        if self.first_at == 0 || before <= self.first_at {
+            return Ok(Vec::new());
+        }
+        let table = if only_dead {
+            Table::StreamDeadLetter
+        } else {
+            Table::StreamRecord
+        };
+        let prefix = part_key(table, self.shard, self.id, &[]);
+        let found = rows.scan_back(&prefix, &self.key(table, before.min(self.committed.at + 1)), limit)?;
+        let times = found.iter().filter_map(|(key, _)| time_in(key));
+        times.filter_map(|at| self.record(rows, at).transpose()).collect()
+    }
+
     /// The committed record of a time, unless retention has deleted it.
     ///
     /// # Errors

@@ -66,6 +66,10 @@ pub struct Read {
     /// In place of ordinary records, the dead letters of the consumer with this name, or of all if that is empty.
     #[prost(string, optional, tag = "7")]
     pub dead_letters: Option<String>,
+    /// Unless this is 0, the read goes backwards from before this time, and `after` and `wait` are 0. Then the page has
+    /// the latest record first, and [`Page::through`] is the next `before`.
+    #[prost(uint64, tag = "290")]
+    pub before: u64,
 }
 
 /// The answer to a [`Read`].

@@ -4,7 +4,9 @@ use super::Limits;
 use super::checks::{self, no_stream, quoted};
 use crate::engine::Engine;
 use crate::engine::streams::{self, Catalogs, Definition};
-use crate::link::streams::{Change, Changing, Consumer, ConsumerName, Refusal, RefusalKind, Seek, Sink, Stream};
+use crate::link::streams::{
+    Catalog, Change, Changing, Consumer, ConsumerName, Refusal, RefusalKind, Seek, Sink, Stream,
+};
 use crate::policy::FIRST_SHARD;
 
 type Decided = Result<Vec<Change>, Refusal>;
@@ -36,24 +38,38 @@ pub(super) fn decide(engine: &Engine, domain: &str, changing: Changing, stamp: u
         stamp,
     };
     match change {
-        Change::PutStream(stream) => deciding.put_stream(stream, config.map.shards().into()),
-        Change::RemoveStream(name) => deciding.remove_stream(name),
         Change::PutConsumer(consumer) if engine.is_departing(&consumer.account) => {
             let sentence = format!("the account {} is being removed", consumer.account);
             refuse(RefusalKind::Conflict, sentence)
         }
-        Change::PutConsumer(consumer) => deciding.put_consumer(Consumer {
-            is_sink: false,
-            ..consumer
-        }),
-        Change::RemoveConsumer(name) => deciding.remove_consumer(name),
-        Change::Seek(seek) => deciding.seek(seek),
-        Change::PutSink(sink) => deciding.put_sink(sink, changing.consumer),
-        Change::RemoveSink(name) => match deciding.catalogs.sink(domain, &name) {
-            Some(sink) => Ok(removal_of(sink).into()),
-            None => refuse(RefusalKind::NotFound, format!("there is no sink {}", quoted(&name))),
-        },
+        change => deciding.change(change, changing.consumer, config.map.shards().into()),
     }
+}
+
+/// Tries changes on a copy of a catalog, one after the other, as the first shard would decide them.
+///
+/// # Errors
+/// The first refusal.
+pub fn rehearse<'c>(held: &Catalog, all: impl Iterator<Item = &'c Changing>, limits: &Limits) -> Result<(), Refusal> {
+    let (mut catalogs, domain) = (Catalogs::default(), held.domain.as_str());
+    let entries = (held.streams.iter().cloned().map(Change::PutStream))
+        .chain(held.consumers.iter().cloned().map(Change::PutConsumer))
+        .chain(held.sinks.iter().cloned().map(Change::PutSink));
+    entries.for_each(|entry| catalogs.apply(domain, entry));
+    for changing in all.cloned() {
+        let Some(change) = changing.change else { continue };
+        let deciding = Deciding {
+            catalogs: &catalogs,
+            domain,
+            limits,
+            is_new: changing.is_new,
+            stamp: 0,
+        };
+        for entry in deciding.change(change, changing.consumer, 0)? {
+            catalogs.apply(domain, entry);
+        }
+    }
+    Ok(())
 }
 
 /// The removal of a sink and of its consumer.
@@ -66,6 +82,24 @@ pub(super) fn removal_of(sink: &Sink) -> [Change; 2] {
 }
 
 impl Deciding<'_> {
+    fn change(&self, change: Change, of_sink: Option<Consumer>, parts: u32) -> Decided {
+        match change {
+            Change::PutStream(stream) => self.put_stream(stream, parts),
+            Change::RemoveStream(name) => self.remove_stream(name),
+            Change::PutConsumer(consumer) => self.put_consumer(Consumer {
+                is_sink: false,
+                ..consumer
+            }),
+            Change::RemoveConsumer(name) => self.remove_consumer(name),
+            Change::Seek(seek) => self.seek(seek),
+            Change::PutSink(sink) => self.put_sink(sink, of_sink),
+            Change::RemoveSink(name) => match self.catalogs.sink(self.domain, &name) {
+                Some(sink) => Ok(removal_of(sink).into()),
+                None => refuse(RefusalKind::NotFound, format!("there is no sink {}", quoted(&name))),
+            },
+        }
+    }
+
     fn put_stream(&self, mut stream: Stream, parts: u32) -> Decided {
         checks::stream(&mut stream, self.limits)?;
         let former = self.catalogs.stream(self.domain, &stream.name);

@@ -21,6 +21,7 @@ mod service;
 mod sizes;
 
 pub use crate::levels::STREAMS as FEATURE_LEVEL;
+pub use changes::rehearse;
 pub(crate) use leases::has_sinks;
 pub use limits::Limits;
 pub use reading::WAIT_MAX;

@@ -158,6 +158,25 @@ impl Reading {
         answer(self.ticket, Some(found))
     }
 
+    fn read_back(&mut self, rows: &dyn Rows, limit: usize) -> Result<(), RowsError> {
+        let (count, only_dead, mut looked_at) = (ROWS.0.min(limit), self.read.dead_letters.is_some(), 0);
+        (self.page.through, self.page.has_more) = (self.read.before, true);
+        while self.page.has_more {
+            let found = self.part.read_back(rows, self.page.through, count, only_dead)?;
+            self.page.has_more = !found.is_empty();
+            for Stored { record, .. } in found {
+                (self.page.through, looked_at) = (record.at, looked_at + prost::Message::encoded_len(&record));
+                if self.wants(&record) {
+                    self.page.records.push(record);
+                }
+                if self.page.records.len() >= limit || looked_at >= PAGE_BYTES {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn wants(&self, record: &Record) -> bool {
         let is_of_kind = match (&self.read.dead_letters, &record.dead_letter) {
             (Some(consumer), Some(why)) => consumer.is_empty() || *consumer == why.consumer,
@@ -174,6 +193,9 @@ impl Errand for Reading {
             0 => usize::MAX,
             limit => limit as usize,
         };
+        if self.read.before > 0 {
+            return self.read_back(rows, limit);
+        }
         let (mut count, mut bytes, mut looked_at, mut largest) = (ROWS.0.min(limit), 0, 0, 1);
         loop {
             let found = match self.read.dead_letters {
@@ -202,6 +224,9 @@ impl Errand for Reading {
     }
 
     fn end(self: Box<Self>) -> Effect {
-        Task::Read(self).into()
+        match self.read.before {
+            0 => Task::Read(self).into(),
+            _ => self.answer(),
+        }
     }
 }
