@@ -142,6 +142,11 @@ pub trait Broker: Send + Sync + 'static {
         Err(not_here())
     }
 
+    /// Whether this node leads a shard.
+    fn leads(&self, _shard: ShardId) -> bool {
+        false
+    }
+
     /// Has the leader of a shard carry out a request.
     fn ask_shard(
         &self,

@@ -23,8 +23,7 @@ use heronry_proto::admin::{
     UserMessagesRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest, UserSetReply, UserSetRequest,
     UserShowRequest, UserTokensReply, UserTokensRequest, WhyNotReply, WhyNotRequest, admin_server,
 };
-use heronry_proto::admin::{ApplyReply, ApplyRequest};
-use heronry_proto::admin::{SinkRelayReply, SinkRelayRequest};
+use heronry_proto::admin::{ApplyReply, ApplyRequest, SinkRelayReply, SinkRelayRequest, StreamJson, StreamReadReply};
 use heronry_proto::browse;
 use heronry_proto::federation;
 use heronry_proto::keys::{KeyCommand, KeyList};
@@ -125,6 +124,16 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     async fn apply_diff(&self, request: Request<ApplyRequest>) -> Answer<ApplyReply> {
         Ok(Response::new(self.diff_file(request.get_ref()).await?.into()))
+    }
+
+    async fn stream_call(&self, request: Request<StreamJson>) -> Answer<StreamJson> {
+        self.answer_stream_call(request.into_inner()).await.map(Response::new)
+    }
+
+    type StreamReadStream = Replies<StreamReadReply>;
+
+    async fn stream_read(&self, request: Request<StreamJson>) -> Answer<Self::StreamReadStream> {
+        self.record_replies(request.into_inner()).await.map(Response::new)
     }
 
     async fn policy_apply(&self, request: Request<PolicyApplyRequest>) -> Answer<PolicyApplyReply> {

@@ -89,10 +89,11 @@ fn lines(first: &str, others: &[String]) -> String {
 }
 
 async fn render_metrics<B: Broker>(State(shared): State<Arc<Shared<B>>>) -> Response {
+    let of_streams = shared.service.stream_metrics().await;
     // It reads files of the operating system's.
     let rendered = tokio::task::spawn_blocking(move || {
         shared.service.broker().measure();
-        shared.metrics.render()
+        shared.metrics.render() + &of_streams
     });
     match rendered.await {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),

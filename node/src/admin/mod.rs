@@ -41,12 +41,13 @@ mod server;
 mod service;
 mod settling;
 mod stanzas;
+pub(crate) mod streams;
 pub mod token;
 mod topics;
 mod transport;
 
 pub(crate) use self::access::LINK_LIFETIME;
-pub(crate) use self::api::AsJson;
+pub(crate) use self::api::{AsJson, Encoding, StreamRecord};
 pub(crate) use self::bans::BANS_AT_ONCE_MAX;
 pub(crate) use self::devices::sentence as incident_sentence;
 pub(crate) use self::metrics::METRICS;

@@ -1,4 +1,4 @@
-//! `heronry apply`: domains and policies from one file.
+//! `heronry apply`: domains, policies and streams from one file.
 
 use std::{
     path::PathBuf,
@@ -34,10 +34,12 @@ pub(super) struct ApplyArgs {
     /// Only check the file, which needs no running broker
     #[arg(long, conflicts_with_all = ["diff", "json"])]
     check: bool,
-    /// Remove the added domains that the file does not name, and the settings and policies that it leaves out of the others
+    /// Remove the added domains that the file does not name, and the settings and policies that it leaves out of the others,
+    /// with their streams, consumers and sinks
     #[arg(long)]
     prune: bool,
-    /// Let --prune delete this domain although it has accounts, connections or data; may be repeated
+    /// Let --prune delete this domain although it has accounts, connections or data, or the stream DOMAIN/NAME although it
+    /// has records; may be repeated
     #[arg(long, value_name = "DOMAIN", requires = "prune")]
     allow_removal: Vec<String>,
     /// Try for so long while the broker is starting or cannot answer
@@ -109,7 +111,15 @@ fn warn(reply: &ApplyReply) {
 
 fn print(changes: &[ApplyChange], is_diff: bool) {
     for change in changes {
-        say(format_args!("{} {} {}", change.action, change.kind, change.domain));
+        let name = if change.name.is_empty() {
+            String::new()
+        } else {
+            format!("{} of ", change.name)
+        };
+        say(format_args!(
+            "{} {} {name}{}",
+            change.action, change.kind, change.domain
+        ));
         for line in &change.diff {
             say(format_args!("  {}", printable(&line.replace('\t', "    ")).trim_end()));
         }
@@ -123,7 +133,12 @@ fn print(changes: &[ApplyChange], is_diff: bool) {
 }
 
 fn to_json(reply: &ApplyReply) -> Value {
-    let change =
-        |it: &ApplyChange| json!({ "action": it.action, "kind": it.kind, "domain": it.domain, "diff": it.diff });
+    let change = |it: &ApplyChange| {
+        let mut change = json!({ "action": it.action, "kind": it.kind, "domain": it.domain, "diff": it.diff });
+        if !it.name.is_empty() {
+            change["name"] = json!(it.name);
+        }
+        change
+    };
     json!({ "changes": Value::from_iter(reply.changes.iter().map(change)), "warnings": reply.warnings })
 }

@@ -158,7 +158,7 @@ fn show(domain: &Domain, json: bool) {
 
 fn remove(name: String, is_confirmed: bool, json: bool, config: &Config) -> Result<(), Failure> {
     if !is_confirmed {
-        confirm(&name)?;
+        confirm(&name, &format!("this deletes {name} with its accounts, topics, rooms and policy"))?;
     }
     let request = DomainRemoveRequest { name };
     let removed = client::ask_for_long(config, async |admin| admin.domain_remove(request).await)?.into_inner();
@@ -171,9 +171,8 @@ fn remove(name: String, is_confirmed: bool, json: bool, config: &Config) -> Resu
     Ok(())
 }
 
-/// Has the operator type the domain's name.
-fn confirm(name: &str) -> Result<(), Failure> {
-    let warning = format!("this deletes {name} with its accounts, topics, rooms and policy");
+/// Has the operator type the name of what is deleted.
+pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::usage(format!("{warning}: confirm that with --yes")));
     }

@@ -35,7 +35,9 @@ mod quotas;
 mod restore;
 mod run;
 mod self_test;
+mod sink_run;
 mod status;
+mod streams;
 mod thing;
 mod trying;
 mod user;
@@ -87,7 +89,7 @@ enum Command {
     /// Domains of a running broker, with their administrators and isolation
     #[command(subcommand)]
     Domain(domain::DomainCommand),
-    /// Make the domains and policies of a running broker what a file says
+    /// Make the domains, policies and streams of a running broker what a file says
     Apply(apply::ApplyArgs),
     /// Keys and invitations with which clients make their own accounts
     #[command(subcommand)]
@@ -115,6 +117,15 @@ enum Command {
     Pubsub(pubsub::PubsubCommand),
     /// Publish an item to a pubsub node, which is created if there is none
     Publish(pubsub::PublishArgs),
+    /// Streams, which record all publishes to some topics
+    #[command(subcommand)]
+    Stream(streams::StreamCommand),
+    /// Consumers: queues of a stream's records
+    #[command(subcommand)]
+    Consumer(streams::ConsumerCommand),
+    /// Sinks, which write a stream's records to a database or another system
+    #[command(subcommand)]
+    Sink(streams::SinkCommand),
     /// Chat rooms of a running broker
     #[command(subcommand)]
     Room(browse::RoomCommand),
@@ -212,6 +223,9 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Send(args) => operate::send(args, &config()?)?,
         Command::Pubsub(command) => pubsub::run(command, &config()?)?,
         Command::Publish(args) => pubsub::publish(args, &config()?)?,
+        Command::Stream(command) => streams::stream(command, &config()?)?,
+        Command::Consumer(command) => streams::consumer(command, &config()?)?,
+        Command::Sink(command) => streams::sink(command, flags)?,
         Command::Room(command) => browse::room(command, &config()?)?,
         Command::Thing(command) => thing::run(command, config)?,
         Command::Trace(args) => watch::trace(&args, &config()?)?,

@@ -28,9 +28,9 @@ pub(super) struct StatusArgs {
 
 /// 0 healthy, 1 degraded, 2 when nobody could be asked, for whatever reason.
 pub(super) fn run(args: &StatusArgs, loaded: Result<Loaded, Failure>) -> ExitCode {
-    let asked = loaded.and_then(|loaded| client::call(&loaded.config, Client::status, StatusRequest {}));
-    let status = match asked {
-        Ok(status) => status,
+    let ask = |loaded: Loaded| Ok((client::call(&loaded.config, Client::status, StatusRequest {})?, loaded));
+    let (status, loaded) = match loaded.and_then(ask) {
+        Ok(answered) => answered,
         Err(failure) => {
             if args.json {
                 say(json!({ "health": "unreachable", "problems": [failure.sentence] }));
@@ -47,6 +47,10 @@ pub(super) fn run(args: &StatusArgs, loaded: Result<Loaded, Failure>) -> ExitCod
     } else {
         as_text(&status)
     });
+    // A sink that waits is no fault of the node. Only a healthy one knows of it at once.
+    if !args.json && status.health() == Health::Healthy {
+        super::streams::sink_problems(&loaded.config).into_iter().for_each(say);
+    }
     ExitCode::from(if status.health() == Health::Healthy {
         0
     } else {

@@ -464,6 +464,10 @@ impl Broker for LocalBroker {
         self.accounts.change_domain(change).await
     }
 
+    fn leads(&self, shard: ShardId) -> bool {
+        self.accounts.led_here(shard).is_some()
+    }
+
     async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
         self.accounts.administer(shard, request).await
     }

@@ -43,7 +43,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 23] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 24] {
     use crate::{admin, edge, gateways, health, links, node, shard, tls, upload};
     [
         (
@@ -71,6 +71,12 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 23] {
             "domain",
             "The usage of each [domain](tenants.md#usage-and-quotas).",
             crate::quotas::METRICS,
+        ),
+        (
+            "stream",
+            "All [streams](streams.md), consumers and sinks, at the node that leads the first shard: take the `max` \
+             over nodes.",
+            admin::streams::METRICS,
         ),
         ("upload", "Uploaded files.", upload::METRICS),
         ("tls", "The certificate that devices are shown.", tls::METRICS),

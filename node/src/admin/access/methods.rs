@@ -34,9 +34,8 @@ fn require(caller: &Caller, method: &str) -> Result<(), Status> {
         "UserList" | "UserCount" | "UserShow" | "UserTokens" | "UserMessages" | "DomainList" | "PolicyShow"
         | "PolicyExplain" | "SessionList" | "PubsubList" | "PubsubQuery" | "PubsubSubscribers" | "PubsubWatch"
         | "ThingList" | "ThingShow" | "RoomList" | "RoomShow" | "RoomOccupants" | "DeviceSearch" | "DeviceShow"
-        | "WhyNot" | "FederationStatus" | "RegistrationKeys" | "AuditList" | "ConsoleLink" => {
-            caller.require_role(Reader)
-        }
+        | "WhyNot" | "FederationStatus" | "RegistrationKeys" | "AuditList" | "ConsoleLink" | "StreamCall"
+        | "StreamRead" => caller.require_role(Reader),
         "UserAdd" | "UserSet" | "UserDelete" | "UserPasswd" | "UserDisable" | "UserRevoke" | "UserImport"
         | "SessionEnd" | "SendMessage" | "RetainedImport" | "RoomDestroy" | "Trace" => caller.require_role(Operator),
         "UserExport" | "DomainChange" | "PolicyApply" | "PolicyDryRun" | "ApiKeyAdd" | "ApiKeyList"

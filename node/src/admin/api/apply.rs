@@ -22,8 +22,8 @@ pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
     vec![
         Operation::new("POST /apply", "apply_file", Administrator, apply, "Apply a file")
             .details(
-                "Domains and policies become what the file of `heronry apply` says. The whole file is checked before \
-                 the first change. After status 503 the request is to be repeated.",
+                "Domains, policies, streams, consumers and sinks become what the file of `heronry apply` says. All is \
+                 checked before the first change. After status 503 the request is to be repeated.",
             )
             .body_bytes_max(BODY_BYTES_MAX),
         Operation::new("POST /apply/diff", "diff_file", Reader, diff, "Compare a file")
@@ -35,10 +35,11 @@ pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
 #[derive(Deserialize, JsonSchema)]
 struct Pruning {
     /// Whether the added domains that the file does not name are removed, and the settings and policies that it leaves
-    /// out of the others.
+    /// out of the others, with their streams, consumers and sinks.
     #[serde(default)]
     prune: bool,
-    /// A domain that `prune` may delete although it has accounts, connections or data. The parameter may be repeated.
+    /// A domain that `prune` may delete although it has accounts, connections or data; or a stream with records, as
+    /// `DOMAIN/NAME`. The parameter may be repeated.
     #[serde(default)]
     allow_removal: Vec<String>,
 }

@@ -20,17 +20,19 @@ mod node;
 mod overview;
 mod policies;
 mod pubsub;
+mod records;
 mod registration_keys;
 mod rooms;
 mod session;
 mod sessions;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod things;
 mod topics;
 
-pub(crate) use self::devices::AsJson;
 pub(super) use self::frame::*;
+pub(crate) use self::{devices::AsJson, records::StreamRecord, topics::Encoding};
 use super::Broker;
 
 /// All operations by subject, each with its name and sentence in the description.
@@ -39,6 +41,9 @@ fn operations<B: Broker>() -> Vec<Subject<B>> {
     vec![
         Subject::new("overview", "Health and live figures of the cluster or of a domain.", overview::operations()),
         Subject::new("topics", "The tree of topics, their messages and subscribers.", topics::operations()),
+        Subject::new("streams", "The records of all publishes to some topics.", streams::streams()),
+        Subject::new("consumers", "Queues of a stream's records.", streams::consumers()),
+        Subject::new("sinks", "Consumers that write to other systems.", streams::sinks()),
         Subject::new("things", "The registry of things, and their twins.", things::operations()),
         Subject::new("rooms", "Chat rooms and their occupants.", rooms::operations()),
         Subject::new("devices", "Finding a device, and why it does not get its messages.", devices::operations()),
@@ -54,7 +59,7 @@ fn operations<B: Broker>() -> Vec<Subject<B>> {
         Subject::new("federation", "Streams with other servers.", federation::operations()),
         Subject::new("backups", "All that a cluster keeps, as one file.", backups::operations()),
         Subject::new("bans", "Networks from which no connection is taken.", bans::operations()),
-        Subject::new("apply", "Domains and policies from one file.", apply::operations()),
+        Subject::new("apply", "Domains, policies and streams from one file.", apply::operations()),
         Subject::new("api-keys", "Named keys for this port, each with a role.", api_keys::operations()),
         Subject::new("session", "Logins to the console.", session::operations()),
         Subject::new("audit", "Who has changed what.", audit::operations()),

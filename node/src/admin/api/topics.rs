@@ -107,7 +107,7 @@ struct NewMessage {
 /// How bytes are written in JSON.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-enum Encoding {
+pub(crate) enum Encoding {
     /// They are UTF-8.
     #[default]
     Text,
@@ -361,7 +361,7 @@ impl From<Subscriber> for TopicSubscriber {
 }
 
 /// Bytes as text if they are UTF-8. Text that `is_cut` within a character ends before it.
-fn written(bytes: &[u8], is_cut: bool) -> (String, Encoding) {
+pub(super) fn written(bytes: &[u8], is_cut: bool) -> (String, Encoding) {
     let text = match std::str::from_utf8(bytes) {
         Ok(_) => bytes,
         Err(error) if is_cut && error.error_len().is_none() => &bytes[..error.valid_up_to()],

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use heronry_broker::domains::{ADMINS_MAX, DOMAINS_MAX, Quotas};
 use toml::de::{DeTable, DeValue};
 
+use super::streams::{self, DeclaredStreams};
 use crate::{
     admin::domains::{account_of, new_name, prepared},
     config::Config,
@@ -16,7 +17,9 @@ use crate::{
 
 const FILE_KEYS: [&str; 1] = ["domain"];
 
-const DOMAIN_KEYS: [&str; 5] = ["name", "admins", "isolated", "quotas", "policy"];
+const DOMAIN_KEYS: [&str; 8] = [
+    "name", "admins", "isolated", "quotas", "policy", "stream", "consumer", "sink",
+];
 
 /// The keys of `quotas`, which are the names in JSON too.
 pub(super) const QUOTA_KEYS: [&str; 4] = ["connections", "messages_per_second", "topics", "stored_bytes"];
@@ -25,9 +28,11 @@ pub(super) const QUOTA_KEYS: [&str; 4] = ["connections", "messages_per_second", 
 const POLICY_ADVICE: &str = "a domain's policy is a text, between `policy = '''` and `'''`";
 
 /// What a file declares.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Declared {
     pub(super) domains: Vec<DeclaredDomain>,
+    /// One for each of them.
+    pub(super) streams: Vec<DeclaredStreams>,
     /// Sentences about rules that probably miss what they mean.
     pub(super) warnings: Vec<String>,
 }
@@ -82,6 +87,7 @@ fn declared(text: &str, config: &Config) -> Result<Declared, Problem> {
         if let Some(value) = table.get("policy") {
             domain.policy = Some(policy(text, value, &domain.name, config, &mut declared.warnings)?);
         }
+        declared.streams.push(DeclaredStreams::read(table, &domain.name)?);
         declared.domains.push(domain);
     }
     Ok(declared)
@@ -195,6 +201,7 @@ fn only_keys(table: &DeTable<'_>, known: &[&str]) -> Result<(), Problem> {
     let is_list = table.get(name.as_str()).is_some_and(|value| value.get_ref().is_array());
     let advice = match (name.as_str(), nearest(&name, known)) {
         ("rule" | "topics", _) if is_list => POLICY_ADVICE.to_owned(),
+        (name, _) if streams::KEYS.contains(&name) => format!("write `[[domain.{name}]]` below its `[[domain]]`"),
         (name, _) if DOMAIN_KEYS.contains(&name) => "it belongs directly below `[[domain]]`".to_owned(),
         (name, _) if QUOTA_KEYS.contains(&name) => "it belongs into a domain's `quotas`".to_owned(),
         (_, Some(nearest)) => format!("did you mean `{nearest}`?"),
@@ -246,7 +253,7 @@ keep = 0
         ] {
             assert_eq!(parse(text).unwrap().domains, expected, "{text:?}");
         }
-        assert_eq!(parse("# nothing\n"), Ok(Declared::default()));
+        assert_eq!(parse("# nothing\n").unwrap().domains, []);
         let pasted = parse(&CLEAN.replace("name =", "name\u{a0}=")).unwrap_err();
         assert!(pasted.ends_with("the blank there is U+00A0: type it again"), "{pasted}");
     }

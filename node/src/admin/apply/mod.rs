@@ -1,15 +1,17 @@
-//! `heronry apply` in the Admin service: domains and policies become what a file says (`docs/apply.md`).
+//! `heronry apply` in the Admin service: domains, policies and streams become what a file says (`docs/apply.md`).
 //!
-//! `file` reads the file, `plan` compares it with the cluster and tries each step, and only then are the steps taken,
-//! by the functions that the single commands use.
+//! `file` reads the file, `plan` and `streams` compare it with the cluster and try each step, and only then are the
+//! steps taken, by the functions that the single commands use.
 
 mod file;
 mod lines;
 mod plan;
+mod streams;
 
 use futures::TryStreamExt as _;
 use heronry_broker::{
     domains::{DomainChange, DomainRow, DomainState, DomainStep, Quotas},
+    link::streams::Catalog,
     policy::{FIRST_SHARD, PolicyRequest},
     shard::Administer,
 };
@@ -17,14 +19,15 @@ use heronry_proto::admin::{ApplyChange, ApplyReply, ApplyRequest, PolicyApplyReq
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use self::{
     file::Declared,
     plan::{Held, Plan, PolicyStep},
+    streams::StreamPlan,
 };
 use super::{
-    Broker,
+    Broker, Role,
     domains::{prepared, to_the_end},
     patience::PATIENCE,
     patiently,
@@ -45,14 +48,17 @@ pub(crate) struct Outcome {
     warnings: Vec<String>,
 }
 
-/// A change of one domain or policy.
+/// A change of one domain, policy, stream, consumer or sink.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "ApplyChange")]
 struct Change {
     action: Action,
     kind: Kind,
-    /// The domain that is changed, or whose policy is.
+    /// The domain that is changed, or to which that belongs.
     domain: String,
+    /// The name of a stream or sink; of a consumer `STREAM/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     /// The lines that differ and those around them. Each begins with `+`, `-` or a space.
     diff: Vec<String>,
 }
@@ -74,6 +80,9 @@ enum Action {
 enum Kind {
     Domain,
     Policy,
+    Stream,
+    Consumer,
+    Sink,
 }
 
 impl Outcome {
@@ -92,6 +101,7 @@ impl From<Outcome> for ApplyReply {
             action: format!("{:?}", change.action).to_lowercase(),
             kind: format!("{:?}", change.kind).to_lowercase(),
             domain: change.domain,
+            name: change.name.unwrap_or_default(),
             diff: change.diff,
         };
         let changes = changes.into_iter().map(change).collect();
@@ -105,25 +115,28 @@ impl From<Outcome> for ApplyReply {
 /// A sentence about its first mistake.
 pub(crate) fn check(text: &str, config: &Config) -> Result<Outcome, String> {
     let declared = file::parse(text, config)?;
-    let plan = Plan::new(&declared, Held::default(), config, false)?;
+    let mut plan = Plan::new(&declared, Held::default(), config, false)?;
+    for streams in &declared.streams {
+        plan.changes.extend(streams.plan(None, config, false, false)?.changes);
+    }
     Ok(Outcome::new(plan.changes, declared.warnings))
 }
 
 impl<B: Broker> AdminService<B> {
     /// What [`apply_file`](Self::apply_file) would change, or its refusal.
     pub(super) async fn diff_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        Ok(self.plan(request).await?.1)
+        Ok(self.plan(request).await?.2)
     }
 
-    /// Makes domains and policies what a file says. A refusal comes before the first change.
+    /// Makes domains, policies and streams what a file says. A refusal comes before the first change.
     pub(super) async fn apply_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        let (plan, outcome) = self.plan(request).await?;
+        let (plan, streams, outcome) = self.plan(request).await?;
         let service = self.clone();
-        to_the_end(async move { service.carry_out(plan).await }).await?;
+        to_the_end(async move { service.carry_out(plan, streams).await }).await?;
         Ok(outcome)
     }
 
-    async fn plan(&self, request: &ApplyRequest) -> Result<(Plan, Outcome), Status> {
+    async fn plan(&self, request: &ApplyRequest) -> Result<(Plan, Vec<StreamPlan>, Outcome), Status> {
         let declared = file::parse(&request.text, self.config()).map_err(Status::invalid_argument)?;
         let held = self.held(&declared, request.prune).await?;
         let mut plan = Plan::new(&declared, held, self.config(), request.prune).map_err(Status::failed_precondition)?;
@@ -133,8 +146,46 @@ impl<B: Broker> AdminService<B> {
         for row in &plan.removals {
             self.check_removal(row, &request.allow_removal).await?;
         }
-        let outcome = Outcome::new(std::mem::take(&mut plan.changes), declared.warnings);
-        Ok((plan, outcome))
+        let mut streams = self.plan_streams(&declared, request).await?;
+        let first_removal = plan.changes.len() - plan.removals.len();
+        let mut changes = std::mem::take(&mut plan.changes);
+        let of_streams = streams.iter_mut().flat_map(|plan| std::mem::take(&mut plan.changes));
+        changes.splice(first_removal..first_removal, of_streams);
+        Ok((plan, streams, Outcome::new(changes, declared.warnings)))
+    }
+
+    /// The plans for the streams of the named domains. A stream with records is removed only if the caller has named it.
+    async fn plan_streams(&self, declared: &Declared, request: &ApplyRequest) -> Result<Vec<StreamPlan>, Status> {
+        let has_entries = declared.streams.iter().any(|streams| !streams.is_empty());
+        if !has_entries && !request.prune {
+            return Ok(Vec::new());
+        }
+        let catalogs: Vec<Catalog> = match self.catalogs("").await {
+            // Below their feature level there are no streams to remove.
+            Err(status) if !has_entries && status.code() == Code::FailedPrecondition => Vec::new(),
+            catalogs => catalogs?,
+        };
+        let (mut plans, may_apply) = (Vec::new(), self.caller().may(Role::Administrator, None));
+        for streams in &declared.streams {
+            let (domain, config) = (&streams.domain, self.config());
+            let held = catalogs.iter().find(|catalog| catalog.domain == *domain);
+            let plan = streams.plan(held, config, request.prune, may_apply);
+            let plan = plan.map_err(Status::failed_precondition)?;
+            for name in &plan.removals {
+                let (stream, path) = (
+                    self.survey(domain, name).await?.stream(name)?,
+                    format!("{domain}/{name}"),
+                );
+                if (stream.records > 0 || !stream.complete) && !request.allow_removal.contains(&path) {
+                    return Err(Status::failed_precondition(format!(
+                        "the file does not name the stream {name} of {domain}, which has records: declare it, or \
+                         delete them with --allow-removal {path}"
+                    )));
+                }
+            }
+            plans.push(plan);
+        }
+        Ok(plans)
     }
 
     /// The cluster's domains, and the policies that a file may replace.
@@ -200,7 +251,7 @@ impl<B: Broker> AdminService<B> {
         Ok(false)
     }
 
-    async fn carry_out(&self, plan: Plan) -> Result<(), Status> {
+    async fn carry_out(&self, plan: Plan, streams: Vec<StreamPlan>) -> Result<(), Status> {
         self.repeat_domains(&plan.same_domains).await?;
         for change in plan.domains {
             let act = change.state.map_or("change-domain", |_| "add-domain");
@@ -208,6 +259,11 @@ impl<B: Broker> AdminService<B> {
         }
         for PolicyStep { domain, text, is_same } in plan.policies {
             self.put_policy(PolicyApplyRequest { domain, text }, !is_same).await?;
+        }
+        for StreamPlan { domain, steps, .. } in streams {
+            for step in steps {
+                self.take_step(&domain, step).await?;
+            }
         }
         for row in plan.removals {
             self.remove_domain(&row.name).await?;

@@ -135,6 +135,7 @@ impl Plan {
             action,
             kind,
             domain: domain.to_owned(),
+            name: None,
             diff,
         });
     }

@@ -2,6 +2,7 @@
 
 mod frame;
 mod routes;
+mod streams;
 
 use std::{fs, path::Path, process::Command};
 

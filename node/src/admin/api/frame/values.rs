@@ -22,7 +22,7 @@ const SECONDS_MAX: u64 = 253_402_300_799;
 
 /// A moment in microseconds since the Unix epoch, written as RFC 3339 has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::admin) struct Time(pub(in crate::admin) u64);
+pub(crate) struct Time(pub(crate) u64);
 
 /// The id of a cluster node: 16 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
