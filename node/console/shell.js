@@ -18,6 +18,7 @@ import { federation } from "./pages/federation.js";
 import { keys } from "./pages/keys.js";
 import { overview } from "./pages/overview.js";
 import { rooms } from "./pages/rooms.js";
+import { streams } from "./pages/streams.js";
 import { things } from "./pages/things.js";
 import { topics } from "./pages/topics.js";
 import { whyNot } from "./pages/why-not.js";
@@ -47,6 +48,7 @@ const PAGES = {
   device: { open: device, below: "devices" },
   "why-not": { open: whyNot, entry: ["Fleet", "Why not?", "question"] },
   topics: { open: topics, entry: ["Fleet", "Topics", "topic"] },
+  streams: { open: streams, entry: ["Fleet", "Streams", "stream"] },
   things: { open: things, entry: ["Fleet", "Things", "place"] },
   rooms: { open: rooms, entry: ["Fleet", "Rooms", "room"] },
   accounts: { open: accounts, entry: ["Security", "Accounts", "account"] },

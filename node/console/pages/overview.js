@@ -9,6 +9,7 @@ import { domainPicker } from "../ui/domains.js";
 import { card, figures, head, link, notice } from "../ui/parts.js";
 import { plot } from "../ui/plot.js";
 import { view } from "../ui/view.js";
+import { stuckSinks } from "./streams.js";
 
 /** @import { Visit } from "../lib/router.js" */
 /** @import { Schema } from "../types.js" */
@@ -36,6 +37,7 @@ export function overview({ query, signal }) {
   const scope = `${caller.name} ${query.domain}`;
   if (seen.scope !== scope) seen = { scope, samples: [] };
   const seesRefusals = mayInCluster("reader") && !query.domain;
+  const stuck = stuckSinks(signal, query.domain);
   const connections = plot(signal, "connections", short, { leastRange: 4 });
   const messages = plot(signal, "messages a second", rate, { leastRange: 4 });
   const latency = plot(signal, "latency", duration, {
@@ -79,7 +81,8 @@ export function overview({ query, signal }) {
       `${query.domain ?? caller.domain ?? "The whole cluster"}, live.`,
       domainPicker(signal, query.domain, (domain) => go("overview", { domain }), { withAll: true }),
     ),
-    view(signal, EVERY_MILLISECONDS, load, (sample) => [health(sample), totals(sample)]).element,
+    stuck,
+    view(signal, EVERY_MILLISECONDS, load, (sample) => [health(sample, !stuck.hidden), totals(sample)]).element,
     h(
       "div",
       { class: "columns" },
@@ -99,15 +102,18 @@ export function overview({ query, signal }) {
   ];
 }
 
-/** @param {Sample} sample */
-function health({ health, summary, problems, nodes, silent_nodes: silent, connections }) {
+/**
+ * @param {Sample} sample
+ * @param {boolean} hasStuckSinks
+ */
+function health({ health, summary, problems, nodes, silent_nodes: silent, connections }, hasStuckSinks) {
   const isEmpty = Object.values(connections).every((value) => value === 0);
   return h(
     "div",
     { role: "status" },
     notice(
       TONES[health],
-      summary,
+      health === "healthy" && hasStuckSinks ? "The broker itself works." : summary,
       problems.map((problem) => h("p", {}, sentence(problem))),
       h(
         "p",

@@ -9,6 +9,7 @@ const PATHS = {
   device: "M7 6h10l1 1v10l-1 1H7l-1-1V7zM10 10h4v4h-4zM10 3v3M14 3v3M10 18v3M14 18v3M3 10h3M3 14h3M18 10h3M18 14h3",
   question: `${RING}M9.5 9.5a2.5 2.5 0 1 1 3.8 2.1c-.8.5-1.3 1-1.3 1.9M12 16.8v.1`,
   topic: "M4 4h7v4H4zM13 10h7v4h-7zM13 17h7v4h-7zM7 8v11h6M7 12h6",
+  stream: "M3 7h4M10 7h4M17 7h4M3 12h7M13 12h8M3 17h10M16 17h5",
   place: "M12 21c4-4 7-7.5 7-11a7 7 0 0 0-14 0c0 3.5 3 7 7 11M12 7.5a2.5 2.5 0 1 0 0 5 2.5 2.5 0 0 0 0-5",
   room: "M5 4h14l2 2v9l-2 2h-8l-4 4v-4H5l-2-2V6zM8 9h8M8 12.5h5",
   account: "M12 4a4 4 0 1 0 0 8 4 4 0 0 0 0-8M4.5 20.5c1-7 14-7 15 0",

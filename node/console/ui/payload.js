@@ -6,16 +6,17 @@ import { muted } from "./parts.js";
 
 /** @import { Schema } from "../types.js" */
 /** @typedef {Schema<"TopicMessage">} Message */
+/** @typedef {Pick<Message, "payload" | "encoding" | "bytes"> & { truncated?: boolean }} Carrier A message or a record. */
 
 /** The most characters of a payload that are laid out, and the most numbers that are taken from one. */
 const [SHOWN_MAX, NUMBERS_MAX] = [20_000, 50];
 
-/** The beginning of a payload, for one line. @param {Message} message */
+/** The beginning of a payload, for one line. @param {Carrier} message */
 export function preview(message) {
   return message.bytes === 0 ? muted("empty") : h("code", { class: "preview" }, clipped(text(message), 160));
 }
 
-/** A payload in a block. @param {Message} message */
+/** A payload in a block. @param {Carrier} message */
 export function payload(message) {
   const whole = text(message);
   const isCut = message.truncated || whole.length > SHOWN_MAX;
@@ -46,7 +47,7 @@ export function numbers(message) {
   }
 }
 
-/** Text as it is, and other bytes in hexadecimal. @param {Message} message */
+/** Text as it is, and other bytes in hexadecimal. @param {Carrier} message */
 function text({ encoding, payload }) {
   if (encoding === "text") return payload;
   return Array.from(atob(payload.slice(0, SHOWN_MAX)), (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join(

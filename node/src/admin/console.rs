@@ -75,6 +75,8 @@ static FILES: &[File] = files![
     "pages/login.js",
     "pages/overview.js",
     "pages/rooms.js",
+    "pages/stream-actions.js",
+    "pages/streams.js",
     "pages/things.js",
     "pages/topic.js",
     "pages/topics-live.js",

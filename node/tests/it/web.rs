@@ -74,6 +74,11 @@ fn console_actions_take_effect() {
 }
 
 #[test]
+fn console_handles_streams_consumers_and_sinks() {
+    checks_of("console.py", "streams", 5);
+}
+
+#[test]
 fn console_logins_and_roles_hold() {
     checks_of("console.py", "logins", 7);
 }

@@ -54,6 +54,10 @@ def check_actions(bench: Bench) -> None:
     drive(bench, "actions.mjs", single(bench, *registration, *(f"federation.{setting}" for setting in federation)))
 
 
+def check_streams(bench: Bench) -> None:
+    drive(bench, "streams.mjs", single(bench))
+
+
 def check_logins(bench: Bench) -> None:
     provider = [f"issuer=http://{bench.host}:{PROVIDER_PORT}", "client_id=console", "roles=staff=operator"]
     drive(bench, "logins.mjs", single(bench, *(f"admin.oidc.{setting}" for setting in provider)))
