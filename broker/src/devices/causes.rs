@@ -7,7 +7,8 @@ use heronry_xmpp::stream::{StreamCondition, StreamError};
 use crate::engine::Loss;
 use crate::quotas::Quota;
 
-/// Declares each cause with its name and its words, which are also its documentation.
+/// Declares each cause with its name and its words, which are also its documentation. A new one goes to the end:
+/// its position is its number.
 macro_rules! causes {
     ($($variant:ident = $name:literal, $words:literal;)*) => {
         /// Why an incident has happened, in any protocol.
@@ -20,6 +21,16 @@ macro_rules! causes {
             /// Its name for programs.
             pub const fn name(self) -> &'static str {
                 [$($name),*][self as usize]
+            }
+
+            /// Its number between cluster nodes, which is never 0.
+            pub const fn number(self) -> u32 {
+                self as u32 + 1
+            }
+
+            /// The cause with this number, unless that is 0 or of a newer version.
+            pub fn of_number(number: u32) -> Option<Self> {
+                [$(Self::$variant),*].get(number.checked_sub(1)? as usize).copied()
             }
 
             /// A clause for people, in which "it" is the device.
@@ -66,6 +77,8 @@ causes! {
     EdgeLost = "edge-lost", "the cluster node with its connection was lost";
     Shutdown = "shutdown", "its cluster node stopped or was drained";
     Unavailable = "unavailable", "the cluster was busy or did not answer in time";
+    AccountRemoved = "account-removed", "the account was removed";
+    Restored = "restored", "the cluster was restored from a backup";
 }
 
 impl Cause {
@@ -133,6 +146,15 @@ impl Cause {
             "frames-out-of-order" => Self::ProtocolError,
             _ => return None,
         })
+    }
+
+    /// As [`Self::of_session_end`], with the likeliest cause where the edge has named none.
+    pub(crate) fn of_any_session_end(name: &str) -> Self {
+        match name {
+            "closed" => Self::Closed,
+            "account-removed" => Self::AccountRemoved,
+            _ => Self::of_session_end(name).unwrap_or(Self::SocketClosed),
+        }
     }
 
     /// Both protocols have one code for all that an edge forbids. Only the text tells them apart.

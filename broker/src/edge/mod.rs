@@ -29,7 +29,7 @@ use std::time::Duration;
 pub use config::{Config, EdgeLimits, Patience};
 pub use outside::{Judged, Verdict, Verified, Verify};
 
-use crate::devices::{Incident, IncidentKind};
+use crate::devices::{Cause, Incident, IncidentKind};
 use crate::link::{Attachment, Conn, Finding, ShardId, Term, ToEdge, ToShard};
 use bound::Bound;
 use heronry_xmpp::jid::BareJid;
@@ -418,7 +418,7 @@ impl Connection {
         match &mut self.state {
             State::Bound(bound) if bound.is_mute() => {}
             State::Bound(bound) => {
-                bound.falls_silent();
+                bound.falls_silent(Cause::of_stream_error(&error));
                 say_end(Some(&error), io);
             }
             _ => self.fail(error, io),
@@ -612,7 +612,7 @@ impl Connection {
 
     /// Ends a bound stream.
     fn end(&mut self, end: End, io: &mut Io<'_>) {
-        let State::Bound(bound) = std::mem::replace(&mut self.state, State::Over) else {
+        let State::Bound(mut bound) = std::mem::replace(&mut self.state, State::Over) else {
             return;
         };
         if bound.is_mute() {
@@ -620,11 +620,12 @@ impl Connection {
             return self.detach(bound, false, io);
         }
         say_end(end.error(), io);
+        bound.falls_silent(end.error().map_or(Cause::Closed, Cause::of_stream_error));
         self.detach(bound, !matches!(end, End::Failed), io);
     }
 
     fn detach(&mut self, mut bound: Box<Bound>, clean: bool, io: &mut Io<'_>) {
-        bound.falls_silent();
+        bound.falls_silent(Cause::SocketClosed);
         bound.say_detached(self.conn, clean, io);
         self.state = State::Detaching { bound, clean };
     }

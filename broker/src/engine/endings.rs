@@ -63,6 +63,7 @@ pub(crate) struct Detach {
     pub(super) released: u64,
     pub(super) voided: Vec<u64>,
     pub(super) clean: bool,
+    pub(super) cause: Option<crate::devices::Cause>,
 }
 
 /// The endings that wait: a few for each connection at most.

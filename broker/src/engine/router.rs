@@ -202,6 +202,7 @@ impl<H: Hooks> Router<'_, H> {
                 released,
                 voided,
                 clean,
+                cause,
             } => {
                 let detach = Box::new(Detach {
                     edge,
@@ -210,6 +211,7 @@ impl<H: Hooks> Router<'_, H> {
                     released,
                     voided,
                     clean,
+                    cause,
                 });
                 self.end_in_slices([(Subject::Session(session), Ending::Detach(detach))], io);
             }

@@ -162,6 +162,8 @@ pub enum ToShard {
         voided: Vec<u64>,
         /// Whether the device closed its stream (RFC 6120 §4.4) or a stream error did: then there is nothing to resume.
         clean: bool,
+        /// Why the connection has ended. Older programs do not say.
+        cause: Option<crate::devices::Cause>,
     },
     /// News of a stream with another server. Not below feature level 8.
     Federation {

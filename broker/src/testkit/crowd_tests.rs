@@ -299,6 +299,7 @@ fn devices_that_vanish_together_end_in_slices_and_so_do_their_sessions() {
             released: 0,
             voided: Vec::new(),
             clean: false,
+            cause: None,
         });
     }
     crowd.assert_little_is_ahead();

@@ -165,7 +165,7 @@ impl Gateway {
             .preamble(self.secret().preamble(origin))
             .tls(Tls::Direct(self.0.trust.clone()))
             .mechanisms(ScramHash::ALL.map(|hash| Mechanism::Scram { hash, plus: true }))
-            .resource(format!("gateway-{}", &random_id()[..16]))
+            .resource(resource(None))
             .sasl2(false)
             .stream_management(false)
             .receipts(heronry_client::Receipts::Never)
@@ -178,6 +178,13 @@ impl std::fmt::Debug for Gateway {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Gateway").field(&self.domain()).finish()
     }
+}
+
+/// A new resource. It names the protocol for which its connection is opened, if that is known, and the broker's
+/// connection events repeat that.
+pub(crate) fn resource(protocol: Option<&str>) -> String {
+    let protocol = protocol.map(|name| format!("{name}-")).unwrap_or_default();
+    format!("gateway-{protocol}{}", &random_id()[..16])
 }
 
 /// Follows renewals of the certificate.

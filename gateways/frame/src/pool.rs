@@ -120,8 +120,10 @@ impl Gateway {
         peer: Option<IpAddr>,
     ) -> Result<Session, Error> {
         let (user, secret) = match &credentials.0 {
-            Form::Token(token) if Token::parse(token).is_some() => return self.login_with_token(token, peer).await,
-            Form::Grant(grant) => return self.login_with_grant(grant, peer).await,
+            Form::Token(token) if Token::parse(token).is_some() => {
+                return self.login_with_token(protocol, token, peer).await;
+            }
+            Form::Grant(grant) => return self.login_with_grant_by(Some(protocol), grant, peer).await,
             Form::Certificate(sealed) => {
                 let login = self
                     .certificate_login(protocol, sealed)
@@ -148,7 +150,7 @@ impl Gateway {
         let (attempt, account) = own.ok_or_else(Error::unauthorized)?;
         let password = Password::as_sent(secret.as_bytes()).map_err(|_| Error::unauthorized())?;
         let known = self.0.pool.proof(&attempt);
-        let connecting = || self.connect(&account, attempt.address, Some(password.clone()), known);
+        let connecting = || self.connect(&account, attempt.address, Some(password.clone()), known, Some(protocol));
         if let Some(session) = self.session_for(&attempt, connecting).await? {
             return Ok(session);
         }
@@ -157,17 +159,27 @@ impl Gateway {
         if let Some(session) = self.login_relayed(login, None, peer).await? {
             return Ok(session);
         }
-        let connecting = || self.connect(&account, attempt.address, Some(password), None);
+        let connecting = || self.connect(&account, attempt.address, Some(password), None, Some(protocol));
         self.session_for(&attempt, connecting)
             .await?
             .ok_or_else(Error::unauthorized)
     }
 
     pub(crate) async fn login_with_grant(&self, grant: &Grant, peer: Option<IpAddr>) -> Result<Session, Error> {
+        self.login_with_grant_by(None, grant, peer).await
+    }
+
+    pub(crate) async fn login_with_grant_by(
+        &self,
+        protocol: Option<Protocol>,
+        grant: &Grant,
+        peer: Option<IpAddr>,
+    ) -> Result<Session, Error> {
         let session = if let Some((account, keys)) = grant.open(self.secret()) {
             let digest = self.secret().number("cached keys", &[keys.expose().as_bytes()]);
             let attempt = self.attempt(&account, digest, peer);
-            let connecting = || self.connect(&account, attempt.address, None, Some(Arc::new(Proof::Keys(keys))));
+            let known = Some(Arc::new(Proof::Keys(keys)));
+            let connecting = || self.connect(&account, attempt.address, None, known, protocol);
             self.session_for(&attempt, connecting).await?
         } else {
             let (account, login) = grant.open_relayed(self.secret()).ok_or_else(Error::unauthorized)?;
@@ -291,8 +303,11 @@ impl Gateway {
         address: IpAddr,
         password: Option<Password>,
         known: Option<Arc<Proof>>,
+        protocol: Option<Protocol>,
     ) -> Result<Option<(Client, Events, Proof)>, Error> {
         let options = self.scram_options(account, address, password, known.as_deref())?;
+        let protocol = protocol.map(|protocol| Protocol::NAMES[protocol as usize]);
+        let options = options.resource(crate::gateway::resource(protocol));
         let connected = Client::connect(options).await;
         let (client, events) = match connected.inspect_err(|_| self.0.pool.distrust(account, address)) {
             Ok(connected) => connected,

@@ -143,6 +143,7 @@ impl Gateway {
         let hash = own.keys().ok_or_else(Error::disconnected)?.server_side().hash();
         let secret = heronry_client::Secret::new(self.secret().password());
         let options = self.options(account, secret, Origin::Relay(address));
+        let options = options.resource(crate::gateway::resource(Some(login.protocol())));
         let options = options.mechanism(Mechanism::Scram { hash, plus: true });
         Ok(options.preamble(preamble))
     }

@@ -183,12 +183,17 @@ impl Session {
 }
 
 impl Gateway {
-    pub(crate) async fn login_with_token(&self, text: &str, peer: Option<IpAddr>) -> Result<Session, Error> {
+    pub(crate) async fn login_with_token(
+        &self,
+        protocol: crate::Protocol,
+        text: &str,
+        peer: Option<IpAddr>,
+    ) -> Result<Session, Error> {
         let token = Token::parse(text)
             .filter(|token| token.bearer(self.secret()).as_bytes().ct_eq(text.as_bytes()).into())
             .ok_or_else(Error::unauthorized)?;
         let stored = self.stored_token(&token).await?;
-        let mut session = self.login_with_grant(&stored.grant, peer).await?;
+        let mut session = self.login_with_grant_by(Some(protocol), &stored.grant, peer).await?;
         let mut is_first = false;
         let revoked = lock(&session.link.tokens)
             .entry(token.id.clone())

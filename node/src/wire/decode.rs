@@ -198,6 +198,7 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             released: detach.released,
             voided: detach.voided,
             clean: detach.clean,
+            cause: heronry_broker::devices::Cause::of_number(detach.cause),
         },
         Some(to_shard::Message::Mqtt(request)) => ToShard::Mqtt {
             conn,

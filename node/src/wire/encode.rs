@@ -212,12 +212,14 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             released,
             voided,
             clean,
+            cause,
         } => {
             let detach = to_shard::Detach {
                 session: Some(session_of(*session)),
                 released: *released,
                 voided: voided.clone(),
                 clean: *clean,
+                cause: cause.map_or(0, heronry_broker::devices::Cause::number),
             };
             (conn.0, to_shard::Message::Detach(detach))
         }

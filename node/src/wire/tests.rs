@@ -352,7 +352,8 @@ fn to_shard() -> BoxedStrategy<ToShard> {
                 session,
                 released,
                 voided,
-                clean
+                clean,
+                cause: heronry_broker::devices::Cause::of_number((released % 50) as u32)
             }
         ),
         (vec(attachment(), 0..3), vec(conn(), 0..3), any::<bool>())

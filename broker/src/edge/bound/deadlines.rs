@@ -35,7 +35,7 @@ impl Bound {
 
     /// When nothing has been said for too long, sees whether the device is there. Says whether it is not.
     pub(in crate::edge) fn is_gone(&mut self, config: &Config, io: &mut Io<'_>) -> bool {
-        if self.mute {
+        if self.is_mute() {
             return false;
         }
         match self.silence.judge(io.elapsed, &config.limits) {
@@ -102,7 +102,7 @@ impl Bound {
             self.orphaned_at(limits),
             self.expiry.deadline(),
             self.repeats.as_ref().map(|repeats| repeats.stale_at()),
-            self.silence.deadline(limits).filter(|_| !self.mute),
+            self.silence.deadline(limits).filter(|_| !self.is_mute()),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -16,7 +16,7 @@ impl Bound {
                 self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io);
             }
             // It could not be told.
-            Nonza::Enable(_) if self.mute => {}
+            Nonza::Enable(_) if self.is_mute() => {}
             Nonza::Enable(enable) => {
                 self.pending.make_mut().enabling = Some(enable);
                 self.enable(conn, io);
@@ -98,7 +98,7 @@ impl Bound {
     }
 
     pub(super) fn write_nonza(&self, nonza: &Nonza, io: &mut Io<'_>) {
-        if !self.mute {
+        if !self.is_mute() {
             nonza.write(io.bytes);
         }
     }

@@ -16,6 +16,7 @@ use super::outside::Expiry;
 use super::pending::{Pending, UnacceptedFrame};
 use super::silence::Silence;
 use super::{Config, EdgeLimits, End, Io, Output};
+use crate::devices::Cause;
 use crate::engine::session::{GIVEN_MAX, Repeats};
 use crate::lazy_box::LazyBox;
 use crate::link::{
@@ -53,7 +54,7 @@ pub(super) struct Bound {
     pub(super) expiry: Expiry,
     /// Nothing is written any more: the stream's end has been (RFC 6120 §4.4), or the socket is gone. What the device
     /// has said before it could know is taken as ever.
-    mute: bool,
+    muted_by: Option<Cause>,
 }
 
 impl Bound {
@@ -84,7 +85,7 @@ impl Bound {
             silence: Silence::since(io.elapsed),
             resumable_for,
             expiry: Expiry::NEVER,
-            mute: false,
+            muted_by: None,
         }
     }
 
@@ -109,7 +110,7 @@ impl Bound {
     }
 
     pub(super) fn prefetch(&self) {
-        std::hint::black_box((self.accepted, self.mute, self.full.as_str().bytes().next()));
+        std::hint::black_box((self.accepted, self.muted_by, self.full.as_str().bytes().next()));
         self.outgoing.prefetch();
         if let Some(repeats) = &self.repeats {
             repeats.prefetch();
@@ -325,21 +326,21 @@ impl Bound {
     /// What comes too late is kept. The shard may forget that it gave it, and must not hear then that the frame it
     /// answers was accepted and the answer is nowhere.
     fn write_delivery(&mut self, delivery: Delivery, io: &mut Io<'_>) {
-        if self.mute {
+        if self.is_mute() {
             return self.outgoing.keep(delivery);
         }
         delivery.write(&self.full, io.bytes);
         self.outgoing.sent(delivery, io.put_out());
     }
 
-    /// The stream's end has been written, or its socket is gone.
-    pub(super) fn falls_silent(&mut self) {
-        self.mute = true;
+    /// The stream's end has been written, or its socket is gone. The first cause counts.
+    pub(super) fn falls_silent(&mut self, cause: Cause) {
+        self.muted_by.get_or_insert(cause);
     }
 
     /// Whether nothing is written any more.
     pub(super) fn is_mute(&self) -> bool {
-        self.mute
+        self.muted_by.is_some()
     }
 
     /// What waits for an inactive device waits no longer.
@@ -375,7 +376,7 @@ impl Bound {
     }
 
     pub(super) fn flush(&mut self, conn: Conn, config: &Config, io: &mut Io<'_>) {
-        if !self.mute && self.outgoing.asks() {
+        if !self.is_mute() && self.outgoing.asks() {
             self.write_nonza(&Nonza::Request, io);
         }
         let tell =
@@ -416,6 +417,7 @@ impl Bound {
                 released,
                 voided,
                 clean,
+                cause: self.muted_by,
             };
             self.send(detach, io);
         }

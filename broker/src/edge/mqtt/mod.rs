@@ -26,6 +26,7 @@ use self::login::Login;
 use self::session::Session;
 use self::writer::Writer;
 use super::{Attach, Connection, Io, Output, State, Verdict};
+use crate::devices::Cause;
 use crate::link::mqtt::Notice;
 use crate::link::{Conn, ShardId, ToEdge, ToShard};
 use crate::sizes;
@@ -354,15 +355,15 @@ impl Client {
 
     /// The socket is gone, or nothing more is read from it.
     pub(super) fn closed(&mut self, io: &mut Io<'_>) {
-        self.lose(false, io);
+        self.lose(Cause::SocketClosed, false, io);
     }
 
-    fn lose(&mut self, is_outage: bool, io: &mut Io<'_>) {
+    fn lose(&mut self, cause: Cause, is_outage: bool, io: &mut Io<'_>) {
         self.writer.close(None, io);
         self.framer = Framer::default();
         match self.parts(io) {
             (Phase::Login(_), _) => self.forget(io),
-            (Phase::Session(session), mut cx) => session.lost(is_outage, &mut cx),
+            (Phase::Session(session), mut cx) => session.lost(cause, is_outage, &mut cx),
             (Phase::Over, _) => {}
         }
     }
@@ -409,7 +410,7 @@ impl Client {
             reason,
             Reason::SERVER_SHUTTING_DOWN | Reason::SERVER_UNAVAILABLE | Reason::UNSPECIFIED_ERROR
         );
-        self.lose(is_outage, io);
+        self.lose(Cause::of_reason(reason, text.unwrap_or_default()), is_outage, io);
     }
 
     fn forget(&mut self, io: &mut Io<'_>) {

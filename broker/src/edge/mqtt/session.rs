@@ -183,6 +183,7 @@ impl Session {
     fn publish(&mut self, publish: Publish, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         let (qos, id) = (publish.qos, publish.id);
         let is_first = qos == QoS::ExactlyOnce && !publish.dup;
+        let is_resent = qos == QoS::AtLeastOnce && publish.dup;
         let Incoming { mut message, alias, .. } = Incoming::of(publish)?;
         if let Some(alias) = alias {
             let aliases = self.aliases.get_or_insert_default();
@@ -208,6 +209,7 @@ impl Session {
                 message,
                 is_first,
                 is_strict,
+                is_resent,
             }),
             reply,
             cx,
@@ -228,11 +230,12 @@ impl Session {
     }
 
     /// The connection ends without the client's DISCONNECT. One that never got its CONNACK has no will.
-    pub(super) fn lost(&mut self, is_outage: bool, cx: &mut Context<'_, '_>) {
+    pub(super) fn lost(&mut self, cause: Cause, is_outage: bool, cx: &mut Context<'_, '_>) {
         let disconnect = Disconnect {
             discard_will: self.unconfirmed_terms().is_some(),
             session_expiry: None,
             is_outage,
+            cause: cause.number(),
         };
         self.end(disconnect, cx);
     }

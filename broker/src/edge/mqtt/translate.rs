@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Limits;
 use super::renewal::Tenure;
+use crate::devices::Cause;
 use crate::edge::Io;
 use crate::link::mqtt as link;
 use crate::link::mqtt::{Connected, Delivery, Disconnect, Filter, Filters, Message, Options, RECEIVE_MAX};
@@ -257,6 +258,7 @@ pub(super) fn disconnect(packet: &Outcome) -> Disconnect {
             _ => None,
         }),
         is_outage: false,
+        cause: Cause::Closed.number(),
     }
 }
 

@@ -164,6 +164,7 @@ impl Inbound {
                 released: 0,
                 voided: Vec::new(),
                 clean: true,
+                cause: None,
             }));
         }
     }

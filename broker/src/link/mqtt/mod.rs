@@ -61,6 +61,20 @@ pub struct ImportedValue {
     pub message: Message,
 }
 
+/// The state of a device, from the shard of its session to that of its topic. Not below feature level 14.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct DeviceState {
+    /// The qualified topic. Without one, it only tells the shard that later events have a greater number.
+    #[prost(string, tag = "1")]
+    pub(crate) topic: String,
+    /// The number of the event.
+    #[prost(uint64, tag = "2")]
+    pub(crate) number: u64,
+    /// The event; `None` if the device is to have no state.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) message: Option<Message>,
+}
+
 /// From a connection to its shard.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Request {
@@ -181,6 +195,9 @@ pub struct Publish {
     /// neither set nor read it.
     #[prost(bool, tag = "61")]
     pub is_strict: bool,
+    /// It has QoS 1 and the DUP flag (§3.3.1.1). Older programs neither set nor read it.
+    #[prost(bool, tag = "270")]
+    pub is_resent: bool,
 }
 
 /// The filters of a SUBSCRIBE or UNSUBSCRIBE.
@@ -245,6 +262,9 @@ pub struct Disconnect {
     /// The broker has ended the connection for a cause of its own, so the will waits for the grace period.
     #[prost(bool, tag = "3")]
     pub is_outage: bool,
+    /// The [number](crate::devices::Cause::number) of the cause. Older programs neither set nor read it.
+    #[prost(uint32, tag = "270")]
+    pub cause: u32,
 }
 
 /// From a shard to a connection. Reasons are the codes of MQTT 5.
