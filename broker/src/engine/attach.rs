@@ -11,7 +11,8 @@ use prost::Message;
 use super::endings::Subject;
 use super::former_leader::FormerLeaders;
 use super::hooks::{ClientIndex, Clients};
-use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction};
+use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction, connections};
+use crate::devices::events::Arrival;
 use crate::engine::account::presence;
 use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
 use crate::identity::SessionIdentity;
@@ -117,6 +118,7 @@ impl<H: Hooks> Router<'_, H> {
         self.read_domains(io)?;
         self.read_policies(io)?;
         super::streams::load(self.engine, io)?;
+        connections::load(self.engine, io)?;
         self.engine.restoring = self.read_restoring(io)?;
         self.engine.read_federation_queues(io)?;
         let slots = self.engine.config.map.slots_with_rows(self.engine.id, io.rows)?;
@@ -309,6 +311,7 @@ impl<H: Hooks> Router<'_, H> {
             let account = session.full.bare();
             let mut transaction = Transaction::of(&account);
             transaction.put(session_key(&account, session.id), &session.row());
+            connections::session_connected(self.engine, &mut transaction, index, Arrival::Resumed, io);
             self.finish(transaction, io);
         }
         for (full, unreleased) in caught_up.left {

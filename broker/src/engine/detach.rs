@@ -12,7 +12,8 @@ use prost::Message;
 use super::deliver::is_stored;
 use super::endings::Detach;
 use super::executed::executed_key;
-use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
+use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction, connections};
+use crate::devices::Cause;
 use crate::engine::account::delivery::Disposition;
 use crate::engine::account::last_activity;
 use crate::engine::account::stored::{Lateness, is_storable, lateness};
@@ -41,11 +42,13 @@ impl<H: Hooks> Router<'_, H> {
         let mut transaction = Transaction::of(&session.full.bare());
         let survives = session.is_resumable() && !clean;
         self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
+        let reason = if clean { "closed" } else { "lost" };
+        let cause = detach.cause.unwrap_or_else(|| Cause::of_any_session_end(reason));
         if survives {
-            self.engine.detach(&mut transaction, index, io);
+            self.engine.detach(&mut transaction, index, Some(cause), io);
         } else {
-            let reason = if clean { "closed" } else { "lost" };
-            self.engine.end(&mut transaction, index, reason, io);
+            self.engine
+                .end_for(&mut transaction, index, (reason, cause), Heir::Account, io);
         }
         self.report_departures(&mut transaction, io);
         let (urgent, can_wait) = (self.engine.pipeline.urgent, clean && transaction.effects.is_empty());
@@ -65,7 +68,7 @@ impl<H: Hooks> Router<'_, H> {
         let survives = session.is_resumable();
         self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
         if survives {
-            self.engine.detach(&mut transaction, index, io);
+            self.engine.detach(&mut transaction, index, Some(Cause::EdgeLost), io);
         } else {
             self.engine.end(&mut transaction, index, "edge-lost", io);
         }
@@ -75,8 +78,13 @@ impl<H: Hooks> Router<'_, H> {
     /// Ends a session whose resource another connection binds. Unconfirmed messages wait for the new session.
     pub(super) fn replace(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
         self.engine.close(transaction, index, StreamError::conflict());
-        self.engine
-            .end_for(transaction, index, "replaced", Heir::SameResource, io);
+        self.engine.end_for(
+            transaction,
+            index,
+            ("replaced", Cause::TakenOver),
+            Heir::SameResource,
+            io,
+        );
     }
 
     /// Gives up a session that no edge has attached to this term and whose progress is unknown.
@@ -116,8 +124,17 @@ impl Engine {
         self.pipeline.urgent
     }
 
-    /// Keeps a session without a socket, with its deliveries in rows.
-    pub(super) fn detach(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &mut Io<'_>) {
+    /// Keeps a session without a socket, with its deliveries in rows. There is no cause if it had no socket before.
+    pub(super) fn detach(
+        &mut self,
+        transaction: &mut Transaction,
+        index: SessionIndex,
+        cause: Option<Cause>,
+        io: &mut Io<'_>,
+    ) {
+        if let Some(cause) = cause {
+            connections::session_disconnected(self, transaction, index, cause, io);
+        }
         let now = self.stamp(io).0;
         let Some(session) = self.sessions.get_mut(index) else {
             return;
@@ -209,14 +226,15 @@ impl Engine {
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
-        self.end_for(transaction, index, reason, Heir::Account, io);
+        let cause = Cause::of_any_session_end(reason);
+        self.end_for(transaction, index, (reason, cause), Heir::Account, io);
     }
 
     fn end_for(
         &mut self,
         transaction: &mut Transaction,
         index: SessionIndex,
-        reason: &'static str,
+        (reason, cause): (&'static str, Cause),
         heir: Heir,
         io: &mut Io<'_>,
     ) {
@@ -228,6 +246,7 @@ impl Engine {
         let heir = if took { heir } else { Heir::Account };
         let is_succeeded = heir == Heir::Account && self.is_succeeded(index);
         self.broadcast_unavailable(transaction, index, io);
+        connections::session_disconnected(self, transaction, index, cause, io);
 
         let Some(mut session) = self.sessions.remove(index) else {
             return;

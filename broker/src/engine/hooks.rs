@@ -12,7 +12,7 @@ use super::session::Receipt;
 use super::{Engine, Findings, Inspect, Io, Log, Loss, Service, SessionIndex, SessionInfo, Subscription, Transaction};
 use crate::extensions::{ServiceCollector, ServiceTask};
 use crate::feature::Consequence;
-use crate::identity::Identity;
+use crate::identity::{Identity, SessionIdentity};
 use crate::link::address::NodeAddress;
 use crate::link::mqtt::{ImportedValue, Request};
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer, streams};
@@ -280,6 +280,9 @@ pub(crate) trait ClientIndex {
 
     /// The connections of the clients at a bare or full address, each with the client's full address.
     fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)>;
+
+    /// The clients after a full JID, in the order of theirs, each with its identity if it is connected.
+    fn clients_after<'s>(&'s self, jid: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s SessionIdentity>)>;
 
     /// All clients but the first `skipped`.
     fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo>;

@@ -146,8 +146,8 @@ pub enum Event {
     Stored,
     /// So many messages of archives were `archived`, `retrieved` or `expired`.
     Archive(&'static str, u64),
-    /// So many records of streams were `appended`, `left-out` or `read`, or were deleted as `expired`, `dropped` or
-    /// `consumed`.
+    /// So many records of streams were `appended`, `left-out`, `repeated` or `read`, or were deleted as `expired`,
+    /// `dropped` or `consumed`.
     Stream(&'static str, u64),
     /// A push notification was `sent`, `repeated` or `accepted`, has `failed`, or has `disabled` its registration.
     Push(&'static str),

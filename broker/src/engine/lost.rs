@@ -6,6 +6,7 @@
 //! [`former_leader`](super::former_leader) knows the counters of most sessions.
 
 use super::{Hooks, Io, Router, SessionIndex, Transaction};
+use crate::devices::Cause;
 use crate::engine::account::stored::stored_key;
 use crate::engine::session::{Item, QueueRow, Session, WAITING, queue_key};
 use crate::identity::LoginGrant;
@@ -51,7 +52,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         let mut transaction = Transaction::of(&session.full.bare());
         self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
-        self.engine.detach(&mut transaction, index, io);
+        self.engine.detach(&mut transaction, index, Some(Cause::EdgeLost), io);
         self.finish(transaction, io);
     }
 
@@ -67,6 +68,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(lost) = self.engine.sessions.remove(index) else {
             return;
         };
+        let cause = lost.is_attached().then_some(Cause::EdgeLost);
         let managed = lost.managed.map(|managed| Box::new(managed.known_again()));
         let mut session = Session::attached(lost.edge, attachment, managed, io.elapsed);
         session.blocks = lost.blocks;
@@ -85,7 +87,7 @@ impl<H: Hooks> Router<'_, H> {
             .find_rows(|delivery| self.row_under_way(&mut transaction, &full, id, delivery, io));
         let index = self.engine.sessions.insert(session, io.elapsed);
         self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
-        self.engine.detach(&mut transaction, index, io);
+        self.engine.detach(&mut transaction, index, cause, io);
         self.finish(transaction, io);
     }
 

@@ -27,7 +27,8 @@
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
-//! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records.
+//! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records. [`connections`] gives
+//!   them the events of devices.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
 //! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread,
 //!   [`actors`] gives busy entities an actor, and [`overload`] sheds load.
@@ -43,6 +44,7 @@ mod backlog;
 pub(crate) mod browsing;
 mod carried_over;
 pub mod component;
+pub(crate) mod connections;
 mod consequences;
 mod deliver;
 mod departing;
@@ -219,6 +221,8 @@ pub(crate) struct Engine {
     scans: Scans,
     /// The catalogs, and the ends of this shard's parts.
     streams: streams::State,
+    /// The domains that have connection events.
+    pub(crate) connections: connections::Connections,
     /// The entities that have an actor.
     actors: actors::Actors,
     notices: Notices,
@@ -269,6 +273,7 @@ impl Engine {
             paused: BTreeSet::new(),
             scans: Scans::default(),
             streams: streams::State::default(),
+            connections: connections::Connections::default(),
             actors: actors::Actors::default(),
             notices: Notices::default(),
             carried_over: CarriedOver::default(),

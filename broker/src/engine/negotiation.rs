@@ -10,7 +10,9 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::lost::{Resumption, refusal};
-use super::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
+use super::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction, connections};
+use crate::devices::Cause;
+use crate::devices::events::Arrival;
 use crate::engine::account::anonymous::is_admitted;
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::account::management::{AccountRow, key};
@@ -114,6 +116,9 @@ impl<H: Hooks> Router<'_, H> {
             }
             None => self.bind_new(&mut transaction, edge, conn, account, version, wanted, io),
         };
+        if let Ok((index, _)) = &bound {
+            connections::session_connected(self.engine, &mut transaction, *index, Arrival::Login, io);
+        }
         let session = bound.and_then(|(index, managed)| {
             let session = self.engine.sessions.get(index);
             Ok((session.ok_or_else(StanzaError::internal_server_error)?, managed))
@@ -345,7 +350,7 @@ impl<H: Hooks> Router<'_, H> {
             let mut transaction = Transaction::of(account);
             let (conn, error) = (former.conn, StreamError::conflict());
             transaction.to_edge(former.edge, ToEdge::Close { conn, error });
-            self.engine.detach(&mut transaction, index, io);
+            self.engine.detach(&mut transaction, index, Some(Cause::TakenOver), io);
             self.finish(transaction, io);
         }
         let under_way = self.under_way(index, io).map_err(refusal)?;
@@ -395,6 +400,7 @@ impl<H: Hooks> Router<'_, H> {
             transaction.delete(queue_key(&full, id, order));
         }
         self.resend(&mut transaction, index, under_way, handled);
+        connections::session_connected(self.engine, &mut transaction, index, Arrival::Resumed, io);
         self.engine.take_back_stored(&mut transaction, index, io);
         self.engine.pushes().note_awake(&mut transaction, index, io);
         let takes = self.engine.sessions.is(index, Session::takes_bare) && !self.engine.retrieves_stored(index);

@@ -356,6 +356,7 @@ impl<H: Hooks> Router<'_, H> {
             },
             Table::FederationQueue => self.engine.durably(transaction, Arc::new(queued_stanza(value)?), io),
 
+            Table::Connection => super::connections::restore(self.engine, transaction, (key, value), io)?,
             Table::AccessList => self.engine.restore_access_list(transaction, key, value)?,
             Table::ApiKey | Table::Audit => self.restore_access(transaction, key, value, io),
             Table::Domain => self.restore_domain(transaction, key, value)?,

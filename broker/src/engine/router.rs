@@ -364,6 +364,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.actors().tick(io);
 
                 self.tick_capabilities(io);
+                super::connections::tick(self.engine, self.hooks.client_index(), io);
 
                 self.engine.tick_components(io);
                 self.perform_ready(io);
@@ -439,6 +440,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.gatherings = Gatherings::default();
         self.engine.scans = Scans::default();
         self.engine.streams = streams::State::default();
+        self.engine.connections = super::connections::Connections::default();
         self.engine.actors.forget();
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
         *self.hooks = H::default();

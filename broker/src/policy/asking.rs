@@ -4,6 +4,7 @@
 
 use super::{Action, Rules, Subject, Verdict};
 use crate::config::Config;
+use crate::devices::events::{is_event_topic, level};
 
 /// What a subject tries.
 #[derive(Clone, Copy, Debug)]
@@ -85,8 +86,10 @@ impl Config {
             Some((rules_of(domain)?, &topic[1..]))
         };
         let verdict = match attempt {
-            Attempt::Topic(action, name) => governing(name).map(|(rules, name)| rules.decide(subject, action, name)),
-            Attempt::Filter(name) => governing(name).map(|(rules, filter)| rules.decide_filter(subject, filter)),
+            Attempt::Topic(action, name) => governing(name)
+                .map(|(rules, name)| as_named_in(name, subject, |subject| rules.decide(subject, action, name))),
+            Attempt::Filter(name) => governing(name)
+                .map(|(rules, filter)| as_named_in(filter, subject, |subject| rules.decide_filter(subject, filter))),
             // An account may always write to itself.
             Attempt::Message(to) if to.account == subject.account => None,
             Attempt::Message(to) => {
@@ -103,4 +106,21 @@ impl Config {
             .filter(|verdict| !is_exempt(verdict))
             .unwrap_or(Verdict::Ungoverned)
     }
+}
+
+/// Decides about a subject as a topic would name it. Those of connection events encode some characters of names, and so
+/// do `${account}` and `${client}` there.
+#[inline]
+fn as_named_in(topic: &str, subject: &Subject<'_>, decide: impl FnOnce(&Subject<'_>) -> Verdict) -> Verdict {
+    if !is_event_topic(topic) {
+        return decide(subject);
+    }
+    let mut identity = subject.identity.cloned().unwrap_or_default();
+    identity.name = level(subject.name()).into_owned();
+    let client = subject.client.map(level);
+    decide(&Subject {
+        account: subject.account,
+        client: client.as_deref(),
+        identity: Some(&identity),
+    })
 }

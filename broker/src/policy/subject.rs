@@ -58,6 +58,13 @@ impl<'a> Subject<'a> {
         full.unwrap_or_else(|| self.account.to_owned())
     }
 
+    /// The name of its account, as it was registered.
+    pub(crate) fn name(&self) -> &'a str {
+        let registered = self.identity.map(|identity| &*identity.name);
+        let local = || self.account.split_once('@').unwrap_or_default().0;
+        registered.filter(|name| !name.is_empty()).unwrap_or_else(local)
+    }
+
     /// The domain of its address.
     pub fn domain(&self) -> &'a str {
         self.account.split_once('@').map_or(self.account, |(_, domain)| domain)

@@ -274,9 +274,9 @@ impl Meter {
         if let Some(domain) = config.domain_of(service).filter(|_| !service.contains('@'))
             && let Some(count) = row.and_then(|row| NodeCountRow::decode(row.clone()).ok())
         {
-            changes.add(domain, Figure::Topics, count.nodes.cast_signed());
-            self.topics
-                .insert(service.into(), (domain.into(), count.nodes.cast_signed()));
+            let topics = count.nodes.saturating_sub(count.states).cast_signed();
+            changes.add(domain, Figure::Topics, topics);
+            self.topics.insert(service.into(), (domain.into(), topics));
         }
     }
 }

@@ -181,6 +181,8 @@ impl Table {
             | Self::GeoSubscription
             | Self::GeoChange => OnRestore::Belonging,
             Self::ThingIndex => OnRestore::MadeAnew,
+            // Each becomes the event that its device has disconnected.
+            Self::Connection => OnRestore::Afterwards(Afterwards::Effects),
             Self::StreamCatalog => OnRestore::Catalog,
             Self::SinkLease | Self::SinkNote => OnRestore::WithPart,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRestore::WithPart,
@@ -259,6 +261,7 @@ impl Table {
             | Self::GeoSubscription
             | Self::ThingIndex => OnRemoval::Forgotten,
             Self::SoftwarePackage | Self::GeoChange => OnRemoval::Stay,
+            Self::Connection => OnRemoval::Forgotten,
             // Its consumers. What it has published belongs to its domain.
             Self::StreamCatalog => OnRemoval::Forgotten,
             Self::SinkLease | Self::SinkNote => OnRemoval::Stay,

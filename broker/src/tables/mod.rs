@@ -298,6 +298,8 @@ pub enum Table {
     SinkLease = 240,
     /// (stream, part 0, sink): what a sink's target keeps in the cluster. Written by the first shard.
     SinkNote = 241,
+    /// (domain, protocol, full JID): a connected device, and the streams that have its event. Written with its session.
+    Connection = 237,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

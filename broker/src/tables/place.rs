@@ -78,6 +78,11 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                 Afterwards::WithNode if table == Table::MqttRetained => of(topic_of_retained(key).ok_or_else(damaged)?),
                 Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
+                // The part that has the device's former events.
+                Afterwards::Effects if table == Table::Connection => {
+                    let part = slot.checked_sub(SHARD_SLOTS).ok_or_else(damaged)?;
+                    Some(shard_of_part(part.into(), map.shards()))
+                }
                 Afterwards::Effects if table == Table::FederationQueue => {
                     match queued_stanza(value).ok_or_else(damaged)? {
                         stanza if stanza.kind.is_message() || Verb::of(stanza.kind).is_some() => {

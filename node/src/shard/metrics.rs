@@ -68,11 +68,12 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_stream_records_total", "Records of streams")
         .with(&[(
             "what",
-            "`appended`, `left-out` (QoS 0, a will or an event for which a full stream had no room), `read` (by \
-             operators and sinks); deleted as `expired` (`max_age`), `dropped` (`max_bytes`) or `consumed` (`max_bytes`, \
+            "`appended`, `left-out` (QoS 0, a will or an event for which a full stream had no room), `repeated` (sent \
+             again by an MQTT client, and not appended again), `read` (by operators and sinks); \
+             deleted as `expired` (`max_age`), `dropped` (`max_bytes`) or `consumed` (`max_bytes`, \
              after all consumers had them)",
         )])
-        .each(&[&["appended", "left-out", "read", "expired", "dropped", "consumed"]]),
+        .each(&[&["appended", "left-out", "repeated", "read", "expired", "dropped", "consumed"]]),
     Metric::counter("heronry_push_notifications_total", "Push notifications for app servers")
         .with(&[(
             "what",

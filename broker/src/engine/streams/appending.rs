@@ -9,6 +9,7 @@ use prost::encoding::{self, WireType};
 
 use super::PartId;
 use super::rows::{HEADER_BYTES, Mark, part_in, part_key};
+use super::tail::PACKET_ID_TAG;
 use crate::engine::{Engine, Event, Io, Output, Transaction};
 use crate::link::mqtt::Message;
 use crate::link::streams::{DeadLetter, Record, Stream};
@@ -25,6 +26,8 @@ pub(crate) struct Entry<'a> {
     pub(crate) message: &'a Message,
     pub(crate) is_closed: bool,
     pub(crate) claim: Claim,
+    /// That of an MQTT client's PUBLISH, by which a [`Tail`](super::Tail) recognizes it; else 0.
+    pub(crate) packet_id: u32,
 }
 
 /// The claim of a message to a place in a stream that is full and refuses publishes. One that is left out is counted.
@@ -58,8 +61,20 @@ pub(crate) fn admission(engine: &Engine, domain: &str, topic: &str, bytes: usize
 
 /// Adds a record to the transaction for each stream that records the message's topic. Returns whether there was one.
 pub(crate) fn append(engine: &Engine, transaction: &mut Transaction, entry: &Entry<'_>, io: &mut Io<'_>) -> bool {
+    append_where(engine, transaction, entry, |_| true, io)
+}
+
+/// As [`append`], for only some of those streams.
+pub(crate) fn append_where(
+    engine: &Engine,
+    transaction: &mut Transaction,
+    entry: &Entry<'_>,
+    is_wanted: impl Fn(&&Stream) -> bool,
+    io: &mut Io<'_>,
+) -> bool {
     let (written, mut room) = (transaction.writes.len(), engine.config.limits.streams.copies_bytes_max);
-    for stream in engine.streams.catalogs.recording(entry.domain, &entry.message.topic) {
+    let recording = engine.streams.catalogs.recording(entry.domain, &entry.message.topic);
+    for stream in recording.filter(is_wanted) {
         let is_left_out = match entry.claim {
             // The running counts of a part are not known before its rows are.
             _ if engine.restoring => true,
@@ -75,7 +90,7 @@ pub(crate) fn append(engine: &Engine, transaction: &mut Transaction, entry: &Ent
         room = room.saturating_sub(entry.message.payload.len());
         // Access rules may be taken away later.
         let is_closed = entry.is_closed || engine.config.policies.rules_of(entry.domain).is_some();
-        let row = row(entry.publisher, entry.message, is_closed, None);
+        let row = row(entry.publisher, entry.message, (is_closed, entry.packet_id), None);
         transaction.put_bytes(unsealed_key(engine, PartId::of_shard(stream.id, engine.id)), row);
     }
     transaction.writes.len() > written
@@ -89,7 +104,7 @@ pub(crate) fn append_dead_letter(
     original: &Record,
     why: &DeadLetter,
 ) {
-    let row = row(&original.publisher, &original.message, original.is_closed, Some(why));
+    let row = row(&original.publisher, &original.message, (original.is_closed, 0), Some(why));
     transaction.put_bytes(unsealed_key(engine, id), row);
 }
 
@@ -148,9 +163,13 @@ fn unsealed_key(engine: &Engine, id: PartId) -> Key {
 
 /// The row of a record, in one allocation and without a copy of its message. Until it is sealed, its first count is
 /// what it adds to the records of its part.
-fn row(publisher: &str, message: &Message, is_closed: bool, dead_letter: Option<&DeadLetter>) -> Value {
+fn row(publisher: &str, message: &Message, (is_closed, packet_id): (bool, u32), dead_letter: Option<&DeadLetter>) -> Value {
     let bytes = 1 + prost::length_delimiter_len(publisher.len()) + publisher.len();
     let bytes = bytes + encoding::message::encoded_len(4, message) + 2 * usize::from(is_closed);
+    let bytes = match packet_id {
+        0 => bytes,
+        _ => bytes + encoding::uint32::encoded_len(PACKET_ID_TAG, &packet_id),
+    };
     let mut row = Vec::with_capacity(HEADER_BYTES + bytes + dead_letter.map_or(0, |why| 4 + why.encoded_len()));
     row.put_u64(dead_letter.is_none().into());
     row.put_u64(0);
@@ -160,6 +179,9 @@ fn row(publisher: &str, message: &Message, is_closed: bool, dead_letter: Option<
     encoding::message::encode(4, message, &mut row);
     if is_closed {
         encoding::bool::encode(5, &true, &mut row);
+    }
+    if packet_id != 0 {
+        encoding::uint32::encode(PACKET_ID_TAG, &packet_id, &mut row);
     }
     if let Some(why) = dead_letter {
         encoding::message::encode(6, why, &mut row);
@@ -190,7 +212,7 @@ mod tests {
                 dead_letter: why.clone().map(Box::new),
                 ..Record::default()
             };
-            let row = row(&record.publisher, &record.message, is_closed, why.as_ref());
+            let row = row(&record.publisher, &record.message, (is_closed, 0), why.as_ref());
             assert_eq!(row[HEADER_BYTES..], record.encode_to_vec());
         }
     }

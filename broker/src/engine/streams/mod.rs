@@ -3,18 +3,21 @@
 //!
 //! - [`catalogs`](mod@catalogs): the streams, consumers and sinks of all domains;
 //! - [`parts`](mod@parts): where each part begins and ends, and how much of it is committed;
-//! - `appending`: how a message becomes a row; [`rows`]: keys and rows.
+//! - `appending`: how a message becomes a row; [`rows`]: keys and rows;
+//! - `tail`: whether a message that an MQTT client sends again is recorded.
 
 mod appending;
 mod catalogs;
 mod parts;
 pub(crate) mod rows;
+mod tail;
 
 pub(super) use appending::seal;
-pub(crate) use appending::{Claim, Entry, admission, append, append_dead_letter};
+pub(crate) use appending::{Claim, Entry, admission, append, append_dead_letter, append_where};
 pub(crate) use catalogs::{Catalogs, Definition};
 pub(crate) use parts::{Part, PartId, Parts};
 pub(crate) use rows::{Mark, Stored};
+pub(crate) use tail::{Lack, Resent, Slice, Tail};
 
 use prost::Message as _;
 
@@ -99,7 +102,11 @@ fn remember(engine: &mut Engine, domain: &str, change: Change) {
         Change::PutSink(sink) => engine.advance_clock(sink.version),
         _ => {}
     }
+    let is_of_stream = matches!(change, Change::PutStream(_) | Change::RemoveStream(_));
     engine.streams.catalogs.apply(domain, change);
+    if is_of_stream {
+        super::connections::streams_changed(engine, domain);
+    }
 }
 
 /// Deletes the records of a part up to a mark, which is that of a committed one. Returns how many they were.

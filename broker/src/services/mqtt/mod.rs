@@ -34,6 +34,7 @@ pub(crate) use session::{is_routine_message, is_routine_request};
 
 use crate::actors::audience::Slice;
 use crate::engine::hooks::Cause;
+use crate::engine::streams::{self, PartId};
 use crate::pubsub::topic::peer::Deliver;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::BareJid;
@@ -77,6 +78,8 @@ pub(crate) enum Task {
     End(std::sync::Arc<str>, Cause),
     /// The new subscription with this key in the index gets the counters below `$SYS`.
     Counters(String),
+    /// A slice of the tail of this part has been read, or cannot be.
+    Tail(PartId, Option<Box<streams::Slice>>),
     /// Another shard has done durable effects that calls or publishes may wait for.
     EffectsDone,
     /// A hosted session is reported to the shard of its account again.

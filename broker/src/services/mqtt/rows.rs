@@ -51,6 +51,9 @@ pub(super) struct SessionRow {
     /// What the last connection's login has given. Not below feature level 12.
     #[prost(message, optional, boxed, tag = "120")]
     pub(super) grant: Option<Box<LoginGrant>>,
+    /// When the first connection of a persistent session began. Not below feature level 14.
+    #[prost(uint64, tag = "270")]
+    pub(super) began: u64,
 }
 
 impl SessionRow {

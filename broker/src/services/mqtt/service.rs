@@ -49,6 +49,7 @@ impl Service for MqttService<'_> {
         self.expire_calls(io);
         self.expire_clients(io);
         self.tick_sequencer(io);
+        self.tick_resending(io);
         self.tick_flushes(io);
         self.tick_retrievals(io);
         self.watch_members(io);
@@ -79,6 +80,7 @@ impl Service for MqttService<'_> {
             Task::Revoked(account, row) => self.end_revocation(&account, row, io),
             Task::RevocationCommitted(home) => self.revocation_committed(home),
             Task::Counters(key) => self.send_retained_counters(&key, io),
+            Task::Tail(part, slice) => self.tail_is_read(part, slice, io),
             Task::EffectsDone => {
                 self.release_calls();
                 self.relieve_strained(io);
@@ -98,6 +100,7 @@ impl Service for MqttService<'_> {
         };
         match effect.body? {
             EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
+            EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
             EffectBody::Route(route) => self.topics().set_route(transaction, route),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, source.0, publish, io),
             EffectBody::Returned(returned) => self.will_returns(transaction, returned, io),

@@ -160,6 +160,7 @@ impl Evaluation<'_> {
                 has_own_max_items: None,
                 has_own_payload_size: false,
                 incarnation,
+                is_state: false,
                 is_unowned: false,
                 owners: vec![creator.to_string()],
                 moved: None,

@@ -14,7 +14,7 @@ impl Evaluation<'_> {
             return Ok(());
         }
         let is_common = node.row.is_unowned || (self.tracker().has_usage() && node.is_open_topic());
-        if node.row.owners == [account.as_str()] && !is_common {
+        if node.row.owners == [account.as_str()] && (!is_common || node.row.is_state) {
             return self.remove_node(&mut node, None);
         }
         if node.row.creator == account.as_str() {

@@ -18,8 +18,8 @@ use crate::link::ShardId;
 use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::collection_nodes::relation::{Relatives, Role};
 use crate::pubsub::order_by::{InOrder, OrderReading};
-use crate::pubsub::topic::AsTopic;
 use crate::pubsub::topic::usage::AsUsed;
+use crate::pubsub::topic::{AsTopic, states};
 use crate::rows::EvaluationRows;
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -213,6 +213,9 @@ impl<'a> Evaluation<'a> {
             }
         }
         self.protect_births(&action)?;
+        if let Some(answer) = states::intercept(self, &action) {
+            return answer;
+        }
         self.obeys_rules(&action)?;
         let about_the_node = matches!(
             action,

@@ -53,6 +53,9 @@ pub(crate) struct NodeCountRow {
     /// Those of them that are in the index of spare topics.
     #[prost(uint64, tag = "25")]
     pub(crate) spare: u64,
+    /// Those of them that are states of devices, for which no quota counts.
+    #[prost(uint64, tag = "270")]
+    pub(crate) states: u64,
 }
 
 /// The remaining work on a node, which is done in slices.

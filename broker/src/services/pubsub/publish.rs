@@ -82,6 +82,7 @@ impl Evaluation<'_> {
         affiliation: Affiliation,
         items: &[NewItem],
     ) -> Result<Vec<(String, ItemRow)>, StanzaError> {
+        super::topic::states::protect(self)?;
         self.keeps_up(node)?;
         let may_store = self.tracker().may_store()?;
         let items_max = self.items_max(node);

@@ -179,6 +179,7 @@ impl Evaluation<'_> {
         let count_key = node_count_key(self.shard(), &self.address.service);
         let mut count: NodeCountRow = self.rows.read(&count_key)?.unwrap_or_default();
         count.nodes = count.nodes.saturating_sub(1);
+        count.states = count.states.saturating_sub(node.row.is_state.into());
         self.rows.put(count_key, &count);
         match redirect {
             Some(uri) => {

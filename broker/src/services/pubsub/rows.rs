@@ -48,6 +48,9 @@ pub(crate) struct NodeRow {
     /// Who has last configured this aggregator under access rules. Not below feature level 12.
     #[prost(message, optional, boxed, tag = "111")]
     pub(crate) reader: Option<Box<ReaderRow>>,
+    /// The broker has published a device's state here. Not below feature level 14.
+    #[prost(bool, tag = "270")]
+    pub(crate) is_state: bool,
 }
 
 /// The client with whose rights an aggregator reads its sources.

@@ -3,9 +3,11 @@
 
 mod backups;
 mod catalog;
+mod events;
 mod leases;
 mod reading;
 mod recording;
+mod resent;
 mod retention;
 
 use super::World;

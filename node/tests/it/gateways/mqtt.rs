@@ -4,6 +4,7 @@
 mod bridging;
 mod browsing;
 mod devices;
+mod events;
 mod quotas;
 mod why_not;
 

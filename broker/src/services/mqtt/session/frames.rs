@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use super::lifecycle::Ending;
+use super::resent::Resend;
 use super::sequencing::Turns;
 use super::subscribing::Granted;
 use super::{Client, FrameRef, Sessions, notice_to, transaction_of};
@@ -271,7 +272,15 @@ impl MqttService<'_> {
         let lane = Lane::of(&action);
         let running = match action {
             Action::Publish(publish) => {
-                self.client_publishes(frame_ref, repeat, publish, io);
+                match publish.is_resent.then(|| self.recognize(&frame_ref, &publish, io)) {
+                    None | Some(Resend::New) => self.client_publishes(frame_ref, repeat, publish, io),
+                    // Its answer is known, and waits for its turn as that of a refusal does.
+                    Some(Resend::Recorded) => self.begin_turn(frame_ref, false, Err(Reason::SUCCESS), publish, io),
+                    Some(Resend::Waiting) => {
+                        let (frames, action) = (self.mqtt.sessions.frames_of(&frame_ref), Action::Publish(publish));
+                        return frames.map_or((), |it| it.waiting.push_front(Waiting { frame, repeat, action }));
+                    }
+                }
                 Running::new(1)
             }
             Action::Release(id) => {

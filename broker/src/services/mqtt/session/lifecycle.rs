@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use super::resources::is_client_barred;
 use super::{FrameRef, State, notice_to, transaction_of};
+use crate::devices::{self, events::Arrival};
 use crate::engine::account::anonymous::is_admitted;
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
+use crate::engine::connections::{self, Device};
 use crate::engine::hooks::Cause;
 use crate::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
 use crate::identity::{Identity, SessionIdentity};
@@ -99,11 +101,18 @@ impl MqttService<'_> {
             window: row.window,
         };
         transaction.cause(Task::Connected(client.frame_ref(name, 0), connected));
+        let identity = client.identity.clone();
         self.note_arrival(name, &row);
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
         self.report_member(&mut transaction, name, &row, io);
+        let arrival = if row.was_present {
+            Arrival::Resumed
+        } else {
+            Arrival::Login
+        };
+        connections::connected(self.engine, &mut transaction, &device(name, &identity), arrival, io);
         self.engine.finish(transaction, io);
     }
 
@@ -169,7 +178,7 @@ impl MqttService<'_> {
         }
         if let Some(row) = former.take_if(|row| connect.clean_start || row.deadline() <= now) {
             let expiry = if connect.clean_start { 0 } else { row.expiry };
-            self.settle_session(name, SessionRow { expiry, ..row }, transaction_of(name), io);
+            self.settle_session(name, SessionRow { expiry, ..row }, io);
             former = self.take_disconnected(name, io);
         }
         former
@@ -205,6 +214,13 @@ impl MqttService<'_> {
             will_grace: 0,
             asked_at: io.now.0.saturating_sub(connect.age),
             grant: connect.grant,
+            began: match former {
+                Some(row) => row.began,
+                None if connect.session_expiry > 0 && self.engine.feature_level() >= crate::levels::STREAMS => {
+                    connection
+                }
+                None => 0,
+            },
         }
     }
 
@@ -274,6 +290,7 @@ impl MqttService<'_> {
             client.sent()
         };
         client.state = State::Disconnected;
+        let identity = client.identity.clone();
         self.mqtt.sessions.tally.count_session(name, true, -1);
         self.mqtt.sessions.tally.count_session(name, false, 1);
         let mut transaction = transaction_of(name);
@@ -299,20 +316,24 @@ impl MqttService<'_> {
         io.report_end(name, ending.why);
         self.announce_client(&mut transaction, name, Some(row.connection), io);
         self.end_check(name, false);
-        self.settle_session(name, row, transaction, io);
+        self.settle_in(&mut transaction, name, row, io);
+        let cause = devices::Cause::of_number(wish.cause);
+        let cause = cause.unwrap_or_else(|| devices::Cause::of_any_session_end(ending.why));
+        connections::disconnected(self.engine, &mut transaction, &device(name, &identity), cause, io);
+        self.engine.finish(transaction, io);
     }
 
     /// Settles a session without a connection: publishes its will if that is due, and ends the session or keeps it
     /// until its next deadline.
-    fn settle_session(&mut self, name: &str, mut row: SessionRow, mut transaction: Transaction, io: &mut Io<'_>) {
+    fn settle_in(&mut self, transaction: &mut Transaction, name: &str, mut row: SessionRow, io: &mut Io<'_>) {
         let now = self.engine.stamp(io).0;
         let has_expired = row.expires_at() <= now;
         if has_expired {
             self.unsubscribe_all(name, io);
-            self.abandon_queue(&mut transaction, name, row.expiry, io);
+            self.abandon_queue(transaction, name, row.expiry, io);
         }
         if row.will_at() <= now {
-            self.publish_will(&mut transaction, name, &mut row, io);
+            self.publish_will(transaction, name, &mut row, io);
         }
         let identity = self
             .mqtt
@@ -349,7 +370,13 @@ impl MqttService<'_> {
             transaction.put(session_key(self.engine, name), &row);
             self.mqtt.sessions.update(name, &row, State::Disconnected).identity = identity.unwrap_or_default();
         }
-        self.report_member(&mut transaction, name, &row, io);
+        self.report_member(transaction, name, &row, io);
+    }
+
+    /// As [`Self::settle_in`], in a transaction of its own.
+    fn settle_session(&mut self, name: &str, row: SessionRow, io: &mut Io<'_>) {
+        let mut transaction = transaction_of(name);
+        self.settle_in(&mut transaction, name, row, io);
         self.engine.finish(transaction, io);
     }
 
@@ -366,7 +393,7 @@ impl MqttService<'_> {
         if let Some((_, name)) = self.mqtt.sessions.deadlines.pop_first()
             && let Some(row) = self.take_disconnected(&name, io)
         {
-            self.settle_session(&name, row, transaction_of(&name), io);
+            self.settle_session(&name, row, io);
         }
     }
 
@@ -407,7 +434,7 @@ impl MqttService<'_> {
         for name in self.clients_at(jid) {
             if let Some(mut row) = self.take_disconnected(&name, io) {
                 (row.expiry, row.will_grace) = (0, 0);
-                self.settle_session(&name, row, transaction_of(&name), io);
+                self.settle_session(&name, row, io);
             }
         }
         self.end_members(jid, Cause::Ended(why), io) || is_any
@@ -439,9 +466,14 @@ impl MqttService<'_> {
         for name in self.clients_at(jid) {
             self.disconnect_client(&name, ending, io);
             if self.take_disconnected(&name, io).is_some() {
-                self.settle_session(&name, SessionRow::default(), transaction_of(&name), io);
+                self.settle_session(&name, SessionRow::default(), io);
             }
         }
         self.end_members(jid, Cause::Removed, io);
     }
+}
+
+fn device<'a>(jid: &'a str, identity: &'a SessionIdentity) -> Device<'a> {
+    let is_mqtt = true;
+    Device { jid, is_mqtt, identity }
 }

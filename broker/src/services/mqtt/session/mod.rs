@@ -10,7 +10,7 @@
 //! order. `rights` asks access rules, unless it has `permits`.
 //! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
-//! `counters` are the values below `$SYS/broker`.
+//! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
 
 mod backlog;
 mod counters;
@@ -30,6 +30,7 @@ mod payloads;
 mod permits;
 mod publishing;
 mod queue;
+mod resent;
 mod resources;
 mod retained;
 mod rights;
@@ -81,6 +82,7 @@ pub(crate) struct Sessions {
     /// Connections that are being checked for others that want their session.
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,
+    resending: resent::Resending,
     permits: permits::Permits,
     fleets: fleet::Fleets,
     /// The clients whose first publish waits for room in the outbox for a shard.

@@ -6,6 +6,7 @@
 use super::messages::TO_JID;
 use super::resources::is_client_barred;
 use super::{FrameRef, qualified, transaction_of};
+use crate::devices::events::is_event_topic;
 use crate::devices::{Cause, Incident};
 use crate::engine::{Engine, Io, RefusalReason, Transaction};
 use crate::link::address::ID_BYTES_MAX;
@@ -154,7 +155,8 @@ pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Res
     if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
     }
-    if is_reserved(topic) || is_certificate(engine.config(), topic) || is_client_barred(engine.config(), client) {
+    let is_of_broker = is_certificate(engine.config(), topic) || is_event_topic(topic);
+    if is_reserved(topic) || is_of_broker || is_client_barred(engine.config(), client) {
         return Err(Reason::NOT_AUTHORIZED);
     }
     qualified(engine.config(), client, topic)

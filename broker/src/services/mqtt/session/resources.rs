@@ -1,10 +1,12 @@
 //! Clients as resources of their accounts: a connected one is available, and operators see its session.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::{Client, Sessions};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::{Config, Io, SessionInfo, Transaction};
+use crate::identity::SessionIdentity;
 use crate::link::mqtt::SECOND;
 use crate::link::{Conn, EdgeId, ShardId};
 use crate::mqtt::MqttService;
@@ -46,6 +48,11 @@ impl ClientIndex for Sessions {
         let connected = self.clients.iter().filter(|(_, client)| client.has_connection());
         let accounts = connected.map(|(name, _)| account_of(name));
         accounts.chain(self.fleets.directory.connected_accounts())
+    }
+
+    fn clients_after<'s>(&'s self, jid: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s SessionIdentity>)> {
+        let clients = self.clients.range::<str, _>((Bound::Excluded(jid), Bound::Unbounded));
+        clients.map(|(name, client)| (&**name, client.has_connection().then_some(&client.identity)))
     }
 
     fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {

@@ -451,11 +451,11 @@ impl Turning<'_> {
         };
         self.note_frame(&mut transaction, &publish, Reason::SUCCESS, io);
         if turn.is_recorded && publish.message.qos > 0 {
-            recording::record(self.engine, &mut transaction, (&publish, &routing), io);
+            recording::record(self.engine, &mut transaction, (&publish, &routing), turn.id, io);
         } else if turn.is_recorded {
             // The delivery waits for no commit.
             let mut own = Transaction::of_shard();
-            recording::record(self.engine, &mut own, (&publish, &routing), io);
+            recording::record(self.engine, &mut own, (&publish, &routing), 0, io);
             self.engine.finish(own, io);
         }
         if !routing.audiences.is_empty() {

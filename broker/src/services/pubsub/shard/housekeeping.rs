@@ -39,6 +39,7 @@ impl PubsubService<'_> {
         self.pubsub.slowest.forget(io.elapsed);
         self.pubsub.behind = self.log().map_or(Duration::ZERO, |log| log.delay(io.now));
         self.tick_usage(io);
+        self.sweep_states(io);
         self.meet_deadlines(io);
         self.send_digests(io);
         self.end_partner_searches(io);

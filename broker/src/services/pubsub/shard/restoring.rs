@@ -24,7 +24,7 @@ use heronry_xmpp::jid::BareJid;
 pub(crate) struct RestoredNodes {
     nodes: BTreeMap<NodeAddress, NodeRow>,
     states: BTreeMap<NodeAddress, StateRow>,
-    counts: BTreeMap<BareJid, (Key, u64)>,
+    counts: BTreeMap<BareJid, (Key, NodeCountRow)>,
 }
 
 impl RestoredNodes {
@@ -33,8 +33,8 @@ impl RestoredNodes {
         for (address, state) in self.states {
             transaction.put(state_key(&address), &state);
         }
-        for (_, (key, nodes)) in self.counts {
-            transaction.put(key, &NodeCountRow { nodes, spare: 0 });
+        for (_, (key, count)) in self.counts {
+            transaction.put(key, &NodeCountRow { spare: 0, ..count });
         }
     }
 }
@@ -195,11 +195,13 @@ impl PubsubService<'_> {
             transaction.put(node_of_shard_key(self.engine.id(), address), &listed);
             if !known {
                 let key = node_count_key(self.engine.id(), &address.service);
-                let count = match restored.counts.get(&address.service) {
-                    Some((_, count)) => *count,
-                    None => self.decoded::<NodeCountRow>(&key, io)?.map_or(0, |row| row.nodes),
+                let mut count = match restored.counts.remove(&address.service) {
+                    Some((_, count)) => count,
+                    None => self.decoded(&key, io)?.unwrap_or_default(),
                 };
-                restored.counts.insert(address.service.clone(), (key, count + 1));
+                count.nodes += 1;
+                count.states += u64::from(row.is_state);
+                restored.counts.insert(address.service.clone(), (key, count));
             }
         }
         restored.nodes.insert(address.clone(), row);

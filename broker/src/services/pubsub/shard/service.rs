@@ -133,7 +133,10 @@ impl Service for PubsubService<'_> {
         for row @ (key, value) in rows.drain(..) {
             let restored = match Table::of_key(key) {
                 _ if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
-                Some(Table::MqttRetained) => self.restore_retained(transaction, key, value),
+                Some(Table::MqttRetained) => {
+                    self.end_restored_state(transaction, key, value, io);
+                    self.restore_retained(transaction, key, value)
+                }
                 Some(Table::PubsubRooted) => self.restore_rooted(transaction, key, value),
                 Some(Table::PubsubLeftover) => {
                     self.restore_leftover(transaction, value, io);

@@ -5,6 +5,7 @@
 //! their subscribers, `sending` delivers them, and `retained` finds retained values.
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
+//! `states` has the retained values that say whether devices are connected.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
 //! `usage` removes the topics that nobody needs.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
@@ -28,6 +29,7 @@ mod retained;
 mod routes;
 pub(crate) mod rows;
 mod sending;
+pub(super) mod states;
 pub(crate) mod usage;
 mod watch;
 

@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::Accounts;
 use crate::engine::{Effect, Io, Transaction};
 use crate::link::mqtt::fleet::FleetEffect;
-use crate::link::mqtt::{Message, Options, SECOND};
+use crate::link::mqtt::{DeviceState, Message, Options, SECOND};
 use crate::link::{Durable, SessionId, ShardId, ToPeer};
 use crate::pubsub::topic::rows::{RouteRow, Sequencer};
 use crate::pubsub::{NodeAddress, PubsubService, event_key};
@@ -344,7 +344,7 @@ pub(crate) struct Route {
 /// A durable effect: done exactly once, in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MqttEffect {
-    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30")]
+    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 270")]
     pub(crate) body: Option<EffectBody>,
 }
 
@@ -368,6 +368,15 @@ pub(crate) enum EffectBody {
     HandOn(HandOn),
     #[prost(message, tag = "30")]
     Fleet(FleetEffect),
+    /// Not below feature level 14.
+    #[prost(message, tag = "270")]
+    State(DeviceState),
+}
+
+impl From<DeviceState> for Durable {
+    fn from(state: DeviceState) -> Self {
+        EffectBody::State(state).into()
+    }
 }
 
 impl From<EffectBody> for Durable {
@@ -390,6 +399,7 @@ impl MqttEffect {
         match &self.body {
             Some(EffectBody::Deliver(deliver)) => deliver.transaction(),
             Some(EffectBody::Publish(publish)) => transaction_of_topic(&publish.topic),
+            Some(EffectBody::State(state)) => transaction_of_topic(&state.topic),
             Some(EffectBody::Fleet(fleet)) => BareJid::parse(account_of(&fleet.name))
                 .map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account)),
             _ => Transaction::of_shard(),

@@ -57,6 +57,7 @@ pub(crate) fn record(
     engine: &mut Engine,
     transaction: &mut Transaction,
     (publish, routing): (&Publish, &Routing),
+    packet_id: u32,
     io: &mut Io<'_>,
 ) {
     let claim = match publish.message.qos {
@@ -64,7 +65,7 @@ pub(crate) fn record(
         0 => Claim::Volatile,
         _ => Claim::Admitted,
     };
-    let sent = (publish.publisher.as_str(), &publish.message);
+    let sent = (publish.publisher.as_str(), packet_id, &publish.message);
     append(
         engine,
         transaction,
@@ -121,7 +122,7 @@ impl Recorded {
                 engine,
                 transaction,
                 topic,
-                (&self.publisher, message),
+                (&self.publisher, 0, message),
                 (is_closed, claim),
                 io,
             );
@@ -133,7 +134,7 @@ fn append(
     engine: &mut Engine,
     transaction: &mut Transaction,
     topic: &str,
-    (publisher, message): (&str, &Message),
+    (publisher, packet_id, message): (&str, u32, &Message),
     (is_closed, claim): (bool, Claim),
     io: &mut Io<'_>,
 ) {
@@ -143,6 +144,7 @@ fn append(
         message,
         is_closed,
         claim,
+        packet_id,
     });
     if entry.is_some_and(|entry| streams::append(engine, transaction, &entry, io)) {
         engine.trace_client("appended to a stream", publisher, Some(message), io.now);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::super::{notice_to, transaction_of};
-use crate::engine::{Effect, Io, Transaction};
+use crate::engine::{Effect, Io, Transaction, connections};
 use crate::identity::Identity;
 use crate::link::mqtt::Notice;
 use crate::link::mqtt::fleet::FleetRow;
@@ -63,6 +63,9 @@ impl MqttService<'_> {
         };
         let left = &self.mqtt.sessions.fleets.left.names;
         if left.iter().any(|names| names.contains(name)) {
+            if connections::is_watched(self.engine, name) {
+                connections::pass_on_number(self.engine, &mut transaction, host, io);
+            }
             self.engine
                 .answer_after_all_effects(&mut transaction, answer(), late, io);
         } else if awaited.is_empty() {

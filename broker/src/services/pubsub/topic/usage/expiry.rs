@@ -46,8 +46,14 @@ impl Tracker<'_, '_> {
 
     /// `None` also if an expiry would remove nothing.
     fn expires_at(&self, node: &Node) -> Option<u64> {
-        let (usage, after) = (node.state.usage?, self.expire_after(node)?);
+        let usage = node.state.usage?;
         let has_values = node.state.items > 0 || usage.retained_until > 0;
+        if node.row.is_state {
+            // The node ends with its value, which has the policy's time as its expiry once the device is gone.
+            let ends = usage.retained_until != FOREVER && (has_values || node.is_implicit());
+            return ends.then(|| usage.retained_until.max(usage.used_at));
+        }
+        let after = self.expire_after(node)?;
         let is_known = usage.used_until > 0;
         let overflowed_at = self.cx.usage.topics.map_or(0, |topics| topics.usage.overflowed_at);
         (is_known && (has_values || node.is_implicit()))

@@ -139,7 +139,7 @@ impl Node {
     fn is_implicit(&self) -> bool {
         let (row, state) = (&self.row, &self.state);
         self.is_unconfigured()
-            && self.is_open_topic()
+            && (self.is_open_topic() || row.is_state)
             && state.subscriptions + state.pending == 0
             && row.has_own_max_items != Some(true)
             && row.parents.is_empty()
@@ -193,7 +193,7 @@ impl Tracker<'_, '_> {
         node.state.usage = Some(UsageRow {
             used_at: former.used_at.max(self.cx.now.0),
             used_until,
-            has_acknowledged: former.has_acknowledged || !has_qos_0,
+            has_acknowledged: former.has_acknowledged || !(has_qos_0 || node.row.is_state),
             ..former
         });
         self.settle_usage(node)

@@ -80,6 +80,7 @@ impl Tracker<'_, '_> {
     /// Counts a node that its creator owns, unless it is counted. The caller stores the node's state.
     pub(crate) fn count_for_creator(&mut self, node: &mut Node) {
         if self.cx.limits().topics_per_account_max > 0
+            && !node.row.is_state
             && node.row.owners.contains(&node.row.creator)
             && Jid::parse(&node.row.creator).is_ok_and(|creator| self.has_quota(&creator))
         {

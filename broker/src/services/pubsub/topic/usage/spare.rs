@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Removed, Tracker};
+use super::{FOREVER, Removed, Tracker};
 use crate::engine::Creators;
 use crate::pubsub::index::spare_prefix;
 use crate::pubsub::rows::{affiliation_key, item_key, order_key, order_prefix, read_order};
@@ -244,7 +244,9 @@ impl Tracker<'_, '_> {
 /// The entry that a node would get now; `None` if it is not spare.
 fn entry_for(node: &Node) -> Option<Entry> {
     let usage = node.state.usage?;
-    (usage.retained_until == 0 && node.is_implicit()).then_some(Entry {
+    // The state of a device that is gone makes room, too.
+    let is_dispensable = usage.retained_until == 0 || (node.row.is_state && usage.retained_until != FOREVER);
+    (is_dispensable && node.is_implicit()).then_some(Entry {
         has_acknowledged: usage.has_acknowledged,
         at: usage.used_at,
     })

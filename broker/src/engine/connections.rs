@@ -1,0 +1,406 @@
+//! Connection events: streams record that a device connects and disconnects, in the batch of its session's row
+//! (`docs/connection-events.md`).
+//!
+//! A connected device has a row that names the streams which have its `connected`, and exactly those get its
+//! `disconnected`. So the two alternate in every stream, however often a step is repeated. Each event also goes to the
+//! device's topic, as its state. When the streams of a domain change, a *review* visits all connected devices.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::hooks::ClientIndex;
+use super::session::Session;
+use super::streams::{self, Claim, Entry};
+use super::{Engine, Io, SessionIndex, Transaction};
+use crate::devices::Cause;
+use crate::devices::events::{Arrival, ConnectionEvent, is_event_topic, protocol_of, topic_of};
+use crate::identity::SessionIdentity;
+use crate::link::ShardId;
+use crate::link::mqtt::{DeviceState, Message, client_id};
+use crate::policy::Subject;
+use crate::rows::damaged_row;
+use crate::tables::{Table, shard_key};
+use heronry_rows::{Key, RowsError, Value};
+use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
+
+/// Sessions that a review looks at in one tick, and the rows that it writes, one device more or less.
+const REVIEWED: u32 = 1024;
+const WRITTEN: usize = 512;
+
+/// What the engine knows of connection events in one term.
+#[derive(Debug, Default)]
+pub(crate) struct Connections {
+    /// The domains that have had a stream of events or a row in this term. Devices of the others cost nothing.
+    domains: BTreeSet<Box<str>>,
+    review: Option<Review>,
+    /// The domains whose topics may have states that no stream asks for, each with the key at which the search goes on.
+    pub(crate) states_to_sweep: BTreeMap<String, Key>,
+}
+
+/// Where a review goes on.
+#[derive(Debug)]
+enum Review {
+    /// At the XMPP session with this index.
+    Sessions(u32),
+    /// After the MQTT client with this full JID.
+    Clients(String),
+}
+
+/// An XMPP session or an MQTT client of this shard.
+pub(crate) struct Device<'a> {
+    /// Its full JID.
+    pub(crate) jid: &'a str,
+    pub(crate) is_mqtt: bool,
+    pub(crate) identity: &'a SessionIdentity,
+}
+
+/// A connected device that some stream asks for.
+#[derive(Clone, PartialEq, prost::Message)]
+struct ConnectionRow {
+    /// Its `connected`, as JSON.
+    #[prost(bytes = "bytes", tag = "1")]
+    event: Bytes,
+    /// The ids of the streams that have it.
+    #[prost(uint64, repeated, tag = "2")]
+    streams: Vec<u64>,
+}
+
+impl Device<'_> {
+    fn domain(&self) -> &str {
+        Subject::at(self.jid, None).domain()
+    }
+
+    fn key(&self, shard: ShardId) -> Key {
+        let parts = [self.domain().as_bytes(), &[0, self.is_mqtt.into()], self.jid.as_bytes()];
+        shard_key(Table::Connection, shard.0, &parts.concat())
+    }
+
+    /// Its `connected`, unless no stream asks for that.
+    fn arrival(&self, engine: &mut Engine, arrival: Arrival, io: &Io<'_>) -> Option<ConnectionEvent> {
+        let subject = Subject::at(self.jid, self.identity.as_deref());
+        let (account, resource) = (subject.name(), subject.client?);
+        let (protocol, client) = match self.is_mqtt {
+            // The HTTP gateway follows wildcards by MQTT.
+            true if resource.starts_with("gateway-wildcards-") => ("gateway", Cow::Borrowed(resource)),
+            true => ("mqtt", client_id(resource)),
+            false => (protocol_of(resource), Cow::Borrowed(resource)),
+        };
+        let is_recorded = !streams_of(engine, self.domain(), &topic_of(protocol, account, &client)).is_empty();
+        is_recorded.then(|| ConnectionEvent::connected(account, &client, protocol, arrival, engine.stamp(io).0))
+    }
+}
+
+/// Whether the session at a full JID may have events. Components, other servers and the gateways' own account are no
+/// devices.
+#[inline]
+pub(crate) fn is_watched(engine: &Engine, jid: &str) -> bool {
+    let domains = &engine.connections.domains;
+    let parts = || Subject::at(jid, None).account.split_once('@');
+    !domains.is_empty() && parts().is_some_and(|(local, domain)| local != SERVICE_ACCOUNT && domains.contains(domain))
+}
+
+/// The ids of the streams of a domain that record a topic.
+pub(crate) fn streams_of(engine: &Engine, domain: &str, topic: &str) -> Vec<u64> {
+    let recording = streams::catalogs(engine).recording(domain, topic);
+    recording.map(|stream| stream.id).collect()
+}
+
+/// A device has a connection from this transaction on. Nothing is written if that is known.
+pub(crate) fn connected(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    device: &Device<'_>,
+    arrival: Arrival,
+    io: &mut Io<'_>,
+) {
+    if is_watched(engine, device.jid) {
+        announce(engine, transaction, device, Some(arrival), io);
+    }
+}
+
+/// The connection of a device ends with this transaction.
+pub(crate) fn disconnected(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    device: &Device<'_>,
+    cause: Cause,
+    io: &mut Io<'_>,
+) {
+    if is_watched(engine, device.jid) {
+        end(
+            engine,
+            transaction,
+            device,
+            (Some(Arrival::AlreadyConnected), cause),
+            io,
+        );
+    }
+}
+
+/// As [`connected`], for an XMPP session.
+pub(super) fn session_connected(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    index: SessionIndex,
+    arrival: Arrival,
+    io: &mut Io<'_>,
+) {
+    with_session(engine, index, |engine, device, _| {
+        announce(engine, transaction, device, Some(arrival), io);
+    });
+}
+
+/// As [`disconnected`], for an XMPP session that may have lost its connection before.
+pub(super) fn session_disconnected(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    index: SessionIndex,
+    cause: Cause,
+    io: &mut Io<'_>,
+) {
+    with_session(engine, index, |engine, device, is_attached| {
+        let arrival = is_attached.then_some(Arrival::AlreadyConnected);
+        end(engine, transaction, device, (arrival, cause), io);
+    });
+}
+
+/// Has a shard give later events greater numbers than this one has given, before a device's session moves there.
+pub(crate) fn pass_on_number(engine: &mut Engine, transaction: &mut Transaction, to: ShardId, io: &mut Io<'_>) {
+    let state = DeviceState {
+        number: engine.stamp(io).0,
+        ..DeviceState::default()
+    };
+    engine.enqueue_effect(transaction, to, state.into(), io);
+}
+
+/// Finds the domains that have rows, at the start of a term.
+///
+/// # Errors
+/// When the rows cannot be read.
+pub(super) fn load(engine: &mut Engine, io: &Io<'_>) -> Result<(), RowsError> {
+    let prefix = shard_key(Table::Connection, engine.id.0, &[]);
+    let mut from = prefix.clone();
+    while let Some((key, _)) = io.rows.scan(&prefix, &from, 1)?.pop() {
+        let domain = streams::rows::domain_in(&key).ok_or_else(|| damaged_row(&key))?;
+        from = [&prefix[..], domain.as_bytes(), &[1]].concat().into();
+        engine.connections.begin_review(domain);
+    }
+    Ok(())
+}
+
+/// A stream of a domain has been made, changed, removed or loaded.
+pub(super) fn streams_changed(engine: &mut Engine, domain: &str) {
+    let asks_for_events = |it: &streams::Definition| it.stream.topics.iter().any(|filter| is_event_topic(filter));
+    if engine.connections.domains.contains(domain) || streams::catalogs(engine).of(domain).any(asks_for_events) {
+        engine.connections.begin_review(domain);
+    }
+}
+
+/// Does the next slice of a review, if there is one.
+pub(super) fn tick(engine: &mut Engine, clients: &impl ClientIndex, io: &mut Io<'_>) {
+    let Some(review) = engine.connections.review.take() else {
+        return;
+    };
+    let mut transaction = Transaction::of_shard();
+    // Returns whether the slice is full.
+    let mut visit = |engine: &mut Engine, jid: &str, is_mqtt: bool, identity: &SessionIdentity| {
+        let device = Device { jid, is_mqtt, identity };
+        connected(engine, &mut transaction, &device, Arrival::AlreadyConnected, io);
+        transaction.writes.len() >= WRITTEN
+    };
+    engine.connections.review = match review {
+        Review::Sessions(first) if engine.sessions.is_beyond(first) => {
+            let last = (first..first + REVIEWED).find(|number| {
+                let session = engine
+                    .sessions
+                    .numbered(*number..number + 1)
+                    .find(|it| it.is_attached());
+                let found = session.map(|session| (session.full.clone(), session.identity.clone()));
+                found.is_some_and(|(full, identity)| visit(engine, full.as_str(), false, &identity))
+            });
+            Some(Review::Sessions(last.map_or(first + REVIEWED, |last| last + 1)))
+        }
+        Review::Sessions(_) => Some(Review::Clients(String::new())),
+        Review::Clients(after) => {
+            let mut last = None;
+            for (jid, connection) in clients.clients_after(&after).take(REVIEWED as usize) {
+                last = Some(jid);
+                if connection.is_some_and(|identity| visit(engine, jid, true, identity)) {
+                    break;
+                }
+            }
+            last.map(|last| Review::Clients(last.to_owned()))
+        }
+    };
+    engine.finish(transaction, io);
+}
+
+/// Ends the connection in a row of a backup. The device's topic does the same with its state. `None`: the row is
+/// damaged.
+pub(super) fn restore(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    (key, value): (&Key, &Value),
+    io: &mut Io<'_>,
+) -> Option<()> {
+    let row = ConnectionRow::decode(value.clone()).ok()?;
+    let domain = streams::rows::domain_in(key)?;
+    let jid = std::str::from_utf8(key.get(3 + domain.len() + 2..)?).ok()?;
+    let message = ConnectionEvent::read(&row.event)?.restored(io.now.0).message();
+    // The copies for many streams would not fit into the batch of the chunk.
+    let ((first, further), mut own) = (row.streams.split_at(row.streams.len().min(1)), Transaction::of_shard());
+    record(engine, transaction, jid, &message, (first, Claim::Admitted), io);
+    record(engine, &mut own, jid, &message, (further, Claim::Admitted), io);
+    engine.finish(own, io);
+    Some(())
+}
+
+impl Connections {
+    fn begin_review(&mut self, domain: &str) {
+        self.domains.insert(domain.into());
+        self.states_to_sweep.insert(domain.to_owned(), Key::new());
+        self.review = Some(Review::Sessions(0));
+    }
+}
+
+/// Calls `act` with a session that may have events, and with whether it is attached.
+fn with_session(engine: &mut Engine, index: SessionIndex, act: impl FnOnce(&mut Engine, &Device<'_>, bool)) {
+    let is_wanted = |session: &&Session| is_watched(engine, session.full.as_str());
+    if let Some(session) = engine.sessions.get(index).filter(is_wanted) {
+        let (full, identity, is_attached) = (session.full.clone(), session.identity.clone(), session.is_attached());
+        let device = Device {
+            jid: full.as_str(),
+            is_mqtt: false,
+            identity: &identity,
+        };
+        act(engine, &device, is_attached);
+    }
+}
+
+/// Gives the `connected` of a device to the streams that ask for it and lack it. A device without a row has arrived in
+/// this way, or else is not connected. Returns the event and the streams that have it, if any asks for it.
+fn announce(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    device: &Device<'_>,
+    arrival: Option<Arrival>,
+    io: &mut Io<'_>,
+) -> Option<(ConnectionEvent, Vec<u64>)> {
+    let key = device.key(engine.id);
+    let former = engine.row_after(transaction, &key, io);
+    let former = former.and_then(|row| ConnectionRow::decode(row).ok());
+    let event = match &former {
+        Some(row) => ConnectionEvent::read(&row.event)?,
+        None => device.arrival(engine, arrival?, io)?,
+    };
+    let message = event.message();
+    let asking = streams_of(engine, device.domain(), &message.topic);
+    if asking.is_empty() {
+        transaction.delete(key);
+        let number = engine.stamp(io).0;
+        send_state(engine, transaction, device, (&message.topic, number), None, io);
+        return None;
+    }
+    let has_it = |id: &u64| former.as_ref().is_some_and(|row| row.streams.contains(id));
+    let (mut streams, lacking): (Vec<u64>, Vec<u64>) = asking.into_iter().partition(has_it);
+    streams.extend(record(
+        engine,
+        transaction,
+        device.jid,
+        &message,
+        (&lacking, Claim::Unrefusable),
+        io,
+    ));
+    streams.sort_unstable();
+    let row = ConnectionRow {
+        event: message.payload.clone(),
+        streams,
+    };
+    if former.as_ref() != Some(&row) {
+        transaction.put(key, &row);
+    }
+    if former.is_none() {
+        send_state(
+            engine,
+            transaction,
+            device,
+            (&message.topic, event.number),
+            Some(&message),
+            io,
+        );
+    }
+    Some((event, row.streams))
+}
+
+/// Ends a connection. One that a review has not reached yet is announced first.
+fn end(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    device: &Device<'_>,
+    (arrival, cause): (Option<Arrival>, Cause),
+    io: &mut Io<'_>,
+) {
+    let Some((event, streams)) = announce(engine, transaction, device, arrival, io) else {
+        return;
+    };
+    let number = engine.stamp(io).0;
+    let message = event.ended(cause, number).message();
+    // A stream that has taken the one takes the other, however full it is.
+    record(
+        engine,
+        transaction,
+        device.jid,
+        &message,
+        (&streams, Claim::Admitted),
+        io,
+    );
+    transaction.delete(device.key(engine.id));
+    send_state(
+        engine,
+        transaction,
+        device,
+        (&message.topic, number),
+        Some(&message),
+        io,
+    );
+}
+
+/// Appends an event of the device at a full JID to the streams with these ids, and returns those that have taken it.
+fn record(
+    engine: &Engine,
+    transaction: &mut Transaction,
+    jid: &str,
+    message: &Message,
+    (ids, claim): (&[u64], Claim),
+    io: &mut Io<'_>,
+) -> Vec<u64> {
+    let entry = Entry {
+        domain: Subject::at(jid, None).domain(),
+        publisher: jid,
+        message,
+        is_closed: true,
+        claim,
+        packet_id: 0,
+    };
+    let takes = |id: &u64| streams::append_where(engine, transaction, &entry, |stream| stream.id == *id, io);
+    ids.iter().copied().filter(takes).collect()
+}
+
+/// Has the shard of a topic take the event with a number as the device's state, or delete that.
+fn send_state(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    device: &Device<'_>,
+    (topic, number): (&str, u64),
+    message: Option<&Message>,
+    io: &mut Io<'_>,
+) {
+    if let Some(service) = engine.config.pubsub_service_of(device.domain()) {
+        let (topic, message) = (format!("{service}/{topic}"), message.cloned());
+        let to = engine.config.shard_of(&topic);
+        engine.enqueue_effect(transaction, to, DeviceState { topic, number, message }.into(), io);
+    }
+}
