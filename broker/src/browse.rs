@@ -53,13 +53,31 @@ pub enum Browse {
     /// Destroys a room.
     #[prost(message, tag = "14")]
     Destroy(Destruction),
+    /// Publishes a sink's messages in order: [`Browsed::outcomes`]. If one has to wait, those end before it, and
+    /// [`Browsed::refusal`] says why. Not below feature level 14.
+    #[prost(message, tag = "310")]
+    Bridged(Bridged),
+}
+
+/// The messages of one [`Bridged`] that a shard looks at.
+pub const BRIDGED_MAX: usize = 64;
+
+/// Messages that a sink brings in from another broker, for topics of one shard.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Bridged {
+    /// The sink's name. The publisher is `DOMAIN/operator/NAME`, with an operator's rights.
+    #[prost(string, tag = "1")]
+    pub sink: String,
+    /// In their order.
+    #[prost(message, repeated, tag = "2")]
+    pub publishes: Vec<Publish>,
 }
 
 /// A [`Browse`] as a message of its own.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Browsing {
     /// `None` if the request is of a newer version.
-    #[prost(oneof = "Browse", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "Browse", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 310")]
     pub what: Option<Browse>,
 }
 
@@ -215,6 +233,9 @@ pub struct Browsed {
     /// Why the request is refused.
     #[prost(string, optional, tag = "10")]
     pub refusal: Option<String>,
+    /// For each bridged message, why it is refused for good; empty if it is published.
+    #[prost(string, repeated, tag = "310")]
+    pub outcomes: Vec<String>,
 }
 
 /// A name in the tree of topics, as far as one shard knows it.

@@ -25,9 +25,10 @@ pub(super) const SESSION: SessionId = SessionId {
 };
 
 impl Config {
-    /// Whether a stanza from this address came over the admin port.
+    /// Whether a stanza from this address came over the admin port, or from a sink as `operator/NAME`.
     pub(crate) fn is_operator(&self, from: &Jid) -> bool {
-        from.local().is_none() && from.resource() == Some(OPERATOR_RESOURCE) && self.serves(from.domain())
+        let role = || from.resource()?.split('/').next();
+        from.local().is_none() && role() == Some(OPERATOR_RESOURCE) && self.serves(from.domain())
     }
 }
 

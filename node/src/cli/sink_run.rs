@@ -177,9 +177,10 @@ impl Shards for Ports {
         })
     }
 
-    fn publish(&self, domain: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
+    fn publish(&self, domain: String, sink: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
         let relayed = SinkRelayRequest {
             domain,
+            sink,
             messages: messages.iter().map(|message| message.encode_to_vec().into()).collect(),
             ..SinkRelayRequest::default()
         };

@@ -15,6 +15,9 @@ pub(crate) const METRICS: &[Metric] = &[
     )
     .with(&[("result", "`taken`, `rejected`, `skipped`")])
     .each(&[&["taken", "rejected", "skipped"]]),
+    Metric::counter("heronry_sinks_bridged_total", "Messages that bridges have brought in from other brokers")
+        .with(&[("result", "`published`, or `refused` and dropped")])
+        .each(&[&["published", "refused"]]),
     Metric::counter("heronry_sinks_failures_total", "Attempts of sinks that have ended in a problem"),
     Metric::histogram("heronry_sinks_batch_seconds", "How long a target has taken for a batch"),
 ];
@@ -32,6 +35,14 @@ pub(super) fn written(count: usize, rejected: usize, time: Duration) {
     records("taken", count.saturating_sub(rejected));
     records("rejected", rejected);
     histogram!("heronry_sinks_batch_seconds").record(time);
+}
+
+/// A bridge has brought messages in. Each that is refused has a sentence.
+pub(super) fn bridged(refusals: &[String]) {
+    let published = refusals.iter().filter(|refusal| refusal.is_empty()).count();
+    for (result, count) in [("published", published), ("refused", refusals.len() - published)] {
+        counter!("heronry_sinks_bridged_total", "result" => result).increment(count as u64);
+    }
 }
 
 pub(super) fn failed() {

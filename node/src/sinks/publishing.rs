@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::future::try_join_all;
 use heronry_broker::{
-    browse::{Browse, Browsing, Publish},
-    link::mqtt::Message,
+    browse::{BRIDGED_MAX, Bridged, Browse, Browsed, Browsing, Publish},
+    link::{ShardId, mqtt::Message},
     mqtt::is_topic,
     pubsub::address::{NodeAddress, NodeId},
     shard::{Administer, Administered, Inspect},
@@ -13,14 +13,18 @@ use heronry_broker::{
 };
 use heronry_mqtt::{Properties, Property};
 use heronry_xmpp::{jid::BareJid, xml::are_chars};
+use prost::Message as _;
 
 use crate::{
-    admin::{Broker, BrokerError},
+    admin::{Broker, BrokerError, patiently},
     config::Config,
 };
 
-/// Topics that are published to at the same time, and so share commits.
-const TOPICS_AT_ONCE: usize = 32;
+/// Bytes after which a request to a shard takes no further message.
+const REQUEST_BYTES: usize = 128 << 10;
+
+/// Bytes of the properties of one message at most.
+const PROPERTIES_BYTES_MAX: usize = 16 << 10;
 
 /// A packet of another broker as shards take it.
 pub(super) fn message(publish: heronry_mqtt::Publish) -> Message {
@@ -42,57 +46,93 @@ pub(super) fn message(publish: heronry_mqtt::Publish) -> Message {
     }
 }
 
-/// Publishes messages, those of one topic in order, and returns why each is refused: nothing for one that is not.
+/// Publishes the messages of a sink, those of one shard in order, and returns why each is refused: nothing for one that
+/// is not.
 pub(super) async fn publish<B: Broker>(
     broker: &B,
     config: &Config,
-    domain: &str,
+    (domain, sink): (&str, &str),
     messages: Vec<Message>,
 ) -> Result<Vec<String>, BrokerError> {
     let service = BareJid::new(None, &format!("{}.{domain}", config.pubsub.service));
     let service = service.map_err(|_| BrokerError::Refused(format!("{domain:?} has no topics")))?;
-    let (mut refusals, mut topics) = (vec![String::new(); messages.len()], BTreeMap::<_, Vec<_>>::new());
+    let (map, mut refusals) = (broker.shard_map()?, vec![String::new(); messages.len()]);
+    let mut shards = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (index, message) in messages.into_iter().enumerate() {
-        topics.entry(message.topic.clone()).or_default().push((index, message));
+        match node_of(&message, config) {
+            Ok(node) => {
+                let node = NodeAddress::new(service.clone(), node);
+                let (indexes, publishes) = shards.entry(map.shard_of(node.slot())).or_default();
+                let topic = node.entity().to_owned();
+                indexes.push(index);
+                publishes.push(Publish { topic, message });
+            }
+            Err(refusal) => refusals[index] = refusal,
+        }
     }
     let mut work = Vec::new();
-    for messages in topics.into_values() {
-        work.push(in_order(broker, config, &service, messages));
+    for (shard, (_, publishes)) in &shards {
+        work.push(in_order(broker, *shard, sink, publishes));
     }
-    let done: Vec<_> = stream::iter(work).buffer_unordered(TOPICS_AT_ONCE).try_collect().await?;
-    for (index, refusal) in done.into_iter().flatten() {
-        refusals[index] = refusal;
+    let outcomes = try_join_all(work).await?.into_iter().flatten();
+    for (index, outcome) in shards.into_values().flat_map(|(indexes, _)| indexes).zip(outcomes) {
+        refusals[index] = outcome;
     }
     Ok(refusals)
 }
 
+/// The node of a message's topic, or why the message is refused.
+fn node_of(message: &Message, config: &Config) -> Result<NodeId, String> {
+    if message.properties.len() > PROPERTIES_BYTES_MAX {
+        return Err(format!("its properties have more than {PROPERTIES_BYTES_MAX} bytes"));
+    }
+    if message.payload.len() > config.limits.payload_bytes_max {
+        return Err(Bound::payload(config.limits.payload_bytes_max).to_string());
+    }
+    let node = NodeId::new(&message.topic).filter(|_| is_topic(&message.topic) && are_chars(&message.topic));
+    node.ok_or_else(|| "the topic is reserved, longer than 1023 bytes, or has a character that XML lacks".to_owned())
+}
+
+/// Gives a shard its messages, as many at a time as it takes. A message that has to wait is offered again for a while.
 async fn in_order<B: Broker>(
     broker: &B,
-    config: &Config,
-    service: &BareJid,
-    messages: Vec<(usize, Message)>,
-) -> Result<Vec<(usize, String)>, BrokerError> {
-    let mut refusals = Vec::new();
-    for (index, message) in messages {
-        let node = NodeId::new(&message.topic).filter(|_| is_topic(&message.topic) && are_chars(&message.topic));
-        let refusal = match node {
-            None => Some("the topic is reserved, longer than 1023 bytes, or has a character that XML lacks".to_owned()),
-            Some(_) if message.payload.len() > config.limits.payload_bytes_max => {
-                Some(Bound::payload(config.limits.payload_bytes_max).to_string())
-            }
-            Some(node) => offer(broker, NodeAddress::new(service.clone(), node), message).await?,
-        };
-        refusals.extend(refusal.map(|refusal| (index, refusal)));
+    shard: ShardId,
+    sink: &str,
+    publishes: &[Publish],
+) -> Result<Vec<String>, BrokerError> {
+    let mut outcomes = Vec::new();
+    while outcomes.len() < publishes.len() {
+        let rest = &publishes[outcomes.len()..];
+        outcomes.extend(patiently(|| offer(broker, shard, sink, rest)).await?);
     }
-    Ok(refusals)
+    Ok(outcomes)
 }
 
-async fn offer<B: Broker>(broker: &B, node: NodeAddress, message: Message) -> Result<Option<String>, BrokerError> {
-    let (shard, topic) = (broker.shard_map()?.shard_of(node.slot()), node.entity().to_owned());
-    let what = Some(Browse::Publish(Publish { topic, message }));
+/// The outcomes of the first messages, of one at least.
+async fn offer<B: Broker>(
+    broker: &B,
+    shard: ShardId,
+    sink: &str,
+    publishes: &[Publish],
+) -> Result<Vec<String>, BrokerError> {
+    let mut bytes = 0;
+    let fitting = publishes.iter().take(BRIDGED_MAX).take_while(|publish| {
+        let has_room = bytes < REQUEST_BYTES;
+        bytes += publish.encoded_len();
+        has_room
+    });
+    let (sink, publishes) = (sink.to_owned(), fitting.cloned().collect());
+    let what = Some(Browse::Bridged(Bridged { sink, publishes }));
     let request = Administer::Inspect(Inspect::Browse(Browsing { what }));
-    Ok(match broker.ask_shard(shard, request).await? {
-        Administered::Findings(findings) => findings.browsed.and_then(|found| found.refusal),
-        _ => Some("the topic does not exist and cannot be made".to_owned()),
-    })
+    let found = match broker.ask_shard(shard, request).await? {
+        Administered::Findings(findings) => findings.browsed.unwrap_or_default(),
+        _ => Browsed::default(),
+    };
+    if found.outcomes.is_empty() {
+        let why = found.refusal.unwrap_or_default();
+        return Err(BrokerError::Unavailable(format!(
+            "messages of the other broker have to wait: {why}"
+        )));
+    }
+    Ok(found.outcomes)
 }

@@ -190,7 +190,9 @@ impl Cluster for Home {
     fn publish(&self, messages: Vec<Publish>) -> BoxFuture<'_, Result<Vec<Result<(), String>>, Problem>> {
         Box::pin(async move {
             let messages = messages.into_iter().map(publishing::message).collect();
-            let refusals = self.parts.shards.publish(self.parts.domain.to_string(), messages).await?;
+            let (domain, sink) = (self.parts.domain.to_string(), self.parts.definition.sink.name.clone());
+            let refusals = self.parts.shards.publish(domain, sink, messages).await?;
+            metrics::bridged(&refusals);
             let result = |refusal: String| if refusal.is_empty() { Ok(()) } else { Err(refusal) };
             Ok(refusals.into_iter().map(result).collect())
         })

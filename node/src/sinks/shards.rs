@@ -26,8 +26,8 @@ pub(crate) trait Shards: Send + Sync {
     /// Asks the shard that has a part. Part 0 is the first shard's.
     fn ask(&self, part: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>>;
 
-    /// Publishes messages in a domain, and returns why each is refused: nothing for one that is published.
-    fn publish(&self, domain: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>>;
+    /// Publishes a sink's messages in its domain, and returns why each is refused: nothing for one that is published.
+    fn publish(&self, domain: String, sink: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>>;
 }
 
 /// The shards through the node of this process.
@@ -58,9 +58,9 @@ impl<B: Broker> Shards for Local<B> {
         Box::pin(async move { ask(&*self.broker()?, part, request).await.map_err(|error| problem(&error)) })
     }
 
-    fn publish(&self, domain: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
+    fn publish(&self, domain: String, sink: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
         Box::pin(async move {
-            let published = publish(&*self.broker()?, &self.config, &domain, messages).await;
+            let published = publish(&*self.broker()?, &self.config, (&domain, &sink), messages).await;
             published.map_err(|error| problem(&error))
         })
     }
@@ -84,7 +84,7 @@ pub(crate) async fn relay<B: Broker>(
     } else {
         let messages: Result<Vec<_>, _> = relayed.messages.into_iter().map(Message::decode).collect();
         let messages = messages.map_err(|_| unknown())?;
-        reply.refusals = publish(broker, config, &relayed.domain, messages).await?;
+        reply.refusals = publish(broker, config, (&relayed.domain, &relayed.sink), messages).await?;
     }
     Ok(reply)
 }

@@ -11,7 +11,7 @@ use super::{crossing::Crossing, link::WINDOW};
 use crate::{Context, Problem};
 
 /// Bytes of payloads that wait for a commit. Full, also with more messages than a window: the link is not read.
-const WAITING_BYTES_MAX: usize = 8 << 20;
+const WAITING_BYTES_MAX: usize = 2 << 20;
 
 /// Messages of the other broker that are not acknowledged yet.
 #[derive(Default)]

@@ -2,6 +2,7 @@
 //! `reading`, `retention`, and `backups`.
 
 mod backups;
+mod bridging;
 mod catalog;
 mod events;
 mod leases;

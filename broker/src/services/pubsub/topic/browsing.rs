@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use super::level;
-use crate::browse::{Browse, Browsed, Level, Names, PageOf, Publication, Topic, TopicNode};
+use crate::browse::{Browse, Browsed, Level, Names, PageOf, Publication, Publish, Topic, TopicNode};
 use crate::engine::browsing::{self, PAGE_BYTES};
 use crate::engine::{Config, Engine, Io, OPERATOR_RESOURCE, Transaction};
 use crate::link::mqtt::Message;
@@ -33,6 +33,14 @@ const COUNTED_MAX: usize = 32_768;
 const ITEM_BYTES_MAX: usize = 16 << 10;
 
 type Result<T> = std::result::Result<T, StanzaError>;
+
+/// What an operator does to a topic.
+#[derive(Clone, Copy)]
+pub(super) enum Change<'a> {
+    Publish(&'a Message),
+    Clear,
+    Delete,
+}
 
 /// What an evaluation needs beside the shard's thread.
 struct Reader {
@@ -84,17 +92,12 @@ impl PubsubService<'_> {
                 let found = self.pubsub.topics.watches.view(view, io.elapsed).ok_or_else(full);
                 browsing::answer(self.engine, Transaction::of_shard(), ticket, found, io);
             }
-            Browse::Publish(publish) => {
-                let items = vec![NewItem {
-                    id: None,
-                    payload: Some(Verbatim::known(&publish.message.to_xml())),
-                }];
-                let preconditions = None;
-                let action = Action::Publish { items, preconditions };
-                self.change_topic(ticket, &publish.topic, action, Some(publish.message.clone()), io);
+            Browse::Publish(Publish { topic, message }) => {
+                self.change_topic(ticket, topic, Change::Publish(message), io)
             }
-            Browse::Clear(topic) => self.change_topic(ticket, topic, Action::Purge, None, io),
-            Browse::Delete(topic) => self.change_topic(ticket, topic, Action::Delete { redirect: None }, None, io),
+            Browse::Bridged(bridged) => self.publish_bridged(ticket, bridged, io),
+            Browse::Clear(topic) => self.change_topic(ticket, topic, Change::Clear, io),
+            Browse::Delete(topic) => self.change_topic(ticket, topic, Change::Delete, io),
             _ => return false,
         }
         true
@@ -180,16 +183,39 @@ impl PubsubService<'_> {
         });
     }
 
-    /// Has a topic evaluate a request of its domain's operator. `source` is the message that a publish is made of.
-    fn change_topic(&mut self, ticket: u64, topic: &str, action: Action, source: Option<Message>, io: &mut Io<'_>) {
+    fn change_topic(&mut self, ticket: u64, topic: &str, change: Change<'_>, io: &mut Io<'_>) {
+        let (transaction, changed) = self.evaluate_change(topic, OPERATOR_RESOURCE, change, io);
+        let found = changed.map(|()| Browsed::default());
+        browsing::answer(self.engine, transaction, ticket, found, io);
+    }
+
+    /// Has a topic evaluate a request of its domain's operator, who has this resource. The caller ends the transaction.
+    pub(super) fn evaluate_change(
+        &mut self,
+        topic: &str,
+        resource: &str,
+        change: Change<'_>,
+        io: &mut Io<'_>,
+    ) -> (Transaction, Result<()>) {
         let address = NodeAddress::of_entity(topic).filter(|address| !self.pubsub.is_closing(address));
         let domain = address
             .as_ref()
             .and_then(|address| self.engine.config().domain_of(address.service.domain()));
-        let operator = domain.and_then(|domain| Jid::parse(&format!("{domain}/{OPERATOR_RESOURCE}")).ok());
+        let operator = domain.and_then(|domain| Jid::parse(&format!("{domain}/{resource}")).ok());
         let Some((address, operator)) = address.zip(operator) else {
-            let later = Err(StanzaError::resource_constraint());
-            return browsing::answer(self.engine, Transaction::of_shard(), ticket, later, io);
+            return (Transaction::of_shard(), Err(StanzaError::resource_constraint()));
+        };
+        let (action, source) = match change {
+            Change::Publish(message) => {
+                let items = vec![NewItem {
+                    id: None,
+                    payload: Some(Verbatim::known(&message.to_xml())),
+                }];
+                let preconditions = None;
+                (Action::Publish { items, preconditions }, Some(message.clone()))
+            }
+            Change::Clear => (Action::Purge, None),
+            Change::Delete => (Action::Delete { redirect: None }, None),
         };
         self.store_last_message(&address, io);
         let cache = &mut self.pubsub.topics.cache;
@@ -205,11 +231,11 @@ impl PubsubService<'_> {
                 false => evaluation.request(action),
             }
         });
-        let found = answer.map(|_| Browsed::default()).map_err(|refusal| match refusal {
+        let changed = answer.map(drop).map_err(|refusal| match refusal {
             Refusal::Error(error) => error,
             _ => StanzaError::resource_constraint(),
         });
-        browsing::answer(self.engine, transaction, ticket, found, io);
+        (transaction, changed)
     }
 }
 

@@ -5,12 +5,13 @@
 //! their subscribers, `sending` delivers them, and `retained` finds retained values.
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
-//! `states` has the retained values that say whether devices are connected.
+//! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
 //! `usage` removes the topics that nobody needs.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
 
 mod access;
+mod bridging;
 mod browsing;
 mod cache;
 pub(crate) mod credit;
