@@ -187,6 +187,9 @@ pub(crate) trait Clients {
     /// Another shard leads a new term, and has forgotten this shard's requests.
     fn peer_leads(&mut self, peer: ShardId);
 
+    /// Takes an [`Effect::Member`](super::Effect::Member).
+    fn member_is_told(&mut self, client: &str, message: streams::MemberMessage, io: &mut Io<'_>);
+
     /// A shard has carried out durable effects of this one.
     fn effects_done(&mut self);
 

@@ -149,6 +149,9 @@ pub enum Event {
     /// So many records of streams were `appended`, `left-out`, `repeated` or `read`, or were deleted as `expired`,
     /// `dropped` or `consumed`.
     Stream(&'static str, u64),
+    /// So many records of consumers were `delivered`, `acknowledged`, `released` or `skipped`, have `timed-out`, or have
+    /// become a `dead-letter`.
+    Consumer(&'static str, u64),
     /// A push notification was `sent`, `repeated` or `accepted`, has `failed`, or has `disabled` its registration.
     Push(&'static str),
     /// The shard started over after a failed commit, or after messages may have been lost.

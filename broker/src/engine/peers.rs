@@ -107,7 +107,7 @@ impl Peers {
     }
 
     /// The term in which that shard is known.
-    fn term(&self, peer: ShardId) -> Term {
+    pub(crate) fn term(&self, peer: ShardId) -> Term {
         self.known.get(&peer).map(|peer| peer.term).unwrap_or_default()
     }
 

@@ -3,6 +3,7 @@
 
 use super::account::presence::unavailable::postpone_departures;
 use super::durable::unconfirmed;
+use super::hooks::Clients;
 use super::session::Receipt;
 use super::transaction::{Effect, Entity, Transaction};
 use super::{Administered, Engine, Hooks, Io, Output, Router, Service, operator};
@@ -147,6 +148,7 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Postponed(from, progress) => self.postponed_proceeds(from, *progress, io),
             Effect::Scan(asked) => self.engine.scan_begins(*asked, io),
             Effect::Service(task) => self.services().perform(task, io),
+            Effect::Member(client, message) => self.clients().member_is_told(&client, *message, io),
             Effect::Departed(report) => self.finish(*report, io),
             Effect::ResumeQueues => self.engine.resume_queues(),
             Effect::Forget => self.forget_departed(io),

@@ -96,6 +96,8 @@ pub(crate) enum Effect {
     Scan(Box<super::scans::Asked>),
     /// A service continues.
     Service(ServiceTask),
+    /// What concerns a member of a consumer, for the MQTT client of this shard that it belongs to.
+    Member(Arc<str>, Box<crate::link::streams::MemberMessage>),
     /// Services forget removed accounts: the note of the removal is committed.
     Forget,
     /// The transaction that tells the services of sessions which another transaction has ended.

@@ -29,7 +29,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 // Services are called in this order. MQTT is first, because its restore commits batches of its own, which must not
 // overtake durable effects of the common one.
 dispatch::services! {
-    Mqtt: mqtt::MqttService(mqtt::Mqtt, pubsub),
+    Mqtt: mqtt::MqttService(mqtt::Mqtt, pubsub, streams),
     Pubsub: pubsub::PubsubService(pubsub::Pubsub),
     Rooms: muc::RoomService(muc::Rooms),
     Things: things::ThingsService(things::Things),

@@ -185,7 +185,7 @@ impl Table {
             Self::Connection => OnRestore::Afterwards(Afterwards::Effects),
             Self::StreamCatalog => OnRestore::Catalog,
             Self::SinkLease | Self::SinkNote => OnRestore::WithPart,
-            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRestore::WithPart,
+            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => OnRestore::WithPart,
             // Deadlines are those of notes about frames.
             Self::Session
             | Self::Executed
@@ -265,7 +265,7 @@ impl Table {
             // Its consumers. What it has published belongs to its domain.
             Self::StreamCatalog => OnRemoval::Forgotten,
             Self::SinkLease | Self::SinkNote => OnRemoval::Stay,
-            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter => OnRemoval::Stay,
+            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => OnRemoval::Stay,
             // Its nodes, and its relations to other nodes.
             Self::PubsubNode
             | Self::PubsubState

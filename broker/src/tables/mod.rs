@@ -300,6 +300,8 @@ pub enum Table {
     SinkNote = 241,
     /// (domain, protocol, full JID): a connected device, and the streams that have its event. Written with its session.
     Connection = 237,
+    /// (stream, part, consumer): how far a consumer or a sink has come. Written by the shard.
+    StreamPosition = 234,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

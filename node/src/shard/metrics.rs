@@ -74,6 +74,13 @@ pub(crate) const METRICS: &[Metric] = &[
              after all consumers had them)",
         )])
         .each(&[&["appended", "left-out", "repeated", "read", "expired", "dropped", "consumed"]]),
+    Metric::counter("heronry_consumed_records_total", "Records of consumers")
+        .with(&[(
+            "what",
+            "`delivered` (to a member), `acknowledged`, `released`, `timed-out`, `skipped` (its member may not read it), \
+             `dead-letter` (given up, also by a sink)",
+        )])
+        .each(&[&["delivered", "acknowledged", "released", "timed-out", "skipped", "dead-letter"]]),
     Metric::counter("heronry_push_notifications_total", "Push notifications for app servers")
         .with(&[(
             "what",
@@ -291,6 +298,7 @@ pub(super) fn event(event: Event) {
             counter!("heronry_archive_messages_total", "what" => what).increment(messages);
         }
         Event::Stream(what, records) => counter!("heronry_stream_records_total", "what" => what).increment(records),
+        Event::Consumer(what, records) => counter!("heronry_consumed_records_total", "what" => what).increment(records),
         Event::Push(what) => counter!("heronry_push_notifications_total", "what" => what).increment(1),
         Event::Things(activity) => super::things_metrics::count(activity),
         Event::Fenced => counter!("heronry_shard_messages_fenced_total").increment(1),

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use super::records::Records;
 use crate::link::mqtt::{Delivery, Origin};
 
 /// What a delivery waits for.
@@ -46,6 +47,8 @@ struct Open {
     /// New deliveries that wait until no orphan is in flight. Their leader does not know the packet identifiers of
     /// those, nor that they take room in the client's window.
     held: VecDeque<Delivery>,
+    /// Set once the client has been sent a record of a consumer.
+    records: Option<Box<Records>>,
 }
 
 struct InFlight {
@@ -81,6 +84,11 @@ impl Open {
     fn has_orphans(&self) -> bool {
         self.in_flight.iter().any(|known| known.keeper == Keeper::Orphan)
     }
+
+    /// Whether a new delivery has to wait: for orphans, or for a record that has its packet identifier.
+    fn holds_back(&self, delivery: &Delivery) -> bool {
+        self.has_orphans() || self.records.as_ref().is_some_and(|it| it.has(delivery.id as u16))
+    }
 }
 
 impl Deliveries {
@@ -114,7 +122,7 @@ impl Deliveries {
                 return Verdict::Nothing;
             }
         }
-        if !open.held.is_empty() || open.has_orphans() {
+        if !open.held.is_empty() || open.holds_back(&delivery) {
             open.held.push_back(delivery);
             return Verdict::Nothing;
         }
@@ -166,6 +174,32 @@ impl Deliveries {
         true
     }
 
+    /// The records of consumers, if the client has been sent any.
+    pub(super) fn records(&mut self) -> Option<&mut Records> {
+        self.open.as_mut()?.records.as_deref_mut()
+    }
+
+    /// As [`Self::records`], for a client that is about to be sent some.
+    pub(super) fn begin_records(&mut self) -> &mut Records {
+        self.open.get_or_insert_default().records.get_or_insert_default()
+    }
+
+    /// Whether deliveries of a former leader are in flight.
+    pub(super) fn has_orphans(&self) -> bool {
+        self.open.as_deref().is_some_and(Open::has_orphans)
+    }
+
+    /// The first packet identifier after this one that is not in flight.
+    pub(super) fn free_id_after(&self, last: u16) -> u16 {
+        let is_used = |open: &Open, id| {
+            open.in_flight.iter().any(|known| known.id == id) || open.records.as_ref().is_some_and(|it| it.has(id))
+        };
+        let mut ids = (last..u16::MAX).chain(0..last).map(|before| before + 1);
+        // The shard keeps within the client's Receive Maximum, so there is one.
+        ids.find(|id| !self.open.as_deref().is_some_and(|open| is_used(open, *id)))
+            .unwrap_or(1)
+    }
+
     /// The shard has a new leader.
     pub(super) fn leader_changed(&mut self) {
         let Some(open) = &mut self.open else { return };
@@ -181,7 +215,7 @@ impl Deliveries {
         let open = self
             .open
             .as_mut()
-            .filter(|open| !open.held.is_empty() && !open.has_orphans());
+            .filter(|open| open.held.front().is_some_and(|first| !open.holds_back(first)));
         open.map(|open| std::mem::take(&mut open.held)).unwrap_or_default()
     }
 
@@ -213,7 +247,7 @@ impl Deliveries {
     pub(super) fn take_completed(&mut self) -> Option<Vec<u64>> {
         let completed = std::mem::take(&mut self.open.as_mut()?.completed);
         self.open
-            .take_if(|open| open.in_flight.is_empty() && open.held.is_empty());
+            .take_if(|open| open.in_flight.is_empty() && open.held.is_empty() && open.records.is_none());
         (!completed.is_empty()).then_some(completed)
     }
 }

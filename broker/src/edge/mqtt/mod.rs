@@ -10,6 +10,7 @@ mod gateway;
 mod limits;
 mod listener;
 mod login;
+mod records;
 mod renewal;
 mod requests;
 mod session;

@@ -102,13 +102,13 @@ impl Requests {
     /// packet. `limit` names the limit that a request has met.
     pub(super) fn answered(
         &mut self,
-        Done { frame, mut reasons }: Done,
+        Done { frame, mut reasons, explanation }: Done,
         now: Duration,
         limit: impl FnOnce(&Action, &[u8]) -> Option<String>,
     ) -> Option<(Reply, Vec<u8>, Option<String>)> {
         let open = self.open.as_mut()?;
         let unanswered = open.frames.iter().find(|unanswered| unanswered.frame == frame)?;
-        let mut limit = unanswered.action.as_ref().and_then(|action| limit(action, &reasons));
+        let mut limit = explanation.or_else(|| limit(unanswered.action.as_ref()?, &reasons));
         let reply = unanswered.reply;
         if matches!(reply, Reply::Part | Reply::SubAck(_) | Reply::UnsubAck(_)) {
             let (earlier, earlier_limit) = std::mem::take(&mut open.parts);

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use super::aliases::{self, Aliases};
 use super::deliveries::{Awaits, Deliveries, Verdict};
+use super::records::{self, Records};
 use super::renewal::{EXPIRED, Tenure};
 use super::requests::{Reply, Requests};
 use super::translate::{self, Incoming, Terms};
 use super::{Context, Event, UNREACHABLE};
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::edge::{EdgeLimits, outside};
+use crate::link::mqtt::queue::{self, Receipt};
 use crate::link::mqtt::{Acknowledged, Action, Connected, Delivery, Disconnect, Done, Filters, Notice, Request};
 use crate::link::{ShardId, ToShard, mqtt as link};
 use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason, Version};
@@ -139,7 +141,12 @@ impl Session {
         match packet {
             Packet::Publish(publish) => self.publish(publish, cx)?,
             Packet::PubRel(Ack { id, .. }) => self.request(Action::Release(id.into()), Reply::PubComp(id), cx),
-            Packet::PubAck(ack) => self.deliveries.complete(ack.id, Awaits::PubAck),
+            Packet::PubAck(ack) => {
+                let records = self.deliveries.records();
+                if !records.is_some_and(|records| records.answered(ack.id, ack.reason, cx.io.elapsed)) {
+                    self.deliveries.complete(ack.id, Awaits::PubAck);
+                }
+            }
             Packet::PubComp(ack) => self.deliveries.complete(ack.id, Awaits::PubComp),
             Packet::PubRec(ack) if ack.reason.is_error() => self.deliveries.complete(ack.id, Awaits::PubRec),
             Packet::PubRec(ack) => {
@@ -264,6 +271,7 @@ impl Session {
             Notice::Elsewhere(shard) => self.move_to(shard, cx),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),
+            Notice::Records(batch) => self.deliver_records(batch, cx),
             Notice::Flush(()) if cx.io.bytes.is_empty() => self.tell(Action::Flushed(()), cx),
             Notice::Flush(()) => self.flush_at = NonZeroU64::new(cx.io.put_out()),
             // The caller drops the session.
@@ -349,6 +357,33 @@ impl Session {
         }
     }
 
+    /// Writes records of a consumer. None is dropped, also with QoS 0.
+    fn deliver_records(&mut self, batch: queue::Records, cx: &mut Context<'_, '_>) {
+        if self.deliveries.has_orphans() || !self.deliveries.begin_records().held.is_empty() {
+            return self.deliveries.begin_records().held.push(batch);
+        }
+        self.deliveries.begin_records().shard_lives(cx.io.elapsed);
+        let mut id = if batch.has_qos { batch.last_id as u16 } else { 0 };
+        for handed in batch.records {
+            let receipt = Receipt {
+                consumer: batch.consumer,
+                at: handed.record.at,
+                part: handed.record.part,
+                reason: None,
+            };
+            if batch.has_qos {
+                id = self.deliveries.free_id_after(id);
+            }
+            let is_written = self.write_publish(records::publish(handed, id, batch.identifier, cx.writer.version), cx);
+            let records = self.deliveries.begin_records();
+            match (is_written, batch.has_qos) {
+                (false, _) => records.end(receipt, Reason::PACKET_TOO_LARGE, cx.io.elapsed),
+                (true, true) => records.awaits_client(id, receipt),
+                (true, false) => records.awaits_socket(cx.io.put_out(), receipt),
+            }
+        }
+    }
+
     fn deliver_or_drop(&mut self, publish: Publish, cx: &mut Context<'_, '_>) {
         let allowance = if publish.retain { cx.config.retained_bytes() } else { 0 };
         if cx.io.bytes.len().saturating_sub(allowance) > cx.config.limits.backlog_bytes_max {
@@ -376,6 +411,10 @@ impl Session {
     }
 
     pub(super) fn written(&mut self, bytes: u64, cx: &mut Context<'_, '_>) {
+        if let Some(records) = self.deliveries.records() {
+            records.sent(bytes, cx.io.elapsed);
+            self.tell_completed(cx);
+        }
         if self.flush_at.take_if(|at| at.get() <= bytes).is_some() {
             self.tell(Action::Flushed(()), cx);
         }
@@ -385,6 +424,10 @@ impl Session {
         if cx.writer.is_connected() {
             for delivery in self.deliveries.take_held() {
                 self.deliver(delivery, cx);
+            }
+            let held = self.deliveries.records().map(|it| std::mem::take(&mut it.held));
+            for batch in held.into_iter().flatten() {
+                self.deliver_records(batch, cx);
             }
         }
         self.tell_completed(cx);
@@ -423,6 +466,9 @@ impl Session {
             .iter_mut()
             .for_each(|transition| transition.is_in_use = false);
         self.deliveries.leader_changed();
+        if let Some(receipts) = self.deliveries.records().map(Records::for_new_leader) {
+            self.tell(Action::Holding(receipts), cx);
+        }
         match self.unconfirmed_terms() {
             Some(terms) => self.send(0, true, terms.action(true, cx.io.elapsed), cx),
             None => self.tell(Action::Resume(self.deliveries.last_seq), cx),
@@ -518,6 +564,9 @@ impl Session {
     }
 
     fn tell_completed(&mut self, cx: &mut Context<'_, '_>) {
+        if let Some(receipts) = self.deliveries.records().and_then(Records::take_untold) {
+            self.tell(Action::Settled(receipts), cx);
+        }
         if let Some(seqs) = self.deliveries.take_completed() {
             self.tell(Action::Acknowledged(Acknowledged { seqs, too_large: 0 }), cx);
         }

@@ -188,6 +188,7 @@ fn publish(qos: QoS, id: u16) -> Packet {
 
 fn done(frame: u64, reason: Reason) -> Notice {
     Notice::Done(Done {
+        explanation: None,
         frame,
         reasons: vec![reason.0],
     })
@@ -229,7 +230,7 @@ fn many_filters_go_in_parts_and_one_answer_names_the_limit() {
         for frame in [1, 1, 2, 3] {
             assert_eq!(rig.client_gets(), []);
             let reasons = parts[frame as usize - 1].clone();
-            rig.shard_sends(Notice::Done(Done { frame, reasons }));
+            rig.shard_sends(Notice::Done(Done { frame, reasons, explanation: None }));
         }
         let answer = heronry_mqtt::SubAck {
             id: 7,

@@ -3,6 +3,7 @@
 use super::{Counter, Trace, words};
 use crate::engine::Engine;
 use crate::link::mqtt::{Action, Delivery, Filters, Message, Notice, Request};
+use crate::link::streams::Handed;
 use crate::link::{Conn, Durable, EdgeId, ToPeer};
 use crate::quotas::Quota;
 use heronry_mqtt::Reason;
@@ -60,6 +61,14 @@ impl Trace {
                 }
                 return;
             }
+            Action::Settled(settled) => {
+                for receipt in &settled.receipts {
+                    let step = format!("record {} answered", receipt.id());
+                    let reason = code(receipt.reason.unwrap_or_default() as u8);
+                    self.record(step, words("puback", &[("reason", &reason), from]), now);
+                }
+                return;
+            }
             _ => return,
         };
         if request.frame != 0 {
@@ -92,6 +101,13 @@ impl Trace {
                 self.answered(Counter::Accepted(at.0, at.1), done.frame, step, now);
             }
             Notice::Deliver(delivery) => self.client_gets(at, delivery, now),
+            Notice::Records(batch) => {
+                let client = client.clone();
+                for Handed { record, .. } in &batch.records {
+                    let step = format!("record {} delivered to edge {}", record.id(), at.0.node);
+                    self.record(step, publish(&record.message, ("to", &*client)), now);
+                }
+            }
             _ => {}
         }
     }

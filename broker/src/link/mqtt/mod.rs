@@ -9,6 +9,7 @@
 mod convert;
 pub(crate) mod fleet;
 mod identifier;
+pub mod queue;
 
 pub(crate) use convert::reason_of;
 pub use identifier::client_id;
@@ -89,7 +90,7 @@ pub struct Request {
     #[prost(bool, tag = "3")]
     pub repeat: bool,
     /// The client's action.
-    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 130")]
+    #[prost(oneof = "Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 130, 260, 261")]
     pub action: Option<Action>,
 }
 
@@ -145,6 +146,12 @@ pub enum Action {
     /// AUTH: the session has this grant in place of its former one. Not below feature level 12.
     #[prost(message, tag = "130")]
     Renew(Box<LoginGrant>),
+    /// The client has answered these records. Not below feature level 14.
+    #[prost(message, tag = "260")]
+    Settled(queue::Receipts),
+    /// Before [`Self::Resume`]: the records that the client has, or has lately acknowledged. Not below feature level 14.
+    #[prost(message, tag = "261")]
+    Holding(queue::Receipts),
 }
 
 /// CONNECT.
@@ -300,13 +307,16 @@ pub enum Notice {
     /// below feature level 11.
     #[prost(uint32, tag = "30")]
     Elsewhere(u32),
+    /// Records of a consumer for the client. Not below feature level 14.
+    #[prost(message, tag = "260")]
+    Records(queue::Records),
 }
 
 /// A [`Notice`] as a message of its own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Envelope {
     /// `None` if it is of a newer program.
-    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30")]
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30, 260")]
     pub notice: Option<Notice>,
 }
 
@@ -333,6 +343,9 @@ pub struct Done {
     /// One for each filter, or one.
     #[prost(bytes = "vec", tag = "2")]
     pub reasons: Vec<u8>,
+    /// A sentence about a refusal, if the edge could not know it. Older programs ignore it.
+    #[prost(string, optional, tag = "260")]
+    pub explanation: Option<String>,
 }
 
 /// PUBLISH or PUBREL for a client.

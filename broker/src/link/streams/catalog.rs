@@ -1,5 +1,7 @@
 //! The catalog: the streams, consumers and sinks of a domain. The first shard changes it, and every shard has a copy.
 
+use std::time::Duration;
+
 use super::Position;
 
 /// What a domain has, each list in the order of the names.
@@ -93,6 +95,30 @@ pub struct Consumer {
     /// It is the position of the sink with its name, and has no members.
     #[prost(bool, tag = "11")]
     pub is_sink: bool,
+}
+
+impl Consumer {
+    /// The default of [`Self::ack_timeout`].
+    pub const ACK_TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// The default of [`Self::tries_max`].
+    pub const TRIES_MAX: u32 = 10;
+
+    /// [`Self::ack_timeout`], or its default.
+    pub const fn time_out(&self) -> Duration {
+        match self.ack_timeout {
+            0 => Self::ACK_TIMEOUT,
+            millis => Duration::from_millis(millis),
+        }
+    }
+
+    /// [`Self::tries_max`], or its default.
+    pub const fn tries(&self) -> u32 {
+        match self.tries_max {
+            0 => Self::TRIES_MAX,
+            tries => tries,
+        }
+    }
 }
 
 /// Where a consumer begins. The default is the beginning of the stream.

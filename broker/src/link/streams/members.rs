@@ -1,7 +1,23 @@
 //! Messages between the shard of a member and the parts of its stream. None is kept: a member says again what it holds
 //! when a part has a new leader, and a part takes back what the members of a former leader held.
 
-use super::{Consumer, Record, Refusal};
+use super::{Consumer, PeerBody, Record, Refusal};
+use crate::link::ToPeer;
+
+/// The user property with a record's id. This and the following ones are added where a record is an MQTT message.
+pub const PROPERTY_ID: &str = "heronry-id";
+/// Its time, as in RFC 3339.
+pub const PROPERTY_TIME: &str = "heronry-time";
+/// The JID of its publisher.
+pub const PROPERTY_PUBLISHER: &str = "heronry-publisher";
+/// How many tries have failed, if any has.
+pub const PROPERTY_TRIES: &str = "heronry-tries";
+/// In the publish of a dead letter: the id of the record that was given up.
+pub const PROPERTY_ORIGINAL_ID: &str = "heronry-original-id";
+/// The topic of that record.
+pub const PROPERTY_ORIGINAL_TOPIC: &str = "heronry-original-topic";
+/// Why it was given up.
+pub const PROPERTY_REASON: &str = "heronry-reason";
 
 /// A message about a member.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -16,8 +32,21 @@ pub struct MemberMessage {
     #[prost(uint32, tag = "3")]
     pub part: u32,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "MemberBody", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "MemberBody", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub body: Option<MemberBody>,
+}
+
+impl MemberMessage {
+    pub(crate) fn new(member: u64, consumer: u64, part: u32, body: MemberBody) -> Self {
+        let body = Some(body);
+        Self { member, consumer, part, body }
+    }
+}
+
+impl From<MemberMessage> for ToPeer {
+    fn from(message: MemberMessage) -> Self {
+        PeerBody::Member(message).into()
+    }
 }
 
 /// The content of a [`MemberMessage`].
@@ -36,11 +65,14 @@ pub enum MemberBody {
     #[prost(message, tag = "7")]
     Settled(()),
     /// To the first shard: a member is the first to use this consumer, of the domain of its account.
-    #[prost(message, boxed, tag = "8")]
+    #[prost(message, tag = "8")]
     Make(Box<Consumer>),
-    /// From the first shard.
+    /// From the first shard, if it has not made it; and within a shard, to the member's owner.
     #[prost(message, tag = "9")]
-    NotMade(Refusal),
+    Ended(Refusal),
+    /// Within a shard, to the member's owner.
+    #[prost(message, tag = "10")]
+    Joined(()),
 }
 
 /// What a member tells a part, which takes the fields in their order.
@@ -49,8 +81,8 @@ pub struct Pull {
     /// What has become of records.
     #[prost(message, repeated, tag = "1")]
     pub settled: Vec<Settlement>,
-    /// What the part may offer, now or when it has records. It answers with an [`Offer`] in any case. No records: the
-    /// part gives up what is left of the last credit.
+    /// What the part may offer, now or when it has records. It answers with an [`Offer`] at once. With a credit
+    /// that is used up, the part gives up the last one, and answers if some of that was left.
     #[prost(message, optional, tag = "2")]
     pub credit: Option<Credit>,
     /// The member is gone. Its records wait for their time-out, unless they are settled.

@@ -5,12 +5,17 @@
 
 mod catalog;
 mod leases;
+mod members;
 mod peer;
 mod record;
 mod requests;
 
 pub use catalog::{Catalog, Change, Changing, Consumer, ConsumerName, Seek, Sink, Start, Stream, WhenFull};
 pub use leases::{LEASE, Lease, NOTE_BYTES_MAX, Note, Renewal, SinkDefinition, SinkState};
+pub use members::{
+    Credit, Handed, MemberBody, MemberMessage, Offer, Outcome, PROPERTY_ID, PROPERTY_ORIGINAL_ID,
+    PROPERTY_ORIGINAL_TOPIC, PROPERTY_PUBLISHER, PROPERTY_REASON, PROPERTY_TIME, PROPERTY_TRIES, Pull, Settlement,
+};
 pub(crate) use peer::{EffectBody, PeerBody, Size, Sizes, Update};
 pub use peer::{PeerMessage, StreamsEffect};
 pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};

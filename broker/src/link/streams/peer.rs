@@ -7,7 +7,7 @@ use crate::link::{Durable, ToPeer};
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerMessage {
     /// `None` if it is of a newer version.
-    #[prost(oneof = "PeerBody", tags = "1")]
+    #[prost(oneof = "PeerBody", tags = "1, 260")]
     pub(crate) body: Option<PeerBody>,
 }
 
@@ -15,6 +15,8 @@ pub struct PeerMessage {
 pub(crate) enum PeerBody {
     #[prost(message, tag = "1")]
     Sizes(Sizes),
+    #[prost(message, tag = "260")]
+    Member(super::MemberMessage),
 }
 
 impl From<PeerBody> for ToPeer {

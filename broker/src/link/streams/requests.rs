@@ -251,4 +251,7 @@ pub struct ConsumerFigures {
     /// The records that retention has deleted before they were done.
     #[prost(uint64, tag = "8")]
     pub missed: u64,
+    /// The records that it has skipped because their member could not read them.
+    #[prost(uint64, tag = "9")]
+    pub skipped: u64,
 }

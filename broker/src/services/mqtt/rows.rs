@@ -54,6 +54,9 @@ pub(super) struct SessionRow {
     /// When the first connection of a persistent session began. Not below feature level 14.
     #[prost(uint64, tag = "270")]
     pub(super) began: u64,
+    /// The last connection's Receive Maximum; 0 if it named none. Older programs neither set nor read it.
+    #[prost(uint32, tag = "260")]
+    pub(super) receive_maximum: u32,
 }
 
 impl SessionRow {

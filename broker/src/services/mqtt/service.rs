@@ -13,6 +13,7 @@ use crate::link::{Conn, Durable, EdgeId, ShardId};
 use crate::pubsub::topic::peer::EffectBody;
 use crate::pubsub::{Pubsub, PubsubService};
 use crate::services::ServiceTask;
+use crate::streams::{Streams, StreamsService};
 use crate::tables::Table;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
@@ -23,12 +24,18 @@ pub(crate) struct MqttService<'a> {
     pub(super) engine: &'a mut Engine,
     pub(super) mqtt: &'a mut Mqtt,
     pub(super) pubsub: &'a mut Pubsub,
+    pub(super) streams: &'a mut Streams,
 }
 
 impl<'a> MqttService<'a> {
     /// The service for one step.
-    pub(crate) fn new(engine: &'a mut Engine, mqtt: &'a mut Mqtt, pubsub: &'a mut Pubsub) -> Self {
-        Self { engine, mqtt, pubsub }
+    pub(crate) fn new(engine: &'a mut Engine, mqtt: &'a mut Mqtt, pubsub: &'a mut Pubsub, streams: &'a mut Streams) -> Self {
+        Self { engine, mqtt, pubsub, streams }
+    }
+
+    /// The streams, whose consumers are the queues.
+    pub(super) fn queues(&mut self) -> StreamsService<'_> {
+        StreamsService::new(self.engine, self.streams)
     }
 
     /// The pubsub nodes, which are the topics.
@@ -55,6 +62,7 @@ impl Service for MqttService<'_> {
         self.watch_members(io);
         self.sweep_payloads(io);
         self.tick_counters(io);
+        self.tick_queues(io);
     }
 
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {

@@ -2,12 +2,12 @@
 
 use prost::Message as _;
 
-use super::StreamsService;
 use super::service::answer;
+use super::{StreamsService, Task};
 use crate::engine::streams::{self, rows};
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
-use crate::link::streams::{Answer, Change, Changing, ConsumerName, EffectBody, Refusal, RefusalKind, Update};
+use crate::link::streams::{Answer, Change, Changing, Consumer, ConsumerName, EffectBody, Refusal, RefusalKind, Stream, Update};
 use crate::policy::FIRST_SHARD;
 use crate::tables::{OnRestore, Table};
 use heronry_rows::{Key, Value};
@@ -74,7 +74,17 @@ impl StreamsService<'_> {
     /// Takes what the first shard has decided.
     pub(super) fn update(&mut self, transaction: &mut Transaction, update: Update, io: &mut Io<'_>) {
         for change in update.changes.into_iter().filter_map(|changing| changing.change) {
+            let stream = match &change {
+                Change::PutStream(Stream { name: stream, .. })
+                | Change::RemoveStream(stream)
+                | Change::PutConsumer(Consumer { stream, .. })
+                | Change::RemoveConsumer(ConsumerName { stream, .. }) => Some(stream.clone()),
+                _ => None,
+            };
             self.apply(transaction, &update.domain, change, io);
+            if let Some(stream) = stream {
+                transaction.cause(Task::Changed(Box::new((update.domain.clone(), stream))));
+            }
         }
     }
 
@@ -99,7 +109,7 @@ impl StreamsService<'_> {
         };
         let (stream, former) = (definition.stream.clone(), definition.consumers.get(name).cloned());
         streams::change(self.engine, transaction, domain, change.clone());
-        self.consumer_changed(transaction, (domain, &stream), (former.as_ref(), new), io);
+        self.consumer_changed(transaction, &stream, (former.as_ref(), new));
     }
 
     /// Removes a stream with its sinks, its consumers and its records.

@@ -6,7 +6,7 @@
 //! - `changes` and `checks`: what the first shard makes of a change of a catalog; `catalog`: how all shards take it;
 //! - `retention` deletes records by age and by size, and `sizes` tells it what the other shards have;
 //! - `reading` and `figures` answer operators and sinks, and `leases` gives each sink to one runner;
-//! - `consumers`: positions, members and dead letters.
+//! - `consumers`: positions and dead letters, beside the parts; `members`: those that take records, beside their sessions.
 
 mod catalog;
 mod changes;
@@ -15,6 +15,7 @@ mod consumers;
 mod figures;
 mod leases;
 mod limits;
+pub(crate) mod members;
 mod reading;
 mod retention;
 mod service;
@@ -38,6 +39,7 @@ pub(crate) struct Streams {
     readers: reading::Readers,
     leases: leases::Leases,
     consumers: consumers::Consumers,
+    pub(crate) members: members::Members,
 }
 
 /// Work that the service leaves to itself.
@@ -45,6 +47,14 @@ pub(crate) struct Streams {
 pub(crate) enum Task {
     /// A scan has read a page.
     Read(Box<reading::Reading>),
+    /// The row of a consumer in a part is committed, with this position.
+    Saved(consumers::CursorId, u64),
+    /// A change of the stream with this domain and name, or of its consumers, is committed.
+    Changed(Box<(String, String)>),
+    /// A member tells its parts and its owner what is due.
+    Pump(members::MemberId),
+    /// The settlement with this number concerns no part.
+    Settled(u64),
 }
 
 impl From<Task> for Effect {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 
+use super::consumers::Consumers;
 use super::{Streams, Task};
 use crate::engine::streams::PartId;
 use crate::engine::{Administered, Departure, Effect, Engine, Io, NotRestored, Service, Transaction, hooks};
@@ -49,15 +50,18 @@ impl hooks::Streams for StreamsService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    fn peer_message(&mut self, peer: ShardId, message: PeerMessage, _io: &mut Io<'_>) {
+    fn peer_message(&mut self, peer: ShardId, message: PeerMessage, io: &mut Io<'_>) {
         match message.body {
             Some(PeerBody::Sizes(sizes)) => self.sizes_arrive(peer, sizes),
+            Some(PeerBody::Member(message)) => self.member_message(peer, message, io),
             None => {}
         }
     }
 
     fn peer_leads(&mut self, peer: ShardId, io: &mut Io<'_>) {
         self.repeat_sizes(peer, io);
+        self.orphan_members(peer, io);
+        self.members_repeat(peer);
     }
 
     fn parts_have_grown(&mut self, parts: &[PartId], io: &mut Io<'_>) {
@@ -75,10 +79,13 @@ impl Service for StreamsService<'_> {
 
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
         self.share_all_sizes(io);
+        self.begin_consumers(io);
     }
 
     fn tick(&mut self, io: &mut Io<'_>) {
         self.end_waits(io);
+        self.tick_members(io);
+        self.tick_consumers(io);
         if !self.engine.is_restoring() {
             self.retain(io);
         }
@@ -87,6 +94,10 @@ impl Service for StreamsService<'_> {
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
         match task {
             Task::Read(reading) => self.page_is_read(reading, io),
+            Task::Saved(cursor, position) => self.position_is_saved(cursor, position, io),
+            Task::Changed(stream) => self.members_follow(&stream.0, &stream.1, io),
+            Task::Pump(member) => self.pump(member, io),
+            Task::Settled(ticket) => self.answer_settlement(ticket, io),
         }
     }
 
@@ -123,6 +134,8 @@ impl Service for StreamsService<'_> {
         rows: &mut Vec<&(Key, Value)>,
         io: &mut Io<'_>,
     ) -> Result<(), NotRestored> {
+        // Positions are read again from the restored rows.
+        self.streams.consumers = Consumers::default();
         self.restore_streams(transaction, rows, io).ok_or(NotRestored::Damaged)
     }
 }

@@ -175,6 +175,7 @@ impl MqttService<'_> {
             let client = key.split_once('\0')?.1;
             let is_left_out = (options.no_local && client == publication.publisher)
                 || (!may_open && sessions.opening.contains_key(key))
+                || (!sessions.consuming.is_empty() && self.is_to_queue(key))
                 || !deliver.readers.contains(account_of(client), self.engine.config());
             (!is_left_out).then(|| (client, Recipient::of(*options)))
         });

@@ -171,6 +171,8 @@ impl MqttService<'_> {
             (Action::Resume(received), _) => self.resume_client(&name, received, io),
             (Action::Received(seq), _) => self.delivery_received(&name, seq, io),
             (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
+            (Action::Settled(receipts), _) => self.records_answered(&name, &receipts, false, io),
+            (Action::Holding(receipts), _) => self.records_answered(&name, &receipts, true, io),
             (Action::Checked(()), _) => self.end_check(&name, false),
             (Action::Flushed(()), _) => self.retained_flushed(&name, io),
             (Action::Publish(publish), Some(client))
@@ -226,6 +228,7 @@ impl MqttService<'_> {
                     let answer = client.notice(Notice::Done(Done {
                         frame,
                         reasons: done.reasons,
+                        explanation: None,
                     }));
                     self.engine.defer_all((frame != 0).then_some(answer));
                 } else {
@@ -257,6 +260,7 @@ impl MqttService<'_> {
             self.engine.defer(client.notice(Notice::Done(Done {
                 frame,
                 reasons: done.reasons,
+                explanation: self.mqtt.sessions.consuming.refusals.remove(name),
             })));
             for granted in done.granted {
                 self.mqtt.sessions.opening.remove(&*granted.key);

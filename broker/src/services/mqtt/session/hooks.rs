@@ -8,6 +8,7 @@ use crate::engine::session::Receipt;
 use crate::engine::{Findings, Inspect, Io, Loss, Transaction};
 use crate::identity::Identity;
 use crate::link::mqtt::Request;
+use crate::link::streams::MemberMessage;
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{PeerBody, account_of};
@@ -46,6 +47,10 @@ impl Clients for MqttService<'_> {
 
     fn peer_leads(&mut self, peer: ShardId) {
         self.repeat_mqtt_calls(peer);
+    }
+
+    fn member_is_told(&mut self, client: &str, message: MemberMessage, io: &mut Io<'_>) {
+        self.member_hears(client, message, io);
     }
 
     fn effects_done(&mut self) {

@@ -23,6 +23,7 @@ impl Sessions {
 
     /// Gives an account's clients in this shard its new identity. `sessions_per_account_max` bounds them.
     pub(super) fn identify_all(&mut self, account: &str, identity: &SessionIdentity) {
+        self.consuming.tried_at = None;
         let prefix: Box<str> = [account, "/"].concat().into();
         let clients = self.clients.range_mut(prefix.clone()..);
         for (_, client) in clients.take_while(|(name, _)| name.starts_with(&*prefix)) {
@@ -72,6 +73,7 @@ impl MqttService<'_> {
         let grant = Some(grant);
         let reason = match row.map(|row| SessionRow { grant, ..row }) {
             Some(row) if self.identify(&frame_ref.client, &row, io).is_ok() => {
+                self.mqtt.sessions.consuming.tried_at = None;
                 transaction.put(key, &row);
                 Reason::SUCCESS
             }

@@ -221,6 +221,7 @@ impl MqttService<'_> {
                 }
                 None => 0,
             },
+            receive_maximum: connect.receive_maximum,
         }
     }
 
@@ -248,6 +249,7 @@ impl MqttService<'_> {
             self.engine.defer(client.notice(Notice::Connected(connected)));
             self.send_queue(&frame_ref.client, io);
             self.restart_retrieval(&frame_ref.client, io);
+            self.join_queues(&frame_ref.client, io);
         }
     }
 
@@ -270,6 +272,8 @@ impl MqttService<'_> {
             self.update_shared_routes(name, true, io);
             self.send_queue(name, io);
             self.restart_retrieval(name, io);
+            self.join_queues(name, io);
+            self.want_records(name, io);
         }
     }
 
@@ -308,6 +312,7 @@ impl MqttService<'_> {
         if let Some(expiry) = wish.session_expiry.filter(|_| row.expiry > 0) {
             row.expiry = expiry.min(self.engine.config().limits.mqtt.session_expiry_max);
         }
+        self.leave_queues(name, ending.why == "lost" && !wish.is_outage, io);
         match row.expiry {
             0 => self.unsubscribe_all(name, io),
             _ => self.update_shared_routes(name, false, io),

@@ -11,8 +11,10 @@
 //! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
+//! `consuming` makes clients members of the consumers of streams.
 
 mod backlog;
+mod consuming;
 mod counters;
 mod delivering;
 mod fanout;
@@ -102,6 +104,7 @@ pub(crate) struct Sessions {
     /// When shared payloads are looked at.
     payload_deadlines: crate::rows::Deadlines,
     watchers: counters::Watchers,
+    consuming: consuming::Consuming,
     /// The changes of the figures of domains in this step.
     pub(crate) tally: crate::quotas::Tally,
 }

@@ -20,7 +20,7 @@ use heronry_mqtt::Reason;
 const IGNORED: Reason = Reason::NO_MATCHING_SUBSCRIBERS;
 
 /// Asks about the client at a full JID.
-fn as_subject<T>(name: &str, identity: Option<&Identity>, ask: impl FnOnce(&Subject<'_>) -> T) -> T {
+pub(super) fn as_subject<T>(name: &str, identity: Option<&Identity>, ask: impl FnOnce(&Subject<'_>) -> T) -> T {
     let subject = Subject::at(name, identity);
     let id = subject.client.map(client_id);
     ask(&Subject {

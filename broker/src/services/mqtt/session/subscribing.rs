@@ -89,9 +89,15 @@ impl MqttService<'_> {
         for (part, Filter { filter, options }) in filters.into_iter().enumerate() {
             match self.grant_subscription(&frame_ref.client, &filter, options, part, io) {
                 Ok((scope, row)) => {
-                    let query = (!is_wild(&scope.filter)).then(|| PeerBody::MayRead(scope.read_by(&frame_ref.client)));
+                    let consumer = self.queue_in(&frame_ref.client, &filter);
+                    let is_topic = consumer.is_none() && !is_wild(&scope.filter);
+                    let query = is_topic.then(|| PeerBody::MayRead(scope.read_by(&frame_ref.client)));
                     steps += self.await_routes(&frame_ref, part, &scope, query.as_ref(), io);
-                    reasons.push(options.qos as u8);
+                    let (joining, reason) = consumer.map_or((0, Reason(options.qos as u8)), |consumer| {
+                        self.subscribe_to_queue((&frame_ref, part), consumer, options, io)
+                    });
+                    steps += joining;
+                    reasons.push(reason.0);
                     let key = index_key(&scope.filter, &frame_ref.client);
                     granted.push(Granted { part, filter, key, row });
                 }
@@ -137,7 +143,8 @@ impl MqttService<'_> {
             return Err(Reason::QUOTA_EXCEEDED);
         }
         let wants_retained = options.retain_handling == 0 || (options.retain_handling == 1 && is_new);
-        let awaits_retained = wants_retained && scope.group.is_none() && !scope.shards.is_empty();
+        let has_values = scope.group.is_none() && !scope.shards.is_empty() && self.queue_in(name, filter).is_none();
+        let awaits_retained = wants_retained && has_values;
         let row = SubscriptionRow {
             options,
             awaits_retained,
@@ -184,7 +191,9 @@ impl MqttService<'_> {
         for Granted { part, filter, row, .. } in &done.granted {
             if let Some(reason) = done.reasons.get(*part).filter(|reason| Reason(**reason).is_error()) {
                 io.count_refusal(RefusalReason::MqttSubscribe);
-                io.report(Incident::of_mqtt_refusal(name, filter, Reason(*reason)));
+                if self.queue_in(name, filter).is_none() {
+                    io.report(Incident::of_mqtt_refusal(name, filter, Reason(*reason)));
+                }
                 self.set_subscription(name, filter, None, io);
             } else if row.awaits_retained {
                 self.request_retained(name, filter, row.options);
@@ -285,6 +294,8 @@ impl MqttService<'_> {
                 self.send_routes(&mut transaction, name, &scope, options, connected, io);
             }
             self.report_subscription(&mut transaction, name, filter, options, io);
+            self.mqtt.sessions.consuming.note(name, filter, options);
+            self.want_records(name, io);
         }
         self.engine.finish(transaction, io);
         existed
@@ -299,6 +310,7 @@ impl MqttService<'_> {
         self.mqtt.sessions.tally.count(name, Figure::Subscriptions, 1);
         if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
             self.index_subscription(name, &scope, Some(row.options));
+            self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
         }
         if row.awaits_retained {
             self.request_retained(name, filter, row.options);

@@ -15,8 +15,11 @@ const HELD_BYTES_MAX: u32 = 8 << 20;
 /// The credit of one part at most.
 const CREDIT_MAX: Credit = Credit {
     records: 256,
-    bytes: 1 << 20,
+    bytes: 128 << 10,
 };
+
+/// Bytes of the credits that parts have not answered. This paces a backlog.
+const ASKED_BYTES_MAX: u32 = 512 << 10;
 
 /// Room is not spread more thinly than this, because each read has its cost.
 const SHARE_MIN: u32 = 32;
@@ -133,6 +136,24 @@ impl Member {
         std::mem::take(&mut self.held).into_keys().collect()
     }
 
+    /// Forgets the records that an offer withdraws. Returns those that it had.
+    pub(super) fn withdraw(&mut self, part: u32, offer: &Offer) -> Vec<RecordId> {
+        let mut withdrawn = Vec::from_iter(offer.withdrawn.iter().map(|&at| RecordId { at, part }));
+        withdrawn.retain(|id| self.forget(*id).is_some());
+        if let Some(fetch) = self.fetch.as_mut().filter(|_| !withdrawn.is_empty()) {
+            fetch.records.retain(|handed| self.held.contains_key(&handed.record.id()));
+        }
+        withdrawn
+    }
+
+    /// Gives a record back that it has taken and that its owner does not get, and frees its room.
+    pub(super) fn withhold(&mut self, handed: &Handed, outcome: Outcome) {
+        self.room.records = self.room.records.saturating_add(1);
+        self.room.bytes = self.room.bytes.saturating_add(handed.bytes());
+        self.forget(handed.record.id());
+        self.tell(handed.record.id(), outcome, "");
+    }
+
     /// Takes a part's offer. Returns the records that there is room for.
     pub(super) fn take(&mut self, part: u32, offer: Offer, now: Duration) -> Vec<Handed> {
         let Some(source) = self.parts.get_mut(part as usize) else {
@@ -188,7 +209,7 @@ impl Member {
     }
 
     /// Notes that it has a record no more. Returns when it was taken, if it was held.
-    pub(super) fn forget(&mut self, id: RecordId) -> Option<u64> {
+    fn forget(&mut self, id: RecordId) -> Option<u64> {
         let held = self.held.remove(&id)?;
         self.held_bytes = self.held_bytes.saturating_sub(held.bytes);
         Some(held.serial)
@@ -265,6 +286,7 @@ impl Member {
     /// What the parts are to be told now. Those that are not led get no credit.
     pub(super) fn pulls(&mut self, is_led: impl Fn(u32) -> bool, now: Duration) -> Vec<(u32, Pull)> {
         let (mut free, mut ready, mut pulls) = (self.free(), 0, Vec::new());
+        free.bytes = free.bytes.min(ASKED_BYTES_MAX);
         for source in &mut self.parts {
             match source.stage {
                 Stage::Asked(_, since) if now >= since + PATIENCE => source.stage = Stage::Waiting,

@@ -10,7 +10,7 @@
 //! and `settling` has the settlements that are answered.
 
 mod member;
-mod rights;
+pub(super) mod rights;
 mod settling;
 mod traffic;
 
@@ -20,7 +20,7 @@ use std::time::Duration;
 use super::StreamsService;
 use crate::engine::Io;
 use crate::link::SessionId;
-use crate::link::streams::{ConsumerName, Credit, Handed, Outcome, RecordId, Refusal};
+use crate::link::streams::{ConsumerName, Credit, Handed, MemberBody, Outcome, RecordId, Refusal};
 use crate::policy::Subject;
 use member::{Fetch, Member};
 
@@ -33,6 +33,8 @@ pub(crate) struct Members {
     /// Those that ticks look at.
     timed: BTreeSet<MemberId>,
     settling: BTreeMap<u64, settling::Settling>,
+    /// How often a catalog has changed in this term.
+    pub(crate) changes: u64,
 }
 
 /// A member, by a stamp of its shard.
@@ -88,11 +90,11 @@ impl StreamsService<'_> {
         name: ConsumerName,
         io: &mut Io<'_>,
     ) -> Result<MemberId, Refusal> {
-        self.admit(subject, &name, io)?;
+        rights::admit(self.engine, subject, &name, io)?;
         let id = self.engine.stamp(io).0;
         let member = Member::new(owner, subject.account, name, io.elapsed);
         self.streams.members.all.insert(id, member);
-        self.follow_catalog(id, io);
+        self.follow_catalog(id)?;
         self.have_made(id);
         self.touch(id);
         Ok(id)
@@ -146,25 +148,27 @@ impl StreamsService<'_> {
     }
 
     /// Ends a member, which has no more news.
-    pub(crate) fn leave(&mut self, id: MemberId, parting: Parting, io: &Io<'_>) {
+    pub(crate) fn leave(&mut self, id: MemberId, parting: Parting) {
         let Some(mut member) = self.streams.members.all.remove(&id) else {
             return;
         };
         for handed in member.fetch.take().into_iter().flat_map(|fetch| fetch.records) {
-            member.settle(handed.record.id(), Outcome::Decline, "", io.elapsed);
+            member.withhold(&handed, Outcome::Decline);
         }
         if parting != Parting::Keeps {
             member.give_back(parting == Parting::Crashed);
         }
         let consumer = member.consumer;
         for (part, pull) in member.farewells() {
-            self.pull(id, consumer, part, pull);
+            self.tell_part(id, consumer, part, MemberBody::Pull(pull));
         }
     }
+}
 
+impl Members {
     /// The [id](crate::link::streams::Consumer::id) of a member's consumer, once that exists.
     pub(crate) fn consumer_of(&self, id: MemberId) -> Option<u64> {
-        let member = self.streams.members.all.get(&id)?;
+        let member = self.all.get(&id)?;
         (member.consumer != 0).then_some(member.consumer)
     }
 }

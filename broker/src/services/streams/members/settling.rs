@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::rights::no_consumer;
+use super::rights::{admit, no_consumer};
 use super::{MemberId, News};
 use crate::engine::Io;
 use crate::link::streams::{ConsumerName, MemberBody, Outcome, RecordId, Refusal, Settlement};
@@ -45,7 +45,7 @@ impl StreamsService<'_> {
         settle: &Settle<'_>,
         io: &mut Io<'_>,
     ) -> Result<u64, Refusal> {
-        let known = self.admit(subject, settle.consumer, io)?;
+        let known = admit(self.engine, subject, settle.consumer, io)?;
         let (consumer, parts) = known.ok_or_else(|| no_consumer(settle.consumer))?;
         let mut member = settle.member.and_then(|id| self.streams.members.all.get_mut(&id));
         let mut open = BTreeMap::new();
@@ -65,7 +65,7 @@ impl StreamsService<'_> {
         }
         let ticket = self.engine.stamp(io).0;
         for (part, settlement) in &open {
-            self.to_part(ticket, consumer, *part, MemberBody::Settle(settlement.clone()));
+            self.tell_part(ticket, consumer, *part, MemberBody::Settle(settlement.clone()));
         }
         if open.is_empty() {
             self.engine.defer(Task::Settled(ticket));
@@ -104,7 +104,7 @@ impl StreamsService<'_> {
             repeated.extend(open.map(|(part, open)| (*ticket, settling.consumer, *part, open.clone())));
         }
         for (ticket, consumer, part, settlement) in repeated {
-            self.to_part(ticket, consumer, part, MemberBody::Settle(settlement));
+            self.tell_part(ticket, consumer, part, MemberBody::Settle(settlement));
         }
     }
 

@@ -1,0 +1,133 @@
+//! The members of a consumer as one part knows them: their credit, their turns, and the offers that they are to get.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::ledger::{Holder, Takers};
+use crate::link::streams::{Credit, Handed, Offer};
+use crate::link::{ShardId, Term};
+
+/// Bytes of an offer with more than one record. Any link takes that.
+const OFFER_BYTES_MAX: u32 = 128 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Seats {
+    /// Each member with the term of its shard, and its credit.
+    all: BTreeMap<Holder, (Term, Credit)>,
+    /// Those with credit, the next one first.
+    turns: VecDeque<Holder>,
+    /// The offers that are not sent, with the bytes of the last one.
+    offers: BTreeMap<Holder, (Vec<Offer>, u32)>,
+}
+
+impl Seats {
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn has_credit(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    /// How many records the members take, up to `most`.
+    pub(super) fn credit(&self, most: usize) -> usize {
+        let credits = self.turns.iter().take(most).filter_map(|holder| self.all.get(holder));
+        credits.map(|(_, credit)| credit.records as usize).sum::<usize>().min(most)
+    }
+
+    pub(super) fn enter(&mut self, holder: Holder, term: Term) {
+        self.all.entry(holder).or_insert((term, Credit::default()));
+    }
+
+    pub(super) fn leave(&mut self, holder: Holder) {
+        self.end_credit(holder);
+        self.all.remove(&holder);
+        self.offers.remove(&holder);
+    }
+
+    /// The members of a shard's leaders before this term.
+    pub(super) fn of_former_terms(&self, shard: ShardId, term: Term) -> Vec<Holder> {
+        let seats = self.all.range((shard, 0)..=(shard, u64::MAX));
+        seats.filter(|(_, seat)| seat.0 < term).map(|(holder, _)| *holder).collect()
+    }
+
+    /// Takes a member's [credit](crate::link::streams::Pull::credit).
+    pub(super) fn grant(&mut self, holder: Holder, credit: Credit) {
+        if credit.is_used_up() {
+            return self.end_credit(holder);
+        }
+        let Some((_, former)) = self.all.get_mut(&holder) else {
+            return;
+        };
+        if std::mem::replace(former, credit).is_used_up() {
+            self.turns.push_back(holder);
+        }
+        self.offer(holder).is_last = false;
+    }
+
+    /// Gives up a member's credit. One that lives asks again.
+    pub(super) fn end_credit(&mut self, holder: Holder) {
+        if let Some((_, credit)) = self.all.get_mut(&holder)
+            && !std::mem::take(credit).is_used_up()
+        {
+            self.end_turns(holder);
+        }
+    }
+
+    fn end_turns(&mut self, holder: Holder) {
+        if let Some(position) = self.turns.iter().rposition(|other| *other == holder) {
+            self.turns.remove(position);
+        }
+        self.offer(holder).is_last = true;
+    }
+
+    /// The member that gets the next record. The one that has just failed it does only if no other has credit.
+    pub(super) fn next(&mut self, takers: Takers, failed: Option<Holder>) -> Option<Holder> {
+        match takers {
+            Takers::None => None,
+            Takers::Only(holder) => self.all.get(&holder).filter(|seat| !seat.1.is_used_up()).map(|_| holder),
+            Takers::Any => {
+                let turns = if Some(*self.turns.front()?) == failed { 2 } else { 1 };
+                self.turns.rotate_left(turns.min(self.turns.len()));
+                self.turns.back().copied()
+            }
+        }
+    }
+
+    pub(super) fn give(&mut self, holder: Holder, handed: Handed) {
+        let (offers, bytes) = self.offers.entry(holder).or_default();
+        let size = handed.bytes();
+        if *bytes > 0 && bytes.saturating_add(size) > OFFER_BYTES_MAX {
+            offers.push(Offer::default());
+            *bytes = 0;
+        }
+        *bytes = bytes.saturating_add(size);
+        self.offer(holder).records.push(handed);
+        if let Some((_, credit)) = self.all.get_mut(&holder) {
+            credit.take(size);
+            if credit.is_used_up() {
+                self.end_turns(holder);
+            }
+        }
+    }
+
+    /// Tells a member that it has a record no more.
+    pub(super) fn withdraw(&mut self, holder: Holder, at: u64) {
+        if self.all.contains_key(&holder) {
+            self.offer(holder).withdrawn.push(at);
+        }
+    }
+
+    fn offer(&mut self, holder: Holder) -> &mut Offer {
+        let (offers, _) = self.offers.entry(holder).or_default();
+        if offers.is_empty() {
+            offers.push(Offer::default());
+        }
+        let last = offers.len() - 1;
+        &mut offers[last]
+    }
+
+    pub(super) fn take_offers(&mut self) -> impl Iterator<Item = (Holder, Offer)> + use<> {
+        let all = std::mem::take(&mut self.offers).into_iter();
+        all.flat_map(|(holder, (offers, _))| offers.into_iter().map(move |offer| (holder, offer)))
+    }
+}

@@ -1,0 +1,69 @@
+//! Rights to consumers and records. They are asked with the identity that a session has at that moment, for each batch.
+
+use super::super::checks::{self, no_stream, quoted};
+use crate::engine::streams;
+use crate::engine::{Engine, Io};
+use crate::link::mqtt::queue::PREFIX;
+use crate::link::streams::{Consumer, ConsumerName, Record, Refusal, RefusalKind};
+use crate::policy::{Action, Subject};
+use heronry_xmpp::jid::Jid;
+
+/// The refusal for a consumer that does not exist.
+pub(super) fn no_consumer(ConsumerName { stream, name }: &ConsumerName) -> Refusal {
+    let sentence = format!("the stream {} has no consumer {}", quoted(stream), quoted(name));
+    Refusal::new(RefusalKind::NotFound, sentence)
+}
+
+/// Lets a subject use a consumer of its domain. Returns the consumer's id and the number of parts, if it exists.
+///
+/// # Errors
+/// There is no such stream, the name is not valid, or the consumer is not for this subject.
+pub(super) fn admit(
+    engine: &Engine,
+    subject: &Subject<'_>,
+    ConsumerName { stream, name }: &ConsumerName,
+    io: &mut Io<'_>,
+) -> Result<Option<(u64, u32)>, Refusal> {
+    let definition = streams::catalogs(engine).definition(subject.domain(), stream);
+    let definition = definition.ok_or_else(|| no_stream(stream))?;
+    checks::name("consumer", name)?;
+    if !may_subscribe(engine, subject, &[PREFIX, stream, "/", name], io) {
+        let sentence = format!("no access rule lets this account subscribe to `{PREFIX}{stream}/{name}`");
+        return Err(Refusal::new(RefusalKind::Forbidden, sentence));
+    }
+    let Some(consumer) = definition.consumers.get(name) else {
+        return Ok(None);
+    };
+    is_for(consumer, subject.account)?;
+    Ok(Some((consumer.id, definition.stream.parts)))
+}
+
+/// Checks that the sessions of an account may be members of a consumer.
+pub(super) fn is_for(consumer: &Consumer, account: &str) -> Result<(), Refusal> {
+    let why = match &*consumer.account {
+        _ if consumer.is_sink => "is a sink: choose another name",
+        owner if owner.is_empty() || owner == account => return Ok(()),
+        _ => "belongs to another account: choose another name, or have an operator open it to all",
+    };
+    let sentence = format!("the consumer `{}` of the stream `{}` {why}", consumer.name, consumer.stream);
+    Err(Refusal::new(RefusalKind::Forbidden, sentence))
+}
+
+/// Whether a subject may have a record of its domain. A refusal by access rules is counted and traced.
+pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &mut Io<'_>) -> bool {
+    let config = engine.config();
+    let is_open = !record.is_closed
+        || config.policies.rules_of(subject.domain()).is_some()
+        || Subject::at(&record.publisher, None).account == subject.account
+        || Jid::parse(subject.account).is_ok_and(|account| config.administers_own(&account));
+    is_open && may_subscribe(engine, subject, &[&record.message.topic], io)
+}
+
+/// Whether access rules let a subject read the topic of its domain that these pieces make.
+fn may_subscribe(engine: &Engine, subject: &Subject<'_>, topic: &[&str], io: &mut Io<'_>) -> bool {
+    let config = engine.config();
+    !config.policies.have_rules() || {
+        let qualified = format!("{}.{}/{}", config.pubsub_label, subject.domain(), topic.concat());
+        engine.permits(subject, Action::Subscribe, &qualified, io)
+    }
+}
