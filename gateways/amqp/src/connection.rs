@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use crate::{
+    encoding::clear_field,
     link, sasl,
     screen::{HEADER_BYTES, Screen, error, read_frame, with_size},
 };
@@ -40,6 +41,9 @@ const PIPE_BYTES: usize = 16 << 10;
 
 /// What the `close` performative begins with.
 const CLOSE: &[u8] = b"\x00\x53\x18";
+
+/// The index of `drain` among the fields of `flow` (§2.7.4).
+const DRAIN_FIELD: usize = 8;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -83,7 +87,7 @@ pub(crate) async fn serve(gateway: Gateway, mut socket: Socket, peer: IpAddr, ce
     };
     let mut protocol = pin!(connection.run(theirs, fault));
     let is_running = {
-        let (mut input, mut output) = (pin!(input), pin!(pass_output(from_library, to_client)));
+        let (mut input, mut output) = (pin!(input), pin!(pass_output(&connection, from_library, to_client)));
         tokio::select! {
             () = &mut input => true,
             _ = &mut output => true,
@@ -106,7 +110,11 @@ pub(crate) async fn serve(gateway: Gateway, mut socket: Socket, peer: IpAddr, ce
 }
 
 /// Passes the library's frames on, up to its `close`, which is its last (§2.4.3).
-async fn pass_output(library: impl AsyncRead + Unpin, client: impl AsyncWrite + Unpin) -> io::Result<()> {
+async fn pass_output(
+    connection: &Connection,
+    library: impl AsyncRead + Unpin,
+    client: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
     let (mut library, mut client) = (BufReader::new(library), BufWriter::new(client));
     client.write_u64(library.read_u64().await?).await?;
     loop {
@@ -120,6 +128,7 @@ async fn pass_output(library: impl AsyncRead + Unpin, client: impl AsyncWrite + 
         if frame[HEADER_BYTES..].starts_with(CLOSE) {
             break;
         }
+        connection.screen().written(frame);
     }
     client.shutdown().await
 }
@@ -191,10 +200,20 @@ impl Connection {
                 }
                 Err(_) => return library.shutdown().await.ok().and(None),
             };
-            match checked {
-                Ok(frame) => library.write_all(&with_size(&frame)).await.ok()?,
+            let frame = match checked {
+                Ok(frame) => frame,
                 Err(fault) => return Some(fault),
+            };
+            let drained = self.screen().drained.take();
+            if let Some(credit) = drained {
+                // The next frames wait, so that this one's numbers of the session hold when it is passed again.
+                let mut plain = frame.clone();
+                if clear_field(&mut plain[HEADER_BYTES..], DRAIN_FIELD).is_some() {
+                    library.write_all(&with_size(&plain)).await.ok()?;
+                }
+                credit.drain().await;
             }
+            library.write_all(&with_size(&frame)).await.ok()?;
         }
     }
 

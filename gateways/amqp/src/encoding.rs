@@ -23,6 +23,21 @@ pub(crate) fn values(mut input: &[u8]) -> Option<Vec<u8>> {
     Some(checked)
 }
 
+/// Makes the boolean field with this index of a valid performative false.
+pub(crate) fn clear_field(performative: &mut [u8], index: usize) -> Option<()> {
+    let mut rest = &*performative;
+    let code = constructor(&mut rest)?;
+    rest = rest.get(2 * width(code)..)?;
+    (0..index).try_for_each(|_| first_value(&mut rest).map(drop))?;
+    let at = performative.len() - rest.len();
+    match &mut performative[at..] {
+        [code @ 0x41, ..] => *code = 0x42,
+        [0x56, value, ..] => *value = 0,
+        _ => return None,
+    }
+    Some(())
+}
+
 fn copy_value(input: &mut &[u8], out: &mut Vec<u8>, depth: usize) -> Option<()> {
     let whole = *input;
     let code = constructor(input)?;

@@ -1,13 +1,15 @@
-//! The AMQP 1.0 gateway: a connection is a session of an account, and a link's address is a topic or a JID.
+//! The AMQP 1.0 gateway: a connection is a session of an account, and a link's address is a topic, a queue or a JID.
 //!
 //! fe2o3-amqp runs the protocol. `sasl` comes before it, and `screen` checks every frame that it gets.
 
 mod connection;
+mod credit;
 mod encoding;
 #[cfg(test)]
 mod fuzz;
 mod link;
 mod message;
+mod queue;
 mod sasl;
 mod screen;
 mod source;

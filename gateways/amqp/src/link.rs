@@ -27,15 +27,16 @@ pub(crate) async fn accept_links(connection: Arc<Connection>, channel: u16, mut 
     let mut links = JoinSet::new();
     while let Some(attach) = session.next_incoming_attach().await {
         let id = (channel, attach.handle.0);
+        let credit = connection.screen().credit(id);
         // Subscribe first: a client that sees its link open misses nothing from then on.
         let source = match attach.role {
-            Role::Receiver => Some(connection.counted(Source::open(&connection.account, &attach).await)),
+            Role::Receiver => Some(connection.counted(Source::open(&connection.account, &attach, &credit).await)),
             Role::Sender => None,
         };
         while links.try_join_next().is_some() {}
         match (acceptor.accept_incoming_attach(attach, &mut session).await, source) {
             (Ok(LinkEndpoint::Receiver(receiver)), _) => links.spawn(receive(connection.clone(), id, receiver)),
-            (Ok(LinkEndpoint::Sender(sender)), Some(source)) => links.spawn(send(source, sender)),
+            (Ok(LinkEndpoint::Sender(sender)), Some(source)) => links.spawn(send(source, credit, sender)),
             _ => continue,
         };
     }
@@ -88,20 +89,25 @@ async fn route(account: &Session, target: Option<String>, message: Message) -> R
 }
 
 impl Connection {
-    /// Counts a request, and translates its error (§2.8.15).
+    /// Counts a request, and translates its error.
     fn counted<T>(&self, result: Result<T, Error>) -> Result<T, Box<definitions::Error>> {
         self.gateway
             .count(Protocol::Amqp, result.as_ref().map(drop).map_err(|error| error.kind));
-        result.map_err(|Error { kind, text }| match kind {
-            ErrorKind::BadRequest => error(AmqpError::InvalidField, text),
-            ErrorKind::Unauthorized | ErrorKind::Forbidden => error(AmqpError::UnauthorizedAccess, text),
-            ErrorKind::NotFound => error(AmqpError::NotFound, text),
-            ErrorKind::Conflict => error(AmqpError::PreconditionFailed, text),
-            ErrorKind::TooLarge => error(LinkError::MessageSizeExceeded, text),
-            ErrorKind::Unsupported => error(AmqpError::NotImplemented, text),
-            ErrorKind::Busy => error(AmqpError::ResourceLimitExceeded, text),
-            ErrorKind::Unavailable | ErrorKind::Timeout => error(AmqpError::InternalError, text),
-        })
+        result.map_err(translated)
+    }
+}
+
+/// §2.8.15.
+pub(crate) fn translated(Error { kind, text }: Error) -> Box<definitions::Error> {
+    match kind {
+        ErrorKind::BadRequest => error(AmqpError::InvalidField, text),
+        ErrorKind::Unauthorized | ErrorKind::Forbidden => error(AmqpError::UnauthorizedAccess, text),
+        ErrorKind::NotFound => error(AmqpError::NotFound, text),
+        ErrorKind::Conflict => error(AmqpError::PreconditionFailed, text),
+        ErrorKind::TooLarge => error(LinkError::MessageSizeExceeded, text),
+        ErrorKind::Unsupported => error(AmqpError::NotImplemented, text),
+        ErrorKind::Busy => error(AmqpError::ResourceLimitExceeded, text),
+        ErrorKind::Unavailable | ErrorKind::Timeout => error(AmqpError::InternalError, text),
     }
 }
 

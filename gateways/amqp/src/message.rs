@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use fe2o3_amqp::types::{
     messaging::{self, AmqpValue, ApplicationProperties, Body, Data, Header, Properties},
-    primitives::{Symbol, Value},
+    primitives::{Symbol, Timestamp, Value},
 };
-use heronry_gateway::{Error, ErrorKind, Payload};
+use heronry_gateway::{Error, ErrorKind, Payload, StreamRecord};
 use serde_json::Value as Json;
 
 pub(crate) type Message = messaging::Message<Body<Value>>;
@@ -70,6 +70,23 @@ fn time_left(end: SystemTime) -> Duration {
 pub(crate) fn from_value(value: heronry_gateway::Value) -> Message {
     let properties = Properties::builder().message_id(value.id).to(value.topic);
     from_payload(value.payload, properties.build())
+}
+
+/// The record's id, topic, time and publisher are `message-id`, `to`, `creation-time` and `user-id`.
+pub(crate) fn from_record(record: StreamRecord) -> Message {
+    let value = record.value;
+    let since_epoch = value.time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let millis = since_epoch.and_then(|time| i64::try_from(time.as_millis()).ok());
+    let properties = Properties {
+        creation_time: millis.map(Timestamp::from_milliseconds),
+        user_id: value.publisher.map(|publisher| publisher.into_bytes().into()),
+        ..Properties::builder().message_id(value.id).to(value.topic).build()
+    };
+    with_header(
+        from_payload(value.payload, properties),
+        None,
+        record.tries.saturating_sub(1),
+    )
 }
 
 pub(crate) fn from_xmpp(message: &heronry_gateway::Message) -> Message {

@@ -10,14 +10,18 @@ use bytes::BytesMut;
 use fe2o3_amqp::{
     frames::amqp::{FrameBody, FrameDecoder},
     types::{
-        definitions::{AmqpError, Error, ErrorCondition, LinkError, SessionError},
-        performatives::{Flow, Transfer},
+        definitions::{AmqpError, Error, ErrorCondition, LinkError, Role, SessionError},
+        performatives::{Attach, Flow, Transfer},
     },
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio_util::codec::Decoder as _;
 
-use crate::encoding::{first_value, values};
+use crate::{
+    credit::Credit,
+    encoding::{first_value, values},
+    queue,
+};
 
 /// Links of one connection. More: `amqp:resource-limit-exceeded`.
 const LINKS_MAX: usize = 256;
@@ -44,6 +48,8 @@ pub(crate) type LinkId = (u16, u32);
 pub(crate) struct Screen {
     message_bytes_max: usize,
     links: HashMap<LinkId, Link>,
+    /// The last frame drains the link to a queue that has this credit.
+    pub(crate) drained: Option<Credit>,
 }
 
 #[derive(Default)]
@@ -54,6 +60,15 @@ struct Link {
     /// The cost in bytes of each complete message that waits.
     waiting: VecDeque<usize>,
     waiting_cost: usize,
+    queue: Option<QueueLink>,
+}
+
+/// A link on which the client receives from a queue.
+struct QueueLink {
+    name: String,
+    /// The channel and handle by which the library names it.
+    ours: Option<LinkId>,
+    credit: Credit,
 }
 
 /// Reads a frame; `InvalidData` if its size is out of bounds.
@@ -84,6 +99,7 @@ impl Screen {
         Self {
             message_bytes_max,
             links: HashMap::new(),
+            drained: None,
         }
     }
 
@@ -112,14 +128,10 @@ impl Screen {
                     "a disposition covers too many deliveries",
                 ));
             }
-            FrameBody::Attach(attach) => self.attach((channel, attach.handle.0))?,
+            FrameBody::Attach(attach) => self.attach((channel, attach.handle.0), QueueLink::of(attach))?,
             FrameBody::Detach(detach) => drop(self.links.remove(&(channel, detach.handle.0))),
             FrameBody::End(_) => self.links.retain(|id, _| id.0 != channel),
-            FrameBody::Flow(Flow {
-                handle: Some(handle), ..
-            }) => {
-                self.link((channel, handle.0))?;
-            }
+            FrameBody::Flow(flow) => self.flow(channel, &flow)?,
             FrameBody::Transfer { performative, .. } => {
                 let cost = FRAME_OVERHEAD_BYTES + frame.len() + payload.len();
                 frame.extend_from_slice(&self.transfer(channel, &performative, payload, cost)?);
@@ -136,14 +148,67 @@ impl Screen {
         }
     }
 
-    fn attach(&mut self, id: LinkId) -> Result<(), Box<Error>> {
+    /// The credit of a link, which is followed only if its source is a queue.
+    pub(crate) fn credit(&self, id: LinkId) -> Credit {
+        let queue = self.links.get(&id).and_then(|link| link.queue.as_ref());
+        queue.map(|queue| queue.credit.clone()).unwrap_or_default()
+    }
+
+    /// Follows a frame that the library has written, for the links to queues.
+    pub(crate) fn written(&mut self, mut frame: BytesMut) {
+        let mut queues = self
+            .links
+            .values_mut()
+            .filter_map(|link| link.queue.as_mut())
+            .peekable();
+        let Some(Ok(Some(frame))) = queues.peek().map(|_| FrameDecoder {}.decode(&mut frame)) else {
+            return;
+        };
+        match frame.body {
+            FrameBody::Attach(attach) => {
+                let ours = Some((frame.channel, attach.handle.0));
+                for queue in queues {
+                    if attach.role == Role::Sender && queue.name == attach.name {
+                        queue.ours = ours;
+                    } else if queue.ours == ours {
+                        queue.ours = None;
+                    }
+                }
+            }
+            FrameBody::Transfer { performative, .. } if !performative.more => {
+                let ours = Some((frame.channel, performative.handle.0));
+                if let Some(queue) = queues.find(|queue| queue.ours == ours) {
+                    queue.credit.written();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn flow(&mut self, channel: u16, flow: &Flow) -> Result<(), Box<Error>> {
+        let Some(handle) = &flow.handle else { return Ok(()) };
+        let queue = self.link((channel, handle.0))?.queue.as_ref();
+        if let Some(credit) = queue.map(|queue| queue.credit.clone()) {
+            credit.flow(flow);
+            self.drained = flow.drain.then_some(credit);
+        }
+        Ok(())
+    }
+
+    fn attach(&mut self, id: LinkId, queue: Option<QueueLink>) -> Result<(), Box<Error>> {
         if self.links.len() == LINKS_MAX {
             return Err(error(
                 AmqpError::ResourceLimitExceeded,
                 format!("more than {LINKS_MAX} links"),
             ));
         }
-        match self.links.insert(id, Link::default()) {
+        match self.links.insert(
+            id,
+            Link {
+                queue,
+                ..Link::default()
+            },
+        ) {
             Some(_) => Err(error(SessionError::HandleInUse, "the handle is in use")),
             None => Ok(()),
         }
@@ -198,6 +263,17 @@ impl Screen {
     }
 }
 
+impl QueueLink {
+    fn of(attach: Attach) -> Option<Self> {
+        let address = attach.source?.address?;
+        (attach.role == Role::Receiver && address.starts_with(queue::PREFIX)).then(|| Self {
+            name: attach.name,
+            ours: None,
+            credit: Credit::default(),
+        })
+    }
+}
+
 fn undecodable() -> Box<Error> {
     error(AmqpError::DecodeError, "a value is malformed or nested too deeply")
 }
@@ -214,7 +290,7 @@ mod tests {
 
     fn attached() -> Screen {
         let mut screen = Screen::new(1 << 21);
-        screen.attach((0, 0)).unwrap();
+        screen.attach((0, 0), None).unwrap();
         screen
     }
 

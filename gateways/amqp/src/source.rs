@@ -17,8 +17,10 @@ use tokio::{
 };
 
 use crate::{
+    credit::Credit,
     link::invalid,
     message::{self, Message},
+    queue::{self, QueueSource},
     screen::error,
 };
 
@@ -29,6 +31,12 @@ const INBOX: &str = "$inbox";
 const UNSETTLED_MAX: usize = 1024;
 
 pub(crate) enum Source {
+    Queue(Box<QueueSource>),
+    Feed(Feed),
+}
+
+/// A source that comes by itself, whatever the link's credit is.
+pub(crate) enum Feed {
     Topic(Box<Subscription>),
     Inbox(Box<Inbox>),
 }
@@ -42,11 +50,13 @@ struct Transfer {
 }
 
 /// Transfers what a source has until either side detaches.
-pub(crate) async fn send(source: Result<Source, Box<definitions::Error>>, mut sender: Sender) {
+pub(crate) async fn send(source: Result<Source, Box<definitions::Error>>, credit: Credit, mut sender: Sender) {
     let reason = match source {
-        Ok(source) => source.forward(&mut sender).await,
+        Ok(Source::Queue(queue)) => queue.forward(&mut sender).await,
+        Ok(Source::Feed(feed)) => feed.forward(&mut sender).await,
         Err(reason) => Some(reason),
     };
+    credit.end();
     // This fails only if the session has ended.
     let _ = match reason {
         Some(reason) => sender.close_with_error(*reason).await,
@@ -55,7 +65,7 @@ pub(crate) async fn send(source: Result<Source, Box<definitions::Error>>, mut se
 }
 
 impl Source {
-    pub(crate) async fn open(account: &Session, attach: &Attach) -> Result<Self, Error> {
+    pub(crate) async fn open(account: &Session, attach: &Attach, credit: &Credit) -> Result<Self, Error> {
         let source = attach
             .source
             .as_deref()
@@ -63,18 +73,22 @@ impl Source {
         if source.filter.as_ref().is_some_and(|filters| !filters.is_empty()) {
             return Err(Error::new(ErrorKind::Unsupported, "filters are not supported"));
         }
-        let topic = match source
-            .address
-            .as_deref()
-            .ok_or_else(|| invalid("the source needs an address"))?
-        {
-            INBOX => return Ok(Self::Inbox(Box::new(account.messages().await?))),
-            name => account.topic(name)?,
-        };
+        let address = source.address.as_deref();
+        let address = address.ok_or_else(|| invalid("the source needs an address"))?;
+        if let Some(name) = address.strip_prefix(queue::PREFIX) {
+            let queue = QueueSource::open(account, name, credit.clone()).await?;
+            return Ok(Self::Queue(Box::new(queue)));
+        }
+        if address == INBOX {
+            return Ok(Self::Feed(Feed::Inbox(Box::new(account.messages().await?))));
+        }
+        let topic = account.topic(address)?;
         topic.ensure().await?;
-        Ok(Self::Topic(Box::new(topic.subscribe().await?)))
+        Ok(Self::Feed(Feed::Topic(Box::new(topic.subscribe().await?))))
     }
+}
 
+impl Feed {
     /// Ends with the reason to detach, or with `None` if the client has.
     async fn forward(mut self, sender: &mut Sender) -> Option<Box<definitions::Error>> {
         let unsettled = Arc::new(Semaphore::new(UNSETTLED_MAX));

@@ -54,6 +54,11 @@ fn a_message_stays_stored_until_it_is_accepted() {
 }
 
 #[test]
+fn slixmpp_and_rhea_consume_queues() {
+    checks("queues.py", 1);
+}
+
+#[test]
 fn tokens_and_the_hook_log_in_over_every_protocol() {
     checks("logins.py", 3);
 }
