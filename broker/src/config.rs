@@ -132,6 +132,8 @@ pub struct Config {
     pub access_lists: AccessLists,
     /// The policies of the domains. Empty at the start, as the access lists are.
     pub policies: Policies,
+    /// The domains that have streams. Empty at the start, as the access lists are.
+    pub stream_domains: std::collections::BTreeSet<Box<str>>,
     /// The contact addresses of the service (XEP-0157).
     pub contact_addresses: ContactAddresses,
     /// The things service.
@@ -181,6 +183,7 @@ impl Config {
             registration_keys: keys::Settings::default(),
             external_services: external_services::Settings::default(),
             access_lists: AccessLists::default(),
+            stream_domains: std::collections::BTreeSet::new(),
             policies: Policies::default(),
             contact_addresses: ContactAddresses::default(),
             things: crate::things::Settings::default(),

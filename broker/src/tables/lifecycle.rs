@@ -188,6 +188,7 @@ impl Table {
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => OnRestore::WithPart,
             // Deadlines are those of notes about frames.
             Self::Session
+            | Self::StreamRequest
             | Self::Executed
             | Self::Deadline
             | Self::Unavailable
@@ -289,6 +290,7 @@ impl Table {
             | Self::PubsubDirectedPresence
             // Its sessions. An `Unavailable` row stays until all recipients have the unavailable presence.
             | Self::Session
+            | Self::StreamRequest
             | Self::Unavailable => OnRemoval::Forgotten,
             Self::Outbox
             | Self::OutboxLast

@@ -302,6 +302,8 @@ pub enum Table {
     Connection = 237,
     /// (stream, part, consumer): how far a consumer or a sink has come. Written by the shard.
     StreamPosition = 234,
+    /// (kind, session, frame): a session's member of a consumer, or its read that waits. Written by the account.
+    StreamRequest = 244,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

@@ -160,6 +160,8 @@ impl Gateway {
         let mut limits = heronry_client::Limits::default();
         // The broker adds addresses and stamps to stanzas of its own maximum size.
         limits.stanza_bytes_max = 4 * limits.stanza_bytes_max.max(self.limits().stanza_bytes_max);
+        // Up to 1024 requests for records may wait in the broker, and must leave room for all others.
+        limits.requests_max += 1024;
         Options::with_secret(account, secret)
             .servers(self.0.config.broker.iter().cloned())
             .preamble(self.secret().preamble(origin))

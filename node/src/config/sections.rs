@@ -159,6 +159,7 @@ impl Config {
             registration_keys: self.registration.settings(),
             external_services: self.external_services.settings()?,
             access_lists: shard::AccessLists::default(),
+            stream_domains: std::collections::BTreeSet::new(),
             policies: heronry_broker::policy::Policies::default(),
             contact_addresses: self.contact.addresses(),
             things: self.things.settings(),

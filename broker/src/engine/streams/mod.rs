@@ -19,6 +19,8 @@ pub(crate) use parts::{Part, PartId, Parts};
 pub(crate) use rows::{Mark, Stored};
 pub(crate) use tail::{Lack, Resent, Slice, Tail};
 
+use std::sync::Arc;
+
 use prost::Message as _;
 
 use super::{BatchNo, Engine, Event, Io, Output, Transaction};
@@ -54,6 +56,9 @@ pub(crate) fn parts_mut(engine: &mut Engine) -> &mut Parts {
 /// # Errors
 /// When a row cannot be read. A shard must not lead then, since it would acknowledge publishes without their records.
 pub(super) fn load(engine: &mut Engine, io: &Io<'_>) -> Result<(), RowsError> {
+    if !engine.config.stream_domains.is_empty() {
+        Arc::make_mut(&mut engine.config).stream_domains.clear();
+    }
     let prefix = shard_key(Table::StreamCatalog, engine.id.0, &[]);
     for_each_row(io.rows, &prefix, |key, value| {
         let change = Changing::decode(value.clone()).ok()?.change?;
@@ -106,6 +111,14 @@ fn remember(engine: &mut Engine, domain: &str, change: Change) {
     engine.streams.catalogs.apply(domain, change);
     if is_of_stream {
         super::connections::streams_changed(engine, domain);
+    }
+    let (has_streams, known) = (engine.streams.catalogs.of(domain).next().is_some(), &engine.config.stream_domains);
+    if has_streams != known.contains(domain) {
+        let known = &mut Arc::make_mut(&mut engine.config).stream_domains;
+        match has_streams {
+            true => known.insert(domain.into()),
+            false => known.remove(domain),
+        };
     }
 }
 

@@ -16,7 +16,7 @@ pub use members::{
     Credit, Handed, MemberBody, MemberMessage, Offer, Outcome, PROPERTY_ID, PROPERTY_ORIGINAL_ID,
     PROPERTY_ORIGINAL_TOPIC, PROPERTY_PUBLISHER, PROPERTY_REASON, PROPERTY_TIME, PROPERTY_TRIES, Pull, Settlement,
 };
-pub(crate) use peer::{EffectBody, PeerBody, Size, Sizes, Update};
+pub(crate) use peer::{EffectBody, PartPage, PartRead, PeerBody, Size, Sizes, StopRead, Update};
 pub use peer::{PeerMessage, StreamsEffect};
 pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};
 pub use requests::{

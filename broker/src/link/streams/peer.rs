@@ -1,13 +1,13 @@
 //! What shards tell each other about streams.
 
-use super::Changing;
+use super::{Answer, Changing, Read};
 use crate::link::{Durable, ToPeer};
 
 /// A message that is in no outbox: it is lost with the leader of either shard.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerMessage {
     /// `None` if it is of a newer version.
-    #[prost(oneof = "PeerBody", tags = "1, 260")]
+    #[prost(oneof = "PeerBody", tags = "1, 260, 310, 311, 312")]
     pub(crate) body: Option<PeerBody>,
 }
 
@@ -17,6 +17,12 @@ pub(crate) enum PeerBody {
     Sizes(Sizes),
     #[prost(message, tag = "260")]
     Member(super::MemberMessage),
+    #[prost(message, boxed, tag = "310")]
+    Read(Box<PartRead>),
+    #[prost(message, boxed, tag = "311")]
+    Page(Box<PartPage>),
+    #[prost(message, tag = "312")]
+    StopRead(StopRead),
 }
 
 impl From<PeerBody> for ToPeer {
@@ -45,6 +51,47 @@ pub(crate) struct Size {
     pub(crate) first_at: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) last_at: u64,
+}
+
+/// A read of an account, from the shard of its session to a part. It is answered by a [`PartPage`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartRead {
+    /// A stamp of the sender. A read replaces one of the same reader that waits.
+    #[prost(uint64, tag = "1")]
+    pub(crate) reader: u64,
+    #[prost(string, tag = "2")]
+    pub(crate) domain: String,
+    #[prost(message, required, tag = "3")]
+    pub(crate) read: Read,
+    /// Bytes of records after which the page ends.
+    #[prost(uint32, tag = "4")]
+    pub(crate) bytes: u32,
+}
+
+/// The answer to the [`PartRead`] with these first three fields.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartPage {
+    #[prost(uint64, tag = "1")]
+    pub(crate) reader: u64,
+    #[prost(uint32, tag = "2")]
+    pub(crate) part: u32,
+    #[prost(uint64, tag = "3")]
+    pub(crate) after: u64,
+    /// `None` if the part cannot be read now.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) answer: Option<Answer>,
+}
+
+/// A [`PartRead`] that waits needs no answer any more.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct StopRead {
+    #[prost(uint64, tag = "1")]
+    pub(crate) reader: u64,
+    /// The stream's id.
+    #[prost(uint64, tag = "2")]
+    pub(crate) stream: u64,
+    #[prost(uint32, tag = "3")]
+    pub(crate) part: u32,
 }
 
 /// A durable effect: done exactly once, in order.

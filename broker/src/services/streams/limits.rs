@@ -29,9 +29,13 @@ pub struct Limits {
     /// `limits.entry_bytes_max`; beyond it the publish is refused.
     #[serde(with = "units::Bytes")]
     pub copies_bytes_max: usize,
-    /// Reads of operators and sinks that wait for a record in one shard; a further one is refused.
+    /// Reads without a consumer that wait for a record in one shard; a further one is refused.
     #[serde(with = "units::U32")]
     pub waiting_reads_max: usize,
+    /// Subscriptions, fetching members and reads that the XMPP sessions and gateways of one shard have; a further one is
+    /// told to wait.
+    #[serde(with = "units::U32")]
+    pub xmpp_members_max: usize,
 }
 
 impl Default for Limits {
@@ -44,6 +48,7 @@ impl Default for Limits {
             sink_bytes_max: 16 << 10,
             copies_bytes_max: 16 << 20,
             waiting_reads_max: 4096,
+            xmpp_members_max: 4096,
         }
     }
 }

@@ -6,7 +6,8 @@
 //! - `changes` and `checks`: what the first shard makes of a change of a catalog; `catalog`: how all shards take it;
 //! - `retention` deletes records by age and by size, and `sizes` tells it what the other shards have;
 //! - `reading` and `figures` answer operators and sinks, and `leases` gives each sink to one runner;
-//! - `consumers`: positions and dead letters, beside the parts; `members`: those that take records, beside their sessions.
+//! - `consumers`: positions and dead letters, beside the parts; `members`: those that take records, beside their sessions;
+//! - `xmpp` is the service `streams.DOMAIN`.
 
 mod catalog;
 mod changes;
@@ -20,6 +21,7 @@ mod reading;
 mod retention;
 mod service;
 mod sizes;
+mod xmpp;
 
 pub use crate::levels::STREAMS as FEATURE_LEVEL;
 pub use changes::rehearse;
@@ -40,6 +42,7 @@ pub(crate) struct Streams {
     leases: leases::Leases,
     consumers: consumers::Consumers,
     pub(crate) members: members::Members,
+    xmpp: xmpp::Requests,
 }
 
 /// Work that the service leaves to itself.

@@ -1,5 +1,5 @@
-//! Reads of operators and sinks: a scan reads a page of committed records beside the shard's thread, and a read that
-//! finds none waits until its part has grown.
+//! Reads of operators, sinks and accounts: a scan reads a page of committed records beside the shard's thread, and a
+//! read that finds none waits until its part has grown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use super::{StreamsService, Task};
 use crate::engine::scans::{self, Errand};
 use crate::engine::streams::{self, Part, PartId, Stored};
 use crate::engine::{Effect, Event, Io, Output, Transaction};
-use crate::link::streams::{Answer, Page, Read, Record, Refusal, RefusalKind};
+use crate::link::ShardId;
+use crate::link::streams::{Answer, Page, PartPage, PartRead, PeerBody, Read, Record, Refusal, RefusalKind, StopRead};
 use heronry_mqtt::topic;
 use heronry_rows::{Rows, RowsError};
 
@@ -29,19 +30,30 @@ const ROWS: (usize, usize) = (16, 128);
 /// Reads whose wait is ended in one tick.
 const ENDED_MAX: usize = 1024;
 
-/// The reads that wait for a record, by part and ticket.
+/// The reads that wait for a record, by part and asker.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    waiting: BTreeMap<(PartId, u64), Box<Reading>>,
+    waiting: BTreeMap<(PartId, Asker), Box<Reading>>,
     /// No wait ends before this.
     due: Duration,
+}
+
+/// Where the answer to a read goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Asker {
+    /// To a request with this ticket.
+    Operator(u64),
+    /// To a [reader](PartRead::reader) in this shard.
+    Reader(ShardId, u64),
 }
 
 /// A read, and its page so far.
 #[derive(Debug)]
 pub(crate) struct Reading {
-    ticket: u64,
+    asker: Asker,
     read: Read,
+    /// Bytes of records after which its page ends.
+    bytes: usize,
     /// When it stops waiting, by [`Io::elapsed`].
     until: Duration,
     /// The part as it was when the scan began.
@@ -50,10 +62,27 @@ pub(crate) struct Reading {
 }
 
 impl StreamsService<'_> {
-    pub(super) fn read(&mut self, ticket: u64, domain: &str, mut read: Read, io: &mut Io<'_>) {
+    pub(super) fn read(&mut self, ticket: u64, domain: &str, read: Read, io: &mut Io<'_>) {
+        self.read_for(Asker::Operator(ticket), domain, read, PAGE_BYTES, io);
+    }
+
+    /// Reads for an account whose session is in that shard, which decides what it gets of the page.
+    pub(super) fn peer_reads(&mut self, peer: ShardId, request: PartRead, io: &mut Io<'_>) {
+        let (asker, bytes) = (Asker::Reader(peer, request.reader), PAGE_BYTES.min(request.bytes as usize));
+        self.read_for(asker, &request.domain, request.read, bytes, io);
+    }
+
+    /// Forgets a reader's read, if that waits.
+    pub(super) fn peer_stops_reading(&mut self, peer: ShardId, stop: &StopRead) {
+        let (stream, part) = (stop.stream, stop.part);
+        let key = (PartId { stream, part }, Asker::Reader(peer, stop.reader));
+        self.streams.readers.waiting.remove(&key);
+    }
+
+    fn read_for(&mut self, asker: Asker, domain: &str, mut read: Read, bytes: usize, io: &mut Io<'_>) {
         let part = match self.part_for(domain, &mut read) {
             Ok(part) => part,
-            Err(refusal) => return self.engine.defer(answer(ticket, Some(refusal.into()))),
+            Err(refusal) => return self.engine.defer(asker.answer(&read, Some(refusal.into()))),
         };
         let (through, wait) = match read.after {
             u64::MAX => (part.committed.at, Duration::ZERO),
@@ -64,8 +93,9 @@ impl StreamsService<'_> {
             ..Page::default()
         };
         let reading = Reading {
-            ticket,
+            asker,
             read,
+            bytes,
             until: io.elapsed + wait,
             part,
             page,
@@ -83,15 +113,14 @@ impl StreamsService<'_> {
 
     /// Has a read with an empty page scan, wait or end.
     fn go_on(&mut self, mut reading: Box<Reading>, io: &mut Io<'_>) {
-        let (ticket, id) = (reading.ticket, reading.part.id);
+        let (asker, id) = (reading.asker, reading.part.id);
         let Some(part) = streams::parts(self.engine).get(id) else {
-            return self
-                .engine
-                .defer(answer(ticket, Some(no_stream(&reading.read.stream).into())));
+            return self.engine.defer(reading.refusal(no_stream(&reading.read.stream)));
         };
         if reading.page.through < part.committed.at {
             reading.part = part.clone();
-            return scans::for_service(self.engine, reading, answer(ticket, None), io);
+            let failed = asker.answer(&reading.read, None);
+            return scans::for_service(self.engine, reading, failed, io);
         }
         if io.elapsed >= reading.until {
             return self.engine.defer(reading.answer());
@@ -100,10 +129,10 @@ impl StreamsService<'_> {
         if readers.waiting.len() >= self.engine.config().limits.streams.waiting_reads_max {
             let sentence = "as many reads wait for records as `limits.streams.waiting_reads_max` allows";
             let refusal = Refusal::new(RefusalKind::Limit, sentence);
-            return self.engine.defer(answer(ticket, Some(refusal.into())));
+            return self.engine.defer(reading.refusal(refusal));
         }
         readers.due = readers.due.min(reading.until);
-        readers.waiting.insert((id, ticket), reading);
+        readers.waiting.insert((id, asker), reading);
         streams::parts_mut(self.engine).await_records(id);
     }
 
@@ -122,7 +151,8 @@ impl StreamsService<'_> {
 
     pub(super) fn wake_readers(&mut self, id: PartId, io: &mut Io<'_>) {
         let waiting = &mut self.streams.readers.waiting;
-        for (_, reading) in Vec::from_iter(waiting.extract_if((id, 0)..=(id, u64::MAX), |_, _| true)) {
+        let of_part = (id, Asker::Operator(0))..=(id, Asker::Reader(ShardId(u16::MAX), u64::MAX));
+        for (_, reading) in Vec::from_iter(waiting.extract_if(of_part, |_, _| true)) {
             self.go_on(reading, io);
         }
     }
@@ -143,19 +173,41 @@ impl StreamsService<'_> {
     /// Refuses the reads that wait for a stream which the transaction removes.
     pub(super) fn end_readers_of(&mut self, transaction: &mut Transaction, stream: u64, name: &str) {
         let waiting = &mut self.streams.readers.waiting;
-        for ((_, ticket), _) in waiting.extract_if(.., |(id, _), _| id.stream == stream) {
-            transaction.cause(answer(ticket, Some(no_stream(name).into())));
+        for (_, reading) in waiting.extract_if(.., |(id, _), _| id.stream == stream) {
+            transaction.cause(reading.refusal(no_stream(name)));
+        }
+    }
+}
+
+impl Asker {
+    /// The effect that answers a read; with `None`, that it is to be tried again.
+    fn answer(self, read: &Read, found: Option<Answer>) -> Effect {
+        match self {
+            Self::Operator(ticket) => answer(ticket, found),
+            Self::Reader(shard, reader) => {
+                let page = PartPage {
+                    reader,
+                    part: read.part,
+                    after: read.after,
+                    answer: found,
+                };
+                Effect::Peer(shard, PeerBody::Page(Box::new(page)).into())
+            }
         }
     }
 }
 
 impl Reading {
+    fn refusal(&self, refusal: Refusal) -> Effect {
+        self.asker.answer(&self.read, Some(refusal.into()))
+    }
+
     fn answer(self) -> Effect {
         let found = Answer {
             page: Some(self.page),
             ..Answer::default()
         };
-        answer(self.ticket, Some(found))
+        self.asker.answer(&self.read, Some(found))
     }
 
     fn read_back(&mut self, rows: &dyn Rows, limit: usize) -> Result<(), RowsError> {
@@ -212,14 +264,14 @@ impl Errand for Reading {
                     bytes += size;
                     self.page.records.push(record);
                 }
-                if self.page.records.len() >= limit || bytes >= PAGE_BYTES || looked_at >= LOOKED_AT_BYTES {
+                if self.page.records.len() >= limit || bytes >= self.bytes || looked_at >= LOOKED_AT_BYTES {
                     return Ok(());
                 }
             }
             if self.page.through >= self.part.committed.at {
                 return Ok(());
             }
-            count = ((PAGE_BYTES - bytes) / largest).clamp(1, ROWS.1);
+            count = ((self.bytes - bytes) / largest).clamp(1, ROWS.1);
         }
     }
 

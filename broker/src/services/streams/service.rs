@@ -2,15 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use super::consumers::Consumers;
-use super::{Streams, Task};
+use super::{Streams, Task, xmpp};
+use crate::engine::session::Receipt;
 use crate::engine::streams::PartId;
-use crate::engine::{Administered, Departure, Effect, Engine, Io, NotRestored, Service, Transaction, hooks};
+use crate::engine::{
+    Administered, Config, Departure, Effect, Engine, Io, NotRestored, Service, SessionIndex, Transaction, hooks,
+};
 use crate::link::streams::{Answer, EffectBody, PeerBody, PeerMessage, Request, What};
-use crate::link::{Conn, Durable, EdgeId, ShardId};
+use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
 use heronry_rows::{Key, RowsError, Value};
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::spec::Spec;
+use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::xep::queueing;
 
 /// The streams of a shard, during one of its steps.
 pub(crate) struct StreamsService<'a> {
@@ -54,6 +61,9 @@ impl hooks::Streams for StreamsService<'_> {
         match message.body {
             Some(PeerBody::Sizes(sizes)) => self.sizes_arrive(peer, sizes),
             Some(PeerBody::Member(message)) => self.member_message(peer, message, io),
+            Some(PeerBody::Read(request)) => self.peer_reads(peer, *request, io),
+            Some(PeerBody::StopRead(stop)) => self.peer_stops_reading(peer, &stop),
+            Some(PeerBody::Page(page)) => self.xmpp().page_arrives(*page, io),
             None => {}
         }
     }
@@ -62,6 +72,7 @@ impl hooks::Streams for StreamsService<'_> {
         self.repeat_sizes(peer, io);
         self.orphan_members(peer, io);
         self.members_repeat(peer);
+        self.xmpp().peer_leads(peer, io);
     }
 
     fn parts_have_grown(&mut self, parts: &[PartId], io: &mut Io<'_>) {
@@ -80,12 +91,14 @@ impl Service for StreamsService<'_> {
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
         self.share_all_sizes(io);
         self.begin_consumers(io);
+        self.xmpp().begin_term(io);
     }
 
     fn tick(&mut self, io: &mut Io<'_>) {
         self.end_waits(io);
         self.tick_members(io);
         self.tick_consumers(io);
+        self.xmpp().tick(io);
         if !self.engine.is_restoring() {
             self.retain(io);
         }
@@ -118,7 +131,30 @@ impl Service for StreamsService<'_> {
         None
     }
 
-    fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
+    fn specs() -> impl Iterator<Item = &'static Spec> {
+        std::iter::once(&queueing::SPEC)
+    }
+
+    fn domains(config: &Config, of: &str) -> Vec<Box<str>> {
+        Vec::from_iter(xmpp::domain_for(config, of))
+    }
+
+    fn has(config: &Config, to: &Jid) -> bool {
+        xmpp::has(config, to)
+    }
+
+    fn sent(&mut self, sender: SessionIndex, frame: u64, repeat: bool, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+        self.xmpp().sent(sender, frame, repeat, &stanza, io);
+    }
+
+    fn forwarded(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        let reply = xmpp::stateless_reply(self.engine, None, &forward.stanza);
+        self.engine.reply(receipt, reply, io);
+    }
+
+    fn session_ended(&mut self, transaction: &mut Transaction, departure: &Departure, _: &mut Io<'_>) {
+        self.xmpp().session_ended(transaction, departure);
+    }
 
     fn account_removed(&mut self, account: &BareJid, budget: &mut usize, io: &mut Io<'_>) -> bool {
         self.remove_consumers_of(account, budget, io)

@@ -10,6 +10,7 @@ mod reading;
 mod recording;
 mod resent;
 mod retention;
+mod xmpp;
 
 use super::World;
 use crate::link::streams::{

@@ -31,10 +31,18 @@ impl Cursor {
         for &at in &settlement.records {
             let entry = self.ledger.entry(at);
             let is_ahead = (self.through.at + 1..=self.inherited).contains(&at) && self.ahead.get(&at) != Some(&None);
-            if entry.is_none() && !(is_ahead && self.ahead.len() < OPEN_MAX) {
+            let is_open = entry.is_some() || (is_ahead && self.ahead.len() < OPEN_MAX);
+            let holder = entry.map_or(self.ahead.get(&at).copied().flatten(), |entry| entry.place.holder());
+            // A claim that comes too late would otherwise take up its member's room for ever.
+            let is_due = entry.is_some_and(|entry| matches!(entry.place, Place::Due(_)));
+            if let Some(by) = by.filter(|_| outcome == Outcome::Progress)
+                && (!is_open || is_due || holder.is_some_and(|holder| holder != by))
+            {
+                self.seats.withdraw(by, at);
+            }
+            if !is_open {
                 continue;
             }
-            let holder = entry.map_or(self.ahead.get(&at).copied().flatten(), |entry| entry.place.holder());
             let is_own = holder.is_some() && (by.is_none() || by == holder);
             if let Some(holder) = holder
                 && by != Some(holder)

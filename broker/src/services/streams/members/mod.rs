@@ -56,8 +56,6 @@ pub(crate) enum News {
     Joined,
     /// The member is no more: its consumer or its right is gone, or the consumer could not be made.
     Ended(Refusal),
-    /// Records that the session may read, within what it [wants](StreamsService::want).
-    Records(Vec<Handed>),
     /// The answer to a [fetch](StreamsService::fetch).
     Fetched(Vec<Handed>),
     /// These records are the member's no more: they have timed out, the consumer was moved, or another has settled them.
@@ -73,8 +71,6 @@ pub(crate) enum Parting {
     Returns,
     /// Likewise, but its client has vanished without a goodbye, so the oldest of them has failed a try.
     Crashed,
-    /// They stay out until they are settled or time out.
-    Keeps,
 }
 
 impl StreamsService<'_> {
@@ -155,9 +151,7 @@ impl StreamsService<'_> {
         for handed in member.fetch.take().into_iter().flat_map(|fetch| fetch.records) {
             member.withhold(&handed, Outcome::Decline);
         }
-        if parting != Parting::Keeps {
-            member.give_back(parting == Parting::Crashed);
-        }
+        member.give_back(parting == Parting::Crashed);
         let consumer = member.consumer;
         for (part, pull) in member.farewells() {
             self.tell_part(id, consumer, part, MemberBody::Pull(pull));

@@ -38,6 +38,18 @@ pub(super) fn admit(
     Ok(Some((consumer.id, definition.stream.parts)))
 }
 
+/// Lets a subject read a stream of its domain without a consumer.
+///
+/// # Errors
+/// No access rule allows it.
+pub(crate) fn admit_reader(engine: &Engine, subject: &Subject<'_>, stream: &str, io: &mut Io<'_>) -> Result<(), Refusal> {
+    if may_subscribe(engine, subject, &[PREFIX, stream], io) {
+        return Ok(());
+    }
+    let sentence = format!("no access rule lets this account subscribe to `{PREFIX}{stream}`");
+    Err(Refusal::new(RefusalKind::Forbidden, sentence))
+}
+
 /// Checks that the sessions of an account may be members of a consumer.
 pub(super) fn is_for(consumer: &Consumer, account: &str) -> Result<(), Refusal> {
     let why = match &*consumer.account {

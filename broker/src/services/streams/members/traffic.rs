@@ -151,9 +151,7 @@ impl StreamsService<'_> {
         match (message.body, member.map(|member| member.owner.clone())) {
             (Some(MemberBody::Settled(())), _) => self.part_settled(id, part, io),
             (Some(MemberBody::Ended(refusal)), Some(_)) => self.end_member(id, refusal, io),
-            (Some(MemberBody::Offer(offer)), Some(Owner::Session(session))) => {
-                self.session_is_offered((id, session), part, offer, io);
-            }
+            (Some(MemberBody::Offer(offer)), Some(Owner::Session(_))) => self.session_is_offered(id, part, offer, io),
             (Some(offer @ MemberBody::Offer(_)), Some(Owner::Client(name))) => {
                 let message = MemberMessage::new(id, consumer, part, offer);
                 self.engine.defer(Effect::Member(name, Box::new(message)));
@@ -162,23 +160,18 @@ impl StreamsService<'_> {
         }
     }
 
-    fn session_is_offered(&mut self, (id, session): (MemberId, SessionId), part: u32, offer: Offer, io: &mut Io<'_>) {
+    fn session_is_offered(&mut self, id: MemberId, part: u32, offer: Offer, io: &mut Io<'_>) {
         let Some(member) = self.streams.members.all.get_mut(&id) else {
             return;
         };
         let withdrawn = member.withdraw(part, &offer);
         let mut records = member.take(part, offer, io.elapsed);
+        // A session's member has room only while it fetches.
         if let Some(fetch) = &mut member.fetch {
             fetch.records.append(&mut records);
         }
         self.touch(id);
         self.report_withdrawn(id, withdrawn, io);
-        if !records.is_empty() {
-            records = self.screen_for_session(id, session, records, io);
-        }
-        if !records.is_empty() {
-            self.session_hears(session, id, News::Records(records), io);
-        }
     }
 
     /// Takes an offer that an MQTT client has got as an [`Effect::Member`]. Returns the records that the member has
