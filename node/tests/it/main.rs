@@ -54,6 +54,7 @@ mod said;
 mod scheduling;
 mod sdk;
 mod sdk_pubsub;
+mod sdk_streams;
 mod sdk_things;
 mod secret;
 mod security;
