@@ -4,6 +4,8 @@
 mod backups;
 mod bridging;
 mod catalog;
+mod consuming;
+mod consuming_faults;
 mod events;
 mod leases;
 mod reading;

@@ -226,7 +226,7 @@ impl MqttService<'_> {
     }
 
     /// A connection ends, and other members get its records.
-    pub(super) fn leave_queues(&mut self, name: &str, has_crashed: bool, io: &Io<'_>) {
+    pub(super) fn leave_queues(&mut self, name: &str, has_crashed: bool) {
         let sessions = &mut self.mqtt.sessions;
         sessions.consuming.refusals.remove(name);
         let Some(connection) = sessions.consuming.connections.remove(name) else {
@@ -271,7 +271,7 @@ impl MqttService<'_> {
         if let Some((frame_ref, part)) = awaited_by {
             self.frame_step(&frame_ref, part, reason, io);
         }
-        self.want_records(name, io);
+        self.want_records(name);
     }
 
     /// Sends the records of an offer that the client has room for and may read.
@@ -324,7 +324,7 @@ impl MqttService<'_> {
     }
 
     /// Tells a client's members how much room they have, and ends those that it has unsubscribed from.
-    pub(super) fn want_records(&mut self, name: &str, io: &Io<'_>) {
+    pub(super) fn want_records(&mut self, name: &str) {
         let Some(connection) = self.mqtt.sessions.consuming.connections.get_mut(name) else {
             return;
         };
@@ -376,7 +376,7 @@ impl MqttService<'_> {
             client.window = window;
         }
         self.send_queue(name, io);
-        self.want_records(name, io);
+        self.want_records(name);
     }
 }
 

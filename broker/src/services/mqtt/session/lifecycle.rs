@@ -273,7 +273,7 @@ impl MqttService<'_> {
             self.send_queue(name, io);
             self.restart_retrieval(name, io);
             self.join_queues(name, io);
-            self.want_records(name, io);
+            self.want_records(name);
         }
     }
 
@@ -312,7 +312,7 @@ impl MqttService<'_> {
         if let Some(expiry) = wish.session_expiry.filter(|_| row.expiry > 0) {
             row.expiry = expiry.min(self.engine.config().limits.mqtt.session_expiry_max);
         }
-        self.leave_queues(name, ending.why == "lost" && !wish.is_outage, io);
+        self.leave_queues(name, ending.why == "lost" && !wish.is_outage);
         match row.expiry {
             0 => self.unsubscribe_all(name, io),
             _ => self.update_shared_routes(name, false, io),

@@ -415,7 +415,7 @@ impl MqttService<'_> {
         if awaits_queue {
             self.retained_flushed(name, io);
         }
-        self.want_records(name, io);
+        self.want_records(name);
     }
 }
 

@@ -295,7 +295,7 @@ impl MqttService<'_> {
             }
             self.report_subscription(&mut transaction, name, filter, options, io);
             self.mqtt.sessions.consuming.note(name, filter, options);
-            self.want_records(name, io);
+            self.want_records(name);
         }
         self.engine.finish(transaction, io);
         existed

@@ -205,7 +205,7 @@ impl StreamsService<'_> {
         }
         cursor.is_yielding |= dealt.unwrap_or_default();
         let saved = cursor.saved;
-        for (holder, offer) in cursor.seats.take_offers() {
+        for (holder, offer) in cursor.seats.take_offers(cursor.is_yielding) {
             let offer = MemberBody::Offer(Offer { saved, ..offer });
             self.engine.defer(to_member(holder, id, offer));
         }

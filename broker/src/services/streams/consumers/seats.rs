@@ -126,8 +126,10 @@ impl Seats {
         &mut offers[last]
     }
 
-    pub(super) fn take_offers(&mut self) -> impl Iterator<Item = (Holder, Offer)> + use<> {
-        let all = std::mem::take(&mut self.offers).into_iter();
-        all.flat_map(|(holder, (offers, _))| offers.into_iter().map(move |offer| (holder, offer)))
+    /// The offers to send. While the part `is_searching`, no member is told that there are no records.
+    pub(super) fn take_offers(&mut self, is_searching: bool) -> impl Iterator<Item = (Holder, Offer)> {
+        let is_due = move |_: &Holder, (offers, _): &mut (Vec<Offer>, u32)| !is_searching || offers[0] != Offer::default();
+        let due = self.offers.extract_if(.., is_due);
+        due.flat_map(|(holder, (offers, _))| offers.into_iter().map(move |offer| (holder, offer)))
     }
 }
