@@ -170,6 +170,11 @@ fn the_page_works_as_written() {
 }
 
 #[test]
+fn mosquitto_and_paho_consume_a_queue_as_its_page_says() {
+    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/queues.md"));
+}
+
+#[test]
 fn paho_uses_every_feature() {
     let (place, _broker) = start(place());
     assert_eq!(checks(&mut script(&python(), "mqtt_paho.py", &place)), 11);
