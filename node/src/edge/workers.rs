@@ -74,7 +74,7 @@ pub(super) struct Workers<J> {
 
 enum Command<J> {
     Run(J),
-    /// Dropped at the end of the round.
+    /// Dropped when the jobs that are runnable now have had their turns.
     Mark(oneshot::Sender<()>),
 }
 
@@ -120,7 +120,10 @@ struct Worker<J> {
     round: Vec<u32>,
     /// The jobs of fan-outs that are next, and are prefetched.
     bulk: VecDeque<u32>,
-    marks: Vec<oneshot::Sender<()>>,
+    /// The turns that jobs of fan-outs have had.
+    bulk_turns: usize,
+    /// Each with the number of those turns that it waits for.
+    marks: Vec<(usize, oneshot::Sender<()>)>,
 }
 
 struct Slot<J> {
@@ -177,6 +180,7 @@ impl<J: Job> Worker<J> {
             free: Vec::new(),
             round: Vec::new(),
             bulk: VecDeque::new(),
+            bulk_turns: 0,
             marks: Vec::new(),
         };
         // It yields by its own count. tokio's budget would keep it from its events after many commands.
@@ -185,7 +189,6 @@ impl<J: Job> Worker<J> {
     }
 
     async fn run(mut self) {
-        let mut bulk_turns = 0;
         while poll_fn(|context| self.poll_round(context)).await {
             for position in 0..self.round.len() {
                 if position.is_multiple_of(PREFETCHED)
@@ -199,28 +202,18 @@ impl<J: Job> Worker<J> {
                 }
             }
             // Jobs that wake themselves must not keep the runtime from noticing events.
-            let (mut yields, mut share) = {
-                let woken = lock(&self.woken);
-                let bulk = self.bulk.len() + woken.bulk.len();
-                let share = if self.marks.is_empty() {
-                    BULK_TURNS.max(self.round.len())
-                } else {
-                    bulk
-                };
-                (!woken.tokens.is_empty(), share.min(bulk))
-            };
-            while share > 0
-                && let Some(token) = self.next_of_bulk()
-            {
+            let mut yields = !lock(&self.woken).tokens.is_empty();
+            for _ in 0..BULK_TURNS.max(self.round.len()) {
+                let Some(token) = self.next_of_bulk() else { break };
                 self.turn(token);
-                (share, bulk_turns) = (share - 1, (bulk_turns + 1) % BULK_YIELD);
-                if bulk_turns == 0 {
+                self.bulk_turns += 1;
+                if self.bulk_turns.is_multiple_of(BULK_YIELD) {
                     yield_now().await;
                     yields = false;
                 }
             }
             self.round.clear();
-            self.marks.clear();
+            self.marks.retain(|(turns, _)| *turns > self.bulk_turns);
             if yields {
                 yield_now().await;
             }
@@ -232,7 +225,10 @@ impl<J: Job> Worker<J> {
         while let Poll::Ready(command) = self.commands.poll_recv(context) {
             match command {
                 Some(Command::Run(job)) => self.add(job),
-                Some(Command::Mark(mark)) => self.marks.push(mark),
+                Some(Command::Mark(mark)) => {
+                    let waiting = self.bulk.len() + lock(&self.woken).bulk.len();
+                    self.marks.push((self.bulk_turns + waiting, mark));
+                }
                 None => return Poll::Ready(false),
             }
         }
@@ -443,9 +439,8 @@ mod tests {
         workers.caught_up().await;
         let wakers = noted.lock().unwrap().1.clone();
         wake_in_bulk(|| wakers[..999].iter().for_each(Waker::wake_by_ref));
-        while noted.lock().unwrap().0.len() < 2000 {
-            yield_now().await;
-        }
+        // The edge asks this at every tick.
+        workers.caught_up().await;
         let mut turns = noted.lock().unwrap().0.split_off(1000);
         let position = turns.iter().position(|job| *job == 999).unwrap();
         assert!((101..=101 + BULK_TURNS).contains(&position), "{position}");
