@@ -156,7 +156,7 @@ mod tests {
         let texts = ids.map(|id| id.to_string());
         assert!(texts.is_sorted());
         assert_eq!(texts[1], "1798344830123456-0003");
-        assert_eq!(texts.map(|text| text.parse().unwrap()), ids);
+        assert_eq!(texts.map(|text| text.parse::<RecordId>().unwrap()), ids);
         assert_eq!("17".parse::<RecordId>(), Err(NotAnId));
     }
 

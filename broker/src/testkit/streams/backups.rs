@@ -71,7 +71,7 @@ fn ids_and_positions_stay_in_fewer_and_in_more_shards() {
         let catalog = agreed_catalog(&mut world);
         assert_eq!(
             (catalog.streams[0].parts, &catalog.consumers[0]),
-            (shards.max(3).into(), &sink)
+            (u32::from(shards.max(3)), &sink)
         );
 
         for user in USERS {
