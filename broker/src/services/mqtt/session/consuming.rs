@@ -181,7 +181,7 @@ impl MqttService<'_> {
             }
             Connection {
                 receive_maximum: match row.receive_maximum {
-                    0 if row.window < self.engine.config().limits.mqtt.in_flight_max.into() => row.window,
+                    0 if row.window < u32::from(self.engine.config().limits.mqtt.in_flight_max) => row.window,
                     0 => u16::MAX.into(),
                     named => named,
                 },

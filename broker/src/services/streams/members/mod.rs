@@ -1,7 +1,7 @@
 //! Members of consumers, in the shards of their sessions. All protocols use this interface.
 //!
-//! A protocol [joins](StreamsService::join), says how many records it [wants](StreamsService::want) or
-//! [fetches](StreamsService::fetch) one batch, [settles](StreamsService::settle) them, and
+//! A protocol [joins](StreamsService::join), says how many records an MQTT client [wants](StreamsService::want) or
+//! [fetches](StreamsService::fetch) a batch for a session, [settles](StreamsService::settle) them, and
 //! [leaves](StreamsService::leave), at the latest when its session ends. None of these calls back: what follows comes
 //! later as [`News`]. A member lives in memory, so in a new term the protocol joins again, and says what its client
 //! [still has](StreamsService::adopt).
@@ -52,11 +52,9 @@ pub(crate) enum Owner {
 /// What a session hears about one of its members, or about a settlement, by [`StreamsService::session_hears`].
 #[derive(Debug)]
 pub(crate) enum News {
-    /// The consumer exists. This or [`Self::Ended`] is the first news of a member.
-    Joined,
     /// The member is no more: its consumer or its right is gone, or the consumer could not be made.
     Ended(Refusal),
-    /// The answer to a [fetch](StreamsService::fetch).
+    /// The answer to a [fetch](StreamsService::fetch): records that the session may read.
     Fetched(Vec<Handed>),
     /// These records are the member's no more: they have timed out, the consumer was moved, or another has settled them.
     Withdrawn(Vec<RecordId>),
@@ -96,7 +94,7 @@ impl StreamsService<'_> {
         Ok(id)
     }
 
-    /// Sets how many more records a member takes. Each record that it is given counts this down.
+    /// Sets how many more records the member of an MQTT client takes. Each record that it is given counts this down.
     pub(crate) fn want(&mut self, id: MemberId, records: u32) {
         let bytes = u32::MAX;
         if let Some(member) = self.streams.members.all.get_mut(&id) {

@@ -1,5 +1,7 @@
 //! A member's traffic with the parts and with the first shard, and the news for its owner.
 
+use std::sync::Arc;
+
 use super::member::PATIENCE;
 use super::rights::{admit, may_read, no_consumer};
 use super::{MemberId, News, Owner, Parting};
@@ -95,7 +97,7 @@ impl StreamsService<'_> {
         };
         let is_led = |part| shard_of_part(part, shards) == here || peers.is_led(shard_of_part(part, shards));
         let (consumer, pulls) = (member.consumer, member.pulls(is_led, io.elapsed));
-        let has_joined = member.joining.take_if(|_| consumer != 0).is_some();
+        let joined = member.joining.take_if(|_| consumer != 0).map(|_| member.owner.clone());
         // The edge of an MQTT client has a time-out of its own, and a stored subscription needs none.
         let late_at = member.joining.filter(|_| matches!(member.owner, Owner::Session(_)));
         let is_late = late_at.is_some_and(|since| io.elapsed > since + self.engine.config().limits.forward_timeout);
@@ -114,8 +116,8 @@ impl StreamsService<'_> {
         if is_late {
             let sentence = "the consumer cannot be made now: try again";
             self.end_member(id, Refusal::new(RefusalKind::Limit, sentence), io);
-        } else if has_joined {
-            self.tell_owner(id, (MemberBody::Joined(()), News::Joined), io);
+        } else if let Some(Owner::Client(name)) = joined {
+            self.tell_client(name, MemberMessage::new(id, 0, 0, MemberBody::Joined(())));
         }
         if is_fetched {
             self.answer_fetch(id, io);
@@ -153,22 +155,21 @@ impl StreamsService<'_> {
             (Some(MemberBody::Ended(refusal)), Some(_)) => self.end_member(id, refusal, io),
             (Some(MemberBody::Offer(offer)), Some(Owner::Session(_))) => self.session_is_offered(id, part, offer, io),
             (Some(offer @ MemberBody::Offer(_)), Some(Owner::Client(name))) => {
-                let message = MemberMessage::new(id, consumer, part, offer);
-                self.engine.defer(Effect::Member(name, Box::new(message)));
+                self.tell_client(name, MemberMessage::new(id, consumer, part, offer));
             }
             _ => {}
         }
     }
 
+    /// A session's member has room only while it fetches.
     fn session_is_offered(&mut self, id: MemberId, part: u32, offer: Offer, io: &mut Io<'_>) {
         let Some(member) = self.streams.members.all.get_mut(&id) else {
             return;
         };
         let withdrawn = member.withdraw(part, &offer);
-        let mut records = member.take(part, offer, io.elapsed);
-        // A session's member has room only while it fetches.
+        let records = member.take(part, offer, io.elapsed);
         if let Some(fetch) = &mut member.fetch {
-            fetch.records.append(&mut records);
+            fetch.records.extend(records);
         }
         self.touch(id);
         self.report_withdrawn(id, withdrawn, io);
@@ -241,25 +242,15 @@ impl StreamsService<'_> {
     fn end_member(&mut self, id: MemberId, refusal: Refusal, io: &mut Io<'_>) {
         let owner = self.streams.members.all.get(&id).map(|member| member.owner.clone());
         self.leave(id, Parting::Returns);
-        if let Some(owner) = owner {
-            self.tell(owner, id, (MemberBody::Ended(refusal.clone()), News::Ended(refusal)), io);
-        }
-    }
-
-    fn tell_owner(&mut self, id: MemberId, what: (MemberBody, News), io: &mut Io<'_>) {
-        if let Some(member) = self.streams.members.all.get(&id) {
-            self.tell(member.owner.clone(), id, what, io);
-        }
-    }
-
-    fn tell(&mut self, owner: Owner, id: MemberId, (for_client, for_session): (MemberBody, News), io: &mut Io<'_>) {
         match owner {
-            Owner::Session(session) => self.session_hears(session, id, for_session, io),
-            Owner::Client(name) => {
-                let message = MemberMessage::new(id, 0, 0, for_client);
-                self.engine.defer(Effect::Member(name, Box::new(message)));
-            }
+            Some(Owner::Session(session)) => self.session_hears(session, id, News::Ended(refusal), io),
+            Some(Owner::Client(name)) => self.tell_client(name, MemberMessage::new(id, 0, 0, MemberBody::Ended(refusal))),
+            None => {}
         }
+    }
+
+    fn tell_client(&mut self, name: Arc<str>, message: MemberMessage) {
+        self.engine.defer(Effect::Member(name, Box::new(message)));
     }
 
     /// A shard has a new leader, which knows no member and no request.

@@ -107,8 +107,7 @@ impl StreamsService<'_> {
             (News::Fetched(records), Some(sender)) => xmpp.fetched(&sender, id, records, io),
             (News::Withdrawn(records), Some(sender)) => xmpp.withdrawn(&sender, id, records, io),
             (News::Ended(refusal), Some(sender)) => xmpp.member_ended(&sender, id, refusal, io),
-            // Its members only fetch, and the answer says that they have joined.
-            (News::Joined, _) | (_, None) => {}
+            (_, None) => {}
         }
     }
 }
