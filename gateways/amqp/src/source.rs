@@ -1,6 +1,9 @@
 //! Sources (AMQP 1.0 §3.5.3): what a client receives, and what its outcomes mean (§3.4).
 
-use std::{sync::Arc, time::SystemTime};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use fe2o3_amqp::{
     Sender,
@@ -10,7 +13,7 @@ use fe2o3_amqp::{
         performatives::Attach,
     },
 };
-use heronry_gateway::{Delivery, Error, ErrorKind, Inbox, Session, Subscription};
+use heronry_gateway::{Delivery, Error, ErrorKind, Inbox, Matches, Session, Subscription, Value, random_id};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::timeout,
@@ -38,6 +41,7 @@ pub(crate) enum Source {
 /// A source that comes by itself, whatever the link's credit is.
 pub(crate) enum Feed {
     Topic(Box<Subscription>),
+    Filter(Box<Matches>),
     Inbox(Box<Inbox>),
 }
 
@@ -81,6 +85,9 @@ impl Source {
         }
         if address == INBOX {
             return Ok(Self::Feed(Feed::Inbox(Box::new(account.messages().await?))));
+        }
+        if let Some(wildcards) = account.wildcards(&random_id(), [address], Duration::ZERO)? {
+            return Ok(Self::Feed(Feed::Filter(Box::new(wildcards.subscribe().await?))));
         }
         let topic = account.topic(address)?;
         topic.ensure().await?;
@@ -142,24 +149,34 @@ impl Feed {
         }
     }
 
-    /// Cancel safe.
+    /// Cancel safe for an inbox; the others are cancelled only with their link.
     async fn next(&mut self) -> Option<Transfer> {
         match self {
             Self::Topic(subscription) => {
                 let value = subscription.next().await?;
-                let expires = subscription.expires();
-                Some(Transfer {
-                    message: message::with_header(message::from_value(value), expires, 0),
-                    expires,
-                    delivery: None,
-                })
+                Some(Transfer::of_value(value, subscription.expires()))
             }
+            Self::Filter(matches) => loop {
+                let found = matches.next().await?;
+                matches.accept(&found);
+                if found.is_readable().await {
+                    return Some(Transfer::of_value(found.value, found.expires));
+                }
+            },
             Self::Inbox(inbox) => Some(Transfer::of(inbox.take().await?, 0)),
         }
     }
 }
 
 impl Transfer {
+    fn of_value(value: Value, expires: Option<SystemTime>) -> Self {
+        Self {
+            message: message::with_header(message::from_value(value), expires, 0),
+            expires,
+            delivery: None,
+        }
+    }
+
     fn of(delivery: Delivery, failures: u32) -> Self {
         Self {
             message: message::with_header(message::from_xmpp(&delivery.message), delivery.expires, failures),

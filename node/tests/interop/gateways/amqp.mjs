@@ -99,12 +99,20 @@ const checks = {
     assert.equal((await hers()).body, "there? yes");
   },
 
+  async a_wildcard_gets_topics_that_are_made_later() {
+    const matched = await receiver(juliet, "later/+/temp");
+    await http("PUT", "later/1/temp", "21");
+    const { to, body } = await matched();
+    assert.deepEqual([to, body], ["later/1/temp", "21"]);
+    matched.link.close();
+  },
+
   async refusals_leave_the_connection_open() {
     assert.equal(await relay({ body: "1" }), "amqp:invalid-field");
     assert.equal(await relay({ to: "plant/#", body: "1" }), "amqp:invalid-field");
     assert.equal(await publish({ body: sequence([1]) }), "amqp:not-implemented");
     assert.equal(await publish({ body: "x".repeat(1_050_000) }), "amqp:link:message-size-exceeded");
-    assert.equal(await failure(juliet.open_receiver("plant/#")), "amqp:invalid-field");
+    assert.equal(await failure(juliet.open_receiver("plant/#/temp")), "amqp:invalid-field");
     const [ended] = await Promise.all([failure(next.link), http("DELETE", "plant/7/temp")]);
     assert.equal(ended, "amqp:link:detach-forced");
     assert.equal(await publish({ body: "1" }), "accepted");
