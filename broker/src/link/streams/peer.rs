@@ -51,6 +51,9 @@ pub(crate) struct Size {
     pub(crate) first_at: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) last_at: u64,
+    /// The time of the newest record that is deleted.
+    #[prost(uint64, tag = "5")]
+    pub(crate) floor_at: u64,
 }
 
 /// A read of an account, from the shard of its session to a part. It is answered by a [`PartPage`].

@@ -118,22 +118,31 @@ impl StreamsService<'_> {
         cuts.len()
     }
 
-    /// This shard's share of the oldest records of a stream that is too large. A sixteenth of its bound becomes free.
+    /// This shard's share of the oldest records of a stream that is too large. A sixteenth of its bound becomes free,
+    /// and up to another where a part has older records than those that other parts have lost.
     ///
     /// Every shard estimates the time up to which all parts together have that much. Where records are spread so
     /// unevenly that a few ticks do not mend the estimate, the bound counts for more than the order between parts.
     fn oldest(&mut self, stream: &Stream, parts: Vec<Part>) -> Vec<Cut> {
         let sizes = Vec::from_iter(self.sizes_of(stream.id));
         let total: u64 = sizes.iter().map(|size| size.bytes).sum();
-        if total <= stream.max_bytes {
-            self.streams.retention.too_large_for.remove(&stream.id);
-            return Vec::new();
-        }
-        self.look_again(stream.id);
-        let ticks = self.streams.retention.too_large_for.entry(stream.id).or_default();
-        *ticks = ticks.saturating_add(1);
-        let horizon = horizon(&sizes, total - stream.max_bytes + stream.max_bytes / 16);
-        let through = if *ticks <= CAREFUL_TICKS { horizon } else { u64::MAX };
+        let (max, too_large_for) = (stream.max_bytes, &mut self.streams.retention.too_large_for);
+        let (horizon, through) = if total > max {
+            let ticks = too_large_for.entry(stream.id).or_default();
+            *ticks = ticks.saturating_add(1);
+            let horizon = horizon(&sizes, total - (max - max / 16));
+            let through = if *ticks <= CAREFUL_TICKS { horizon } else { u64::MAX };
+            self.look_again(stream.id);
+            (horizon, through)
+        } else {
+            too_large_for.remove(&stream.id);
+            // Other shards may have made room before this one has heard of the need.
+            let deleted = sizes.iter().map(|size| size.floor_at).max().unwrap_or(0);
+            if total <= max - max / 8 || !parts.iter().any(|part| (1..=deleted).contains(&part.first_at)) {
+                return Vec::new();
+            }
+            (horizon(&sizes, total - (max - max / 8)), deleted)
+        };
         let cut = |part: Part| Cut {
             bytes: bytes_through(&size_of_part(&part), horizon),
             part,
@@ -233,6 +242,7 @@ mod tests {
             bytes,
             first_at,
             last_at,
+            floor_at: 0,
         }
     }
 

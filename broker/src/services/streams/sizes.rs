@@ -25,6 +25,7 @@ pub(super) fn size_of_part(part: &Part) -> Size {
         bytes: part.bytes(),
         first_at: part.first_at,
         last_at: if part.first_at == 0 { 0 } else { part.head.at },
+        floor_at: part.floor.at,
     }
 }
 
@@ -142,6 +143,7 @@ impl StreamsService<'_> {
                 .min()
                 .unwrap_or(0),
             last_at: sum.last_at.max(size.last_at),
+            floor_at: sum.floor_at.max(size.floor_at),
         })?;
         let reported = self.streams.sizes.0.get(&id);
         let is_news = |reported: &Size| {

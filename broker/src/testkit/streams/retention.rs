@@ -120,7 +120,7 @@ fn one_publisher_fills_the_whole_stream_and_the_oldest_records_of_all_parts_go()
     world.calm();
     let left = numbers(&mut world);
     assert!(left[0] > 120 && left.ends_with(&Vec::from_iter(150..230)), "{left:?}");
-    assert!((MAX_BYTES * 7 / 8..=MAX_BYTES).contains(&bytes(&mut world)));
+    assert!((MAX_BYTES * 5 / 6..=MAX_BYTES).contains(&bytes(&mut world)));
 }
 
 #[test]
