@@ -167,15 +167,6 @@ pub(super) fn session_disconnected(
     });
 }
 
-/// Has a shard give later events greater numbers than this one has given, before a device's session moves there.
-pub(crate) fn pass_on_number(engine: &mut Engine, transaction: &mut Transaction, to: ShardId, io: &mut Io<'_>) {
-    let state = DeviceState {
-        number: engine.stamp(io).0,
-        ..DeviceState::default()
-    };
-    engine.enqueue_effect(transaction, to, state.into(), io);
-}
-
 /// Finds the domains that have rows, at the start of a term.
 ///
 /// # Errors
@@ -252,8 +243,8 @@ pub(super) fn restore(
     let message = ConnectionEvent::read(&row.event)?.restored(io.now.0).message();
     // The copies for many streams would not fit into the batch of the chunk.
     let ((first, further), mut own) = (row.streams.split_at(row.streams.len().min(1)), Transaction::of_shard());
-    record(engine, transaction, jid, &message, (first, Claim::Admitted), io);
-    record(engine, &mut own, jid, &message, (further, Claim::Admitted), io);
+    record(engine, transaction, jid, &message, (first, Claim::Restored), io);
+    record(engine, &mut own, jid, &message, (further, Claim::Restored), io);
     engine.finish(own, io);
     Some(())
 }

@@ -268,6 +268,10 @@ impl Session {
                 .transition
                 .iter_mut()
                 .for_each(|transition| transition.is_in_use = true),
+            Notice::NotBefore(stamp) => {
+                let terms = self.transition.as_mut().and_then(|it| it.connect.as_mut());
+                terms.into_iter().for_each(|terms| terms.request.not_before = stamp);
+            }
             Notice::Elsewhere(shard) => self.move_to(shard, cx),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),

@@ -39,6 +39,8 @@ pub(crate) enum Claim {
     Unrefusable,
     /// It has QoS 0, and is left out. So it is in a domain that has reached its quota of stored bytes.
     Volatile,
+    /// A restore makes it, after the rows of all parts. It is always recorded.
+    Restored,
 }
 
 /// Whether streams of a domain record a publish of about so many bytes.
@@ -76,6 +78,7 @@ pub(crate) fn append_where(
     let recording = engine.streams.catalogs.recording(entry.domain, &entry.message.topic);
     for stream in recording.filter(is_wanted) {
         let is_left_out = match entry.claim {
+            Claim::Restored => false,
             // The running counts of a part are not known before its rows are.
             _ if engine.restoring => true,
             Claim::Admitted => false,

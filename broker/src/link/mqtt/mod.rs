@@ -65,7 +65,7 @@ pub struct ImportedValue {
 /// The state of a device, from the shard of its session to that of its topic. Not below feature level 14.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct DeviceState {
-    /// The qualified topic. Without one, it only tells the shard that later events have a greater number.
+    /// The qualified topic.
     #[prost(string, tag = "1")]
     pub(crate) topic: String,
     /// The number of the event.
@@ -184,6 +184,10 @@ pub struct Connect {
     /// What the login gives this session. Not below feature level 12.
     #[prost(message, optional, boxed, tag = "120")]
     pub grant: Option<Box<LoginGrant>>,
+    /// A stamp of the account's shard, where the client may have had a session. Its connection events in another shard
+    /// get greater numbers, whatever the clocks say.
+    #[prost(uint64, tag = "270")]
+    pub not_before: u64,
 }
 
 /// PUBLISH from a client.
@@ -307,6 +311,9 @@ pub enum Notice {
     /// below feature level 11.
     #[prost(uint32, tag = "30")]
     Elsewhere(u32),
+    /// Precedes [`Notice::Elsewhere`], for [`Connect::not_before`]. Not below feature level 14.
+    #[prost(uint64, tag = "270")]
+    NotBefore(u64),
     /// Records of a consumer for the client. Not below feature level 14.
     #[prost(message, tag = "260")]
     Records(queue::Records),
@@ -316,7 +323,7 @@ pub enum Notice {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Envelope {
     /// `None` if it is of a newer program.
-    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30, 260")]
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30, 260, 270")]
     pub notice: Option<Notice>,
 }
 

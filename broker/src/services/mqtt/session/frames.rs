@@ -276,7 +276,7 @@ impl MqttService<'_> {
         let lane = Lane::of(&action);
         let running = match action {
             Action::Publish(publish) => {
-                match publish.is_resent.then(|| self.recognize(&frame_ref, &publish, io)) {
+                match (publish.is_resent || repeat).then(|| self.recognize(&frame_ref, repeat, &publish, io)) {
                     None | Some(Resend::New) => self.client_publishes(frame_ref, repeat, publish, io),
                     // Its answer is known, and waits for its turn as that of a refusal does.
                     Some(Resend::Recorded) => self.begin_turn(frame_ref, false, Err(Reason::SUCCESS), publish, io),

@@ -193,6 +193,7 @@ impl MqttService<'_> {
         connect: Connect,
         io: &mut Io<'_>,
     ) -> SessionRow {
+        self.engine.advance_clock(connect.not_before);
         let connection = self.engine.stamp(io).0;
         let limits = &self.engine.config().limits.mqtt;
         let in_flight_max = u32::from(limits.in_flight_max.max(1));

@@ -68,9 +68,16 @@ impl Errand for Slice {
 }
 
 impl MqttService<'_> {
-    /// Finds out whether a message with QoS 1 and the DUP flag has been published on a former connection.
-    pub(super) fn recognize(&mut self, frame_ref: &FrameRef, publish: &link::Publish, io: &mut Io<'_>) -> Resend {
-        let Some((id, resent)) = self.question(frame_ref, publish, io) else {
+    /// Finds out whether a message with QoS 1 and the DUP flag has been published on a former connection. On a lone
+    /// node, which notes no frames, the same goes for one that its edge `repeat`s after the shard has started over.
+    pub(super) fn recognize(
+        &mut self,
+        frame_ref: &FrameRef,
+        repeat: bool,
+        publish: &link::Publish,
+        io: &mut Io<'_>,
+    ) -> Resend {
+        let Some((id, resent)) = self.question(frame_ref, repeat, publish, io) else {
             return Resend::New;
         };
         let Resending { tails, renewed } = &mut self.mqtt.sessions.resending;
@@ -108,9 +115,17 @@ impl MqttService<'_> {
     }
 
     /// The part that would have a message, and what it is asked; `None` if the message is new in any case.
-    fn question(&self, frame_ref: &FrameRef, publish: &link::Publish, io: &Io<'_>) -> Option<(PartId, Resent)> {
+    fn question(
+        &self,
+        frame_ref: &FrameRef,
+        repeat: bool,
+        publish: &link::Publish,
+        io: &Io<'_>,
+    ) -> Option<(PartId, Resent)> {
         let (name, connection) = (&frame_ref.client, frame_ref.connection);
-        if !is_resending(connection, io) || self.mqtt.sessions.resending.renewed.contains(&connection) {
+        let is_of_edge = repeat && publish.message.qos == 1 && self.engine.is_alone();
+        let is_of_client = publish.is_resent && is_resending(connection, io);
+        if !(is_of_edge || is_of_client) || self.mqtt.sessions.resending.renewed.contains(&connection) {
             return None;
         }
         let recording =
@@ -118,9 +133,9 @@ impl MqttService<'_> {
         // All have got the message in one batch, or else are younger than it.
         let oldest = recording.map(|stream| stream.id).min()?;
         let row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
-        let resent = Resent::new(name, publish.id, &publish.message, (row.began, connection));
-        row.was_present
-            .then_some((PartId::of_shard(oldest, self.engine.id()), resent))
+        let began = if row.was_present { row.began } else { connection };
+        let resent = Resent::new(name, publish.id, &publish.message, (began, connection));
+        (is_of_edge || row.was_present).then_some((PartId::of_shard(oldest, self.engine.id()), resent))
     }
 
     fn read_tail(&mut self, id: PartId, lack: Lack, io: &mut Io<'_>) {

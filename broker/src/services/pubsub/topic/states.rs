@@ -42,7 +42,7 @@ impl PubsubService<'_> {
     /// Takes a state in the transaction that notes its effect.
     pub(crate) fn state_arrives(&mut self, transaction: &mut Transaction, state: DeviceState, io: &mut Io<'_>) {
         let Some(address) = NodeAddress::of_entity(&state.topic) else {
-            return self.engine.advance_clock(state.number);
+            return;
         };
         let (origin, failure) = (Jid::from(&address.service), "the state of a device cannot be published");
         self.change_node(transaction, &address, &origin, failure, io, |cx| publish(cx, state));

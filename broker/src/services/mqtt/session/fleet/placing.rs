@@ -56,6 +56,9 @@ impl MqttService<'_> {
     ) {
         let mut transaction = transaction_of(name);
         let awaited = self.awaited_for(&mut transaction, account_of(name), account, host, io);
+        if connections::is_watched(self.engine, name) {
+            transaction.cause(notice_to(edge, conn, Notice::NotBefore(self.engine.stamp(io).0)));
+        }
         let answer = || notice_to(edge, conn, Notice::Elsewhere(host.0.into()));
         let late = match awaited.is_empty() {
             true => answer(),
@@ -63,9 +66,6 @@ impl MqttService<'_> {
         };
         let left = &self.mqtt.sessions.fleets.left.names;
         if left.iter().any(|names| names.contains(name)) {
-            if connections::is_watched(self.engine, name) {
-                connections::pass_on_number(self.engine, &mut transaction, host, io);
-            }
             self.engine
                 .answer_after_all_effects(&mut transaction, answer(), late, io);
         } else if awaited.is_empty() {
