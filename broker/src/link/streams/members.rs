@@ -85,7 +85,7 @@ pub struct Pull {
     /// that is used up, the part gives up the last one, and answers if some of that was left.
     #[prost(message, optional, tag = "2")]
     pub credit: Option<Credit>,
-    /// The member is gone. Its records wait for their time-out, unless they are settled.
+    /// The member is gone. Other members get its records, also those that are on their way to it.
     #[prost(bool, tag = "3")]
     pub leaves: bool,
 }
@@ -139,12 +139,10 @@ pub enum Outcome {
     Release = 2,
     /// It becomes a dead letter.
     Reject = 3,
-    /// It goes to the next member, and no try is counted.
-    Return = 4,
-    /// As [`Self::Return`], and the member has not seen it.
-    Decline = 5,
+    /// The member's client has not seen it. It goes to the next member, and no try is counted.
+    Decline = 4,
     /// The member may not read it, so the consumer goes on without it.
-    Skip = 6,
+    Skip = 5,
 }
 
 /// What a part tells a member.

@@ -221,6 +221,18 @@ fn a_record_that_times_out_goes_to_another_member_and_at_last_to_the_dead_letter
 }
 
 #[test]
+fn many_records_become_dead_letters_in_several_steps_and_each_once() {
+    let mut world = queue(|consumer| consumer.tries_max = 1);
+    let (publisher, member) = (world.client("ann/p"), world.manual_member("bob/m", Connect::default()));
+    for _ in 0..1500 {
+        world.publish(publisher, message("t", "", 0));
+    }
+    world.sleep(31);
+    assert_eq!((world.got(member).len(), world.dead_reasons().len()), (1500, 1500));
+    assert_eq!(world.consumed(|it| it.lag), 0);
+}
+
+#[test]
 fn records_do_not_time_out_behind_those_that_a_slow_member_works_on() {
     let mut world = queue(|consumer| consumer.tries_max = 1);
     let member = world.manual_member("bob/m", Connect::default());

@@ -7,12 +7,12 @@ use super::ledger::{Entry, Holder, Ledger, Place};
 use super::row::{self, Counts, PositionRow};
 use super::seats::Seats;
 use crate::engine::streams::{Mark, Part, PartId, Stored};
-use crate::link::streams::{Consumer, ConsumerFigures, Handed, Record};
+use crate::link::streams::{Consumer, ConsumerFigures, Handed, Record, Rejected};
 use heronry_mqtt::topic;
 use heronry_rows::{Rows, RowsError};
 
 /// Records of a consumer in one part that are read and not done. Full: no more are read.
-pub(super) const OPEN_MAX: usize = 16_384;
+const OPEN_MAX: usize = 16_384;
 
 /// The work of one step: records that are read, and their bytes.
 const STEP: (usize, u64) = (512, 1 << 20);
@@ -32,6 +32,8 @@ pub(super) struct Cursor {
     pub(super) ahead: BTreeMap<u64, Option<Holder>>,
     /// No former leader has given out a later record.
     pub(super) inherited: u64,
+    /// Records that are to become dead letters. Nothing is given out before they have.
+    pub(super) given_up: Vec<Rejected>,
     pub(super) counts: Counts,
     pub(super) seats: Seats,
     /// It gives nothing out before this time, so that members can claim what they have of a former leader.
@@ -93,6 +95,7 @@ impl Cursor {
             ledger,
             ahead: row::from_steps(&row.done).map(|at| (at, None)).collect(),
             inherited: part.head.at,
+            given_up: Vec::new(),
             counts: row.counts,
             seats: Seats::default(),
             paused_until,
@@ -152,6 +155,13 @@ impl Cursor {
             self.through = mark;
             self.ahead = self.ahead.split_off(&(mark.at + 1));
         }
+    }
+
+    /// Whether a record has been given out, or may have been, and is not done.
+    pub(super) fn is_open(&self, at: u64) -> bool {
+        let is_inherited = (self.through.at + 1..=self.inherited).contains(&at);
+        let is_ahead = self.ahead.get(&at).map_or(self.ahead.len() < OPEN_MAX, Option::is_some);
+        self.ledger.entry(at).is_some() || (is_inherited && is_ahead)
     }
 
     /// Whether it would read a further record.

@@ -20,6 +20,16 @@ const BATCH: (usize, usize) = (64, 64 << 10);
 const REASON_CHARS_MAX: usize = 512;
 
 impl StreamsService<'_> {
+    /// Makes dead letters of the last records that a cursor has given up, unless they are done meanwhile.
+    pub(super) fn give_up_next(&mut self, id: CursorId, most: usize, io: &mut Io<'_>) -> Result<(), RowsError> {
+        let Some(cursor) = self.streams.consumers.cursors.get_mut(&id) else {
+            return Ok(());
+        };
+        let mut records = cursor.given_up.split_off(cursor.given_up.len().saturating_sub(most));
+        records.retain(|rejected| cursor.is_open(rejected.at));
+        self.give_up(id, records, io)
+    }
+
     /// Makes dead letters of these records, in batches of their own. A sink has done all records before each of them.
     pub(super) fn give_up(&mut self, id: CursorId, mut records: Vec<Rejected>, io: &mut Io<'_>) -> Result<(), RowsError> {
         records.sort_by_key(|rejected| rejected.at);

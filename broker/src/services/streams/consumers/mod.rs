@@ -25,7 +25,7 @@ use crate::link::streams::{Consumer, MemberBody, MemberMessage, Offer, Pull, Str
 use crate::rows::damaged_row;
 use cursor::Cursor;
 use heronry_rows::{Rows, RowsError};
-use ledger::Holder;
+use ledger::{Holder, Place};
 use row::{PositionRow, position_key};
 use settling::Settled;
 
@@ -34,6 +34,9 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// Cursors that one tick looks at. The others are next.
 const TICK_MAX: usize = 256;
+
+/// Dead letters that a cursor makes in one step. The others follow their commit.
+const DEAD_LETTERS_MAX: usize = 256;
 
 /// The id of a consumer, and the number of a part.
 pub(crate) type CursorId = (u64, u32);
@@ -131,7 +134,7 @@ impl StreamsService<'_> {
         if let Some(cursor) = self.streams.consumers.cursors.get_mut(&id) {
             cursor.saved = position;
             if std::mem::take(&mut cursor.is_yielding) {
-                self.serve(id, Settled::default(), false, io);
+                self.serve(id, &Settled::default(), false, io);
             }
         }
     }
@@ -172,15 +175,15 @@ impl StreamsService<'_> {
             cursor.seats.grant(holder, credit);
         }
         if pull.leaves {
-            cursor.seats.leave(holder);
+            cursor.dismiss(&[holder], Place::Due(None));
         }
-        self.serve(id, settled, pull.leaves, io);
+        self.serve(id, &settled, pull.leaves, io);
         Ok(())
     }
 
-    /// Carries out what settling has led to, deals records, and sends the offers. The row is written at the next tick,
+    /// Counts what was settled, makes dead letters, deals records, and sends the offers. The row is written at the next tick,
     /// unless it `is_due`.
-    fn serve(&mut self, id: CursorId, settled: Settled, is_due: bool, io: &mut Io<'_>) {
+    fn serve(&mut self, id: CursorId, settled: &Settled, is_due: bool, io: &mut Io<'_>) {
         let counts = [
             ("acknowledged", settled.acknowledged),
             ("released", settled.released),
@@ -189,7 +192,7 @@ impl StreamsService<'_> {
         ];
         let counts = counts.into_iter().filter(|(_, count)| *count > 0);
         io.out.extend(counts.map(|(what, count)| Output::Count(Event::Consumer(what, count))));
-        let given_up = self.give_up(id, settled.given_up, io);
+        let given_up = self.give_up_next(id, DEAD_LETTERS_MAX, io);
         let consumers = &mut self.streams.consumers;
         let Some(cursor) = consumers.cursors.get_mut(&id) else { return };
         let Some(part) = streams::parts(self.engine).get(cursor.part) else {
@@ -197,7 +200,7 @@ impl StreamsService<'_> {
         };
         // A skipped record takes no room, so only a commit keeps a member of this shard from skipping all in one step.
         let was_yielding = cursor.is_yielding;
-        cursor.is_yielding |= settled.skipped > 0;
+        cursor.is_yielding |= settled.skipped > 0 || !cursor.given_up.is_empty();
         let dealt = given_up.and_then(|()| cursor.deal(part, io.rows, io.elapsed));
         if let Err(error) = &dealt {
             tracing::error!(%error, "the records of a consumer cannot be read");
@@ -227,15 +230,16 @@ impl StreamsService<'_> {
     pub(super) fn feed_consumers(&mut self, part: PartId, io: &mut Io<'_>) {
         let waiting = self.streams.consumers.waiting.extract_if((part, 0)..=(part, u64::MAX), |_| true);
         for (_, consumer) in Vec::from_iter(waiting) {
-            self.serve((consumer, part.part), Settled::default(), false, io);
+            self.serve((consumer, part.part), &Settled::default(), false, io);
         }
     }
 
-    /// Another shard leads a new term, so its members are gone.
+    /// Another shard leads a new term, so its members are gone. Their successors may claim their records.
     pub(super) fn orphan_members(&mut self, shard: ShardId, io: &Io<'_>) {
         let (term, consumers) = (self.engine.peers().term(shard), &mut self.streams.consumers);
         for (id, cursor) in &mut consumers.cursors {
-            cursor.orphan(shard, term, io.elapsed);
+            let gone = cursor.seats.of_former_terms(shard, term);
+            cursor.dismiss(&gone, Place::Resting(io.elapsed + GRACE));
             consumers.busy.extend(cursor.ledger.has_deadlines().then_some(*id));
         }
     }
@@ -249,7 +253,7 @@ impl StreamsService<'_> {
             consumers.ticked = id;
             if let Some(cursor) = consumers.cursors.get_mut(&id) {
                 cursor.expire(io.elapsed, &mut settled);
-                self.serve(id, settled, true, io);
+                self.serve(id, &settled, true, io);
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::policy::Subject;
 use heronry_rows::RowsError;
 
 /// Dead letters of one [`Commit`]. Beyond: it moves the sink that far, and is to be repeated.
-const REJECTED_MAX: usize = 1024;
+const REJECTED_MAX: usize = 1000;
 
 impl StreamsService<'_> {
     /// A member is the first to use a consumer. It hears of the catalog's change like all others, also if another
@@ -44,8 +44,8 @@ impl StreamsService<'_> {
         if let Some(cursor) = self.cursor(id, io)? {
             cursor.settle(None, settlement, io.elapsed, &mut settled);
         }
-        self.give_up(id, std::mem::take(&mut settled.given_up), io)?;
-        self.serve(id, settled, true, io);
+        self.give_up_next(id, settlement.records.len(), io)?;
+        self.serve(id, &settled, true, io);
         let mut transaction = Transaction::of_shard();
         transaction.cause(to_member(asker, id, MemberBody::Settled(())));
         self.engine.finish(transaction, io);

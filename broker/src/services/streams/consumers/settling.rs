@@ -2,21 +2,16 @@
 
 use std::time::Duration;
 
-use super::GRACE;
-use super::cursor::{Cursor, OPEN_MAX};
+use super::cursor::Cursor;
 use super::ledger::{Entry, Holder, Place};
 use crate::link::streams::{Outcome, Rejected, Settlement};
-use crate::link::{ShardId, Term};
 
 /// The pause before the third try. It doubles with each further one, up to the consumer's time-out.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// What settling has led to.
+/// Counts of the records that were settled.
 #[derive(Debug, Default)]
 pub(super) struct Settled {
-    /// These are to become dead letters. The cursor has them until then.
-    pub(super) given_up: Vec<Rejected>,
-    /// How many records were acknowledged, released, timed out and skipped.
     pub(super) acknowledged: u64,
     pub(super) released: u64,
     pub(super) timed_out: u64,
@@ -29,33 +24,24 @@ impl Cursor {
     pub(super) fn settle(&mut self, by: Option<Holder>, settlement: &Settlement, now: Duration, settled: &mut Settled) {
         let (outcome, reason) = (settlement.outcome(), &settlement.reason);
         for &at in &settlement.records {
-            let entry = self.ledger.entry(at);
-            let is_ahead = (self.through.at + 1..=self.inherited).contains(&at) && self.ahead.get(&at) != Some(&None);
-            let is_open = entry.is_some() || (is_ahead && self.ahead.len() < OPEN_MAX);
-            let holder = entry.map_or(self.ahead.get(&at).copied().flatten(), |entry| entry.place.holder());
-            // A claim that comes too late would otherwise take up its member's room for ever.
-            let is_due = entry.is_some_and(|entry| matches!(entry.place, Place::Due(_)));
-            if let Some(by) = by.filter(|_| outcome == Outcome::Progress)
-                && (!is_open || is_due || holder.is_some_and(|holder| holder != by))
-            {
-                self.seats.withdraw(by, at);
-            }
-            if !is_open {
+            if !self.is_open(at) {
                 continue;
             }
+            let holder = self.ledger.entry(at).and_then(|entry| entry.place.holder());
+            let holder = holder.or_else(|| self.ahead.get(&at).copied().flatten());
             let is_own = holder.is_some() && (by.is_none() || by == holder);
-            if let Some(holder) = holder
-                && by != Some(holder)
-                && (outcome == Outcome::Acknowledge || outcome == Outcome::Reject || (is_own && outcome != Outcome::Progress))
+            let is_final = matches!(outcome, Outcome::Acknowledge | Outcome::Reject);
+            if let Some(other) = holder.filter(|holder| by != Some(*holder))
+                && (is_final || (is_own && outcome != Outcome::Progress))
             {
-                self.seats.withdraw(holder, at);
+                self.seats.withdraw(other, at);
             }
             match outcome {
                 Outcome::Acknowledge => {
                     self.finish(at);
                     settled.acknowledged += 1;
                 }
-                Outcome::Reject => settled.given_up.push(Rejected {
+                Outcome::Reject => self.given_up.push(Rejected {
                     at,
                     reason: if reason.is_empty() { "its member has rejected it" } else { reason }.to_owned(),
                 }),
@@ -67,10 +53,10 @@ impl Cursor {
                 }
                 Outcome::Release => {
                     let reason = if reason.is_empty() { "its member has released it" } else { reason };
-                    self.fail(at, reason, Some(now), settled);
+                    self.fail(at, reason, Some(now));
                     settled.released += 1;
                 }
-                _ => self.take_back(at, Place::Due(None), outcome == Outcome::Return),
+                _ => self.take_back(at, Place::Due(None), false),
             }
         }
     }
@@ -101,7 +87,7 @@ impl Cursor {
     }
 
     /// Counts a try. A record that is `released` at that time pauses before its next one.
-    fn fail(&mut self, at: u64, reason: &str, released: Option<Duration>, settled: &mut Settled) {
+    fn fail(&mut self, at: u64, reason: &str, released: Option<Duration>) {
         let Some(entry) = self.ledger.remove(at) else {
             return self.take_back(at, Place::Due(None), true);
         };
@@ -115,7 +101,7 @@ impl Cursor {
         self.is_dirty = true;
         if tries >= self.consumer.tries() {
             let reason = format!("given up after try {tries}: {reason}");
-            settled.given_up.push(Rejected { at, reason });
+            self.given_up.push(Rejected { at, reason });
         }
     }
 
@@ -128,7 +114,7 @@ impl Cursor {
                 self.seats.end_credit(holder);
             }
             if has_timed_out {
-                self.fail(at, "its member has not acknowledged it in time", None, settled);
+                self.fail(at, "its member has not acknowledged it in time", None);
                 settled.timed_out += 1;
             } else {
                 self.take_back(at, Place::Due(None), true);
@@ -136,20 +122,19 @@ impl Cursor {
         }
     }
 
-    /// A shard leads a new term. The records of its former members rest, so that their successors can claim them.
-    pub(super) fn orphan(&mut self, shard: ShardId, term: Term, now: Duration) {
-        let gone = self.seats.of_former_terms(shard, term);
+    /// Forgets these members, which are sorted, and puts their records elsewhere. No try is counted.
+    pub(super) fn dismiss(&mut self, gone: &[Holder], place: Place) {
         if gone.is_empty() {
             return;
         }
         let is_gone = |holder: Option<Holder>| holder.is_some_and(|holder| gone.binary_search(&holder).is_ok());
         let held = self.ledger.entries().filter(|(_, entry)| is_gone(entry.place.holder()));
         for at in Vec::from_iter(held.map(|(at, _)| at)) {
-            self.take_back(at, Place::Resting(now + GRACE), true);
+            self.take_back(at, place, true);
         }
         self.ahead.retain(|_, holder| !is_gone(*holder));
         for holder in gone {
-            self.seats.leave(holder);
+            self.seats.leave(*holder);
         }
     }
 }

@@ -240,14 +240,12 @@ impl Member {
         }
     }
 
-    /// Gives back all that it holds. After a crash the oldest record, which may be the cause, has failed a try.
-    pub(super) fn give_back(&mut self, has_crashed: bool) {
+    /// Its client has crashed, so its oldest record, which may be the cause, has failed a try.
+    pub(super) fn blame_oldest(&mut self) {
         let oldest = self.held.iter().min_by_key(|(_, held)| held.serial);
-        if let Some(id) = oldest.map(|(id, _)| *id).filter(|_| has_crashed) {
-            self.forget(id);
+        if let Some(id) = oldest.map(|(id, _)| *id) {
             self.tell(id, Outcome::Release, "its member lost the connection");
         }
-        self.tell_held(Outcome::Return, |_, _| true);
     }
 
     /// A part has a new leader, which is told what the member has and has acknowledged.

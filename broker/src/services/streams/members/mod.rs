@@ -149,7 +149,9 @@ impl StreamsService<'_> {
         for handed in member.fetch.take().into_iter().flat_map(|fetch| fetch.records) {
             member.withhold(&handed, Outcome::Decline);
         }
-        member.give_back(parting == Parting::Crashed);
+        if parting == Parting::Crashed {
+            member.blame_oldest();
+        }
         let consumer = member.consumer;
         for (part, pull) in member.farewells() {
             self.tell_part(id, consumer, part, MemberBody::Pull(pull));
