@@ -243,7 +243,9 @@ fn fetches_and_reads_get_every_record_while_leaders_fail() {
             }
             take_steps(world, &mut draw, 60);
             leader_fails(world, &mut draw);
-            answer(world)
+            let heard = world.hear(&desk("ann"));
+            let heard = heard.unwrap_or_else(|| panic!("seed {seed}: no answer to {xml}"));
+            String::from_utf8(heard.to_bytes().to_vec()).unwrap()
         };
         for number in 0..sent.len() {
             let request = ours("read", &format!("stream='s' from='{from}' wait='60000'"));

@@ -303,13 +303,16 @@ impl XmppService<'_> {
         let pending = &mut self.streams.xmpp.pending;
         for id in Vec::from_iter(std::iter::from_fn(|| pending.pop_first()).take(TICKED_MAX)) {
             let member = self.streams.xmpp.members.get(&id);
-            let Some((sender, is_idle)) = member.and_then(|it| Some((self.sender(it.session)?, it.is_idle()))) else {
+            let found = member.and_then(|it| Some((self.sender(it.session)?, it.row.frame, it.is_idle())));
+            let Some((sender, frame, is_idle)) = found else {
                 continue;
             };
             let mut transaction = sender.transaction();
-            match is_idle {
-                true => self.remove_member(&mut transaction, id, Parting::Returns),
-                false => self.save(&mut transaction, id),
+            if !self.is_answer_under_way(sender.id, frame) {
+                match is_idle {
+                    true => self.remove_member(&mut transaction, id, Parting::Returns),
+                    false => self.save(&mut transaction, id),
+                }
             }
             self.engine.finish(transaction, io);
             self.go_on(&sender, id, io);
@@ -390,8 +393,7 @@ impl XmppService<'_> {
         }
     }
 
-    /// Answers the request that a member has, if any. Its row keeps the request until the next tick: a leader that
-    /// followed at once could not otherwise know of an answer that never left.
+    /// Answers the request that a member has, if any. Its row keeps the request until a tick finds the answer at the edge.
     fn answer_waiting(
         &mut self,
         transaction: &mut Transaction,

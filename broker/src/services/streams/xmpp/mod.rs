@@ -4,7 +4,7 @@
 //! their records, `readers` the reads without a consumer, `records` the XML of records, and `disco` the rest.
 //!
 //! A request that waits must not keep its frame, or it would hold up the session's later ones. So no edge repeats it, and
-//! it is in a row (`rows`) from which the shard's next leader goes on.
+//! it is in a row (`rows`) from which the shard's next leader goes on, until the edge has its answer.
 
 mod disco;
 mod members;
@@ -13,7 +13,7 @@ mod records;
 mod rows;
 mod settling;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::members::{MemberId, News, Parting};
@@ -43,6 +43,8 @@ pub(super) struct Requests {
     readers: BTreeMap<u64, readers::Reader>,
     /// When a tick looks at each reader, in the shard's microseconds.
     timers: BTreeSet<(u64, u64)>,
+    /// The frames of the answered reads that still have their rows.
+    answered: VecDeque<(SessionId, u64)>,
     /// All members and readers.
     by_session: BTreeSet<(SessionId, u64)>,
     /// By ticket.
@@ -175,6 +177,7 @@ impl XmppService<'_> {
     pub(super) fn tick(&mut self, io: &mut Io<'_>) {
         self.tick_members(io);
         self.tick_readers(io);
+        self.forget_readers(io);
     }
 
     /// XEP-0254 §4: unavailable presence ends a session's subscriptions. Its end takes all that it has.
@@ -184,7 +187,7 @@ impl XmppService<'_> {
         }
         for id in Vec::from_iter(self.ids_of(departure.session)) {
             self.remove_member(transaction, id, Parting::Crashed);
-            self.remove_reader(transaction, id);
+            self.remove_reader(id);
         }
     }
 
@@ -211,7 +214,8 @@ impl XmppService<'_> {
 
     /// Refuses a further member or reader beyond the limits.
     fn check_room(&self, session: SessionId) -> Result<(), StanzaError> {
-        let text = if self.streams.xmpp.by_session.len() >= self.engine.config().limits.streams.xmpp_members_max {
+        let count = self.streams.xmpp.by_session.len() + self.streams.xmpp.answered.len();
+        let text = if count >= self.engine.config().limits.streams.xmpp_members_max {
             "the shard has as many members and readers as `limits.streams.xmpp_members_max` allows".to_owned()
         } else if self.ids_of(session).nth(PER_SESSION_MAX - 1).is_some() {
             format!("a session has at most {PER_SESSION_MAX} members and readers")
@@ -225,6 +229,17 @@ impl XmppService<'_> {
     fn has_answer(&self, sender: &Sender, frame: u64) -> bool {
         let session = self.engine.session(sender.index);
         session.is_some_and(|session| session.has_had(Origin::Answer { frame }))
+    }
+
+    /// Whether the answer to a frame has not reached its session's edge, and would be lost with this leader.
+    fn is_answer_under_way(&mut self, session: SessionId, frame: u64) -> bool {
+        let session = self
+            .engine
+            .sessions()
+            .find(session)
+            .and_then(|index| self.engine.session_mut(index));
+        let found = session.and_then(|session| session.outbound.find(Origin::Answer { frame }));
+        found.is_some_and(|(_, is_at_edge)| !is_at_edge)
     }
 
     /// Whether a session can be given a [batch](records::Batch) without overflowing its queue, which would end it.

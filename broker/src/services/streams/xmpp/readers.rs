@@ -28,6 +28,9 @@ const SHARE_MIN: u32 = 128;
 /// Readers that one tick looks at.
 const TICKED_MAX: usize = 256;
 
+/// Rows that one tick deletes.
+const FORGOTTEN_MAX: usize = 4096;
+
 /// A read that is not answered.
 #[derive(Debug)]
 pub(super) struct Reader {
@@ -260,6 +263,22 @@ impl XmppService<'_> {
         }
     }
 
+    /// Deletes the rows of the reads whose answers have arrived.
+    pub(super) fn forget_readers(&mut self, io: &mut Io<'_>) {
+        let answered = &mut self.streams.xmpp.answered;
+        if answered.is_empty() {
+            return;
+        }
+        let mut transaction = Transaction::of_shard();
+        for (session, frame) in Vec::from_iter(answered.drain(..answered.len().min(FORGOTTEN_MAX))) {
+            match self.is_answer_under_way(session, frame) {
+                true => self.streams.xmpp.answered.push_back((session, frame)),
+                false => transaction.delete(rows::key(self.engine, READER, session, frame)),
+            }
+        }
+        self.engine.finish(transaction, io);
+    }
+
     fn set_timer(&mut self, id: u64, due: u64) {
         let state = &mut self.streams.xmpp;
         if let Some(reader) = state.readers.get_mut(&id) {
@@ -268,26 +287,25 @@ impl XmppService<'_> {
         }
     }
 
-    /// Answers a read. Its row is deleted afterwards, so that a next leader finds one whose answer never left.
+    /// Answers a read. Its row stays until a tick finds the answer at the edge.
     fn end_read(&mut self, sender: &Sender, id: u64, reply: impl FnOnce(&Waiting) -> Stanza, io: &mut Io<'_>) {
-        let (mut transaction, mut afterwards) = (sender.transaction(), sender.transaction());
-        let Some(row) = self.remove_reader(&mut afterwards, id) else {
+        let Some(row) = self.remove_reader(id) else {
             return;
         };
+        let mut transaction = sender.transaction();
         self.answer(&mut transaction, sender, row.frame, reply(&row.waiting), io);
         transaction.cause(Effect::Done(sender.id, row.frame));
         self.engine.finish(transaction, io);
-        self.engine.finish(afterwards, io);
     }
 
-    pub(super) fn remove_reader(&mut self, transaction: &mut Transaction, id: u64) -> Option<ReaderRow> {
+    pub(super) fn remove_reader(&mut self, id: u64) -> Option<ReaderRow> {
         self.stop_parts(id);
         let state = &mut self.streams.xmpp;
         let reader = state.readers.remove(&id)?;
         state.timers.remove(&(reader.due, id));
         state.by_session.remove(&(reader.session, id));
         if reader.is_saved {
-            transaction.delete(rows::key(self.engine, READER, reader.session, reader.row.frame));
+            state.answered.push_back((reader.session, reader.row.frame));
         }
         Some(reader.row)
     }
