@@ -342,10 +342,7 @@ impl Limits {
                 ..self.mqtt.clone()
             },
             muc: self.muc.clone(),
-            streams: heronry_broker::streams::Limits {
-                copies_bytes_max: self.streams.copies_bytes_max.min(self.entry_bytes_max / 4),
-                ..self.streams.clone()
-            },
+            streams: self.streams.clone(),
             things: self.things.clone(),
             pubsub: pubsub::Limits {
                 former_payload_bytes_max: self.former.item,

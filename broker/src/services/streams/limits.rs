@@ -25,8 +25,8 @@ pub struct Limits {
     /// Bytes of the settings of one sink; a larger one is refused.
     #[serde(with = "units::Bytes")]
     pub sink_bytes_max: usize,
-    /// Bytes of the records of one publish that several streams record, and at most a quarter of
-    /// `limits.entry_bytes_max`; beyond it the publish is refused.
+    /// Bytes of the records of one publish that several streams record; beyond it the publish is refused.
+    /// Follows `limits.entry_bytes_max`, if a quarter of that is less.
     #[serde(with = "units::Bytes")]
     pub copies_bytes_max: usize,
     /// Reads without a consumer that wait for a record in one shard; a further one is refused.

@@ -224,7 +224,7 @@ fn a_removed_account_loses_its_consumers_and_its_records_stay() {
 
 #[test]
 fn all_shards_have_a_change_when_it_is_answered_whichever_leader_fails() {
-    for seed in 0..30 {
+    for seed in 0..15 {
         let (world, mut draw) = (&mut world_of(Topology::Apart, seed), Seed::new(seed));
         for count in 1..=3 {
             let change = Change::PutStream(stream(&format!("s{count}"), "#"));

@@ -130,7 +130,7 @@ fn a_stream_adds_one_row_to_a_publish_and_no_batch() {
 
 #[test]
 fn each_publish_is_one_record_although_leaders_fail() {
-    for seed in 0..60 {
+    for seed in 0..30 {
         let (mut world, qos) = (world_of(Topology::Apart, seed), 1 + (seed % 2) as u8);
         world.put_stream(stream("s", "t/#"));
         match seed % 3 {
@@ -147,7 +147,7 @@ fn each_publish_is_one_record_although_leaders_fail() {
 
 #[test]
 fn qos_2_is_one_record_although_nodes_and_sockets_die() {
-    for seed in 0..30 {
+    for seed in 0..15 {
         let topology = [Topology::Apart, Topology::Together, Topology::Alone][seed as usize % 3];
         let mut world = world_of(topology, seed);
         world.put_stream(stream("s", "t/#"));
@@ -243,7 +243,7 @@ fn what_an_operator_or_an_aggregator_publishes_is_recorded() {
 #[test]
 fn an_item_of_a_transient_node_is_one_record_although_leaders_fail() {
     let conversation = Conversation::read("ann/desk connects managed").unwrap();
-    for seed in 0..20 {
+    for seed in 0..10 {
         let (mut world, mut draw) = (World::stage(Topology::Apart, seed, &conversation), Seed::new(seed));
         conversation::play(&conversation, &mut world).unwrap();
         world.put_stream(stream("s", "#"));

@@ -139,6 +139,7 @@ impl Limits {
         let large = large.min((self.entry_bytes_max / 2).saturating_sub(512 * KIB));
         let body = payloads(6).saturating_add(64 * KIB).min(self.gateway.bodies_bytes_max);
         let link_queue = payloads(256).min(1024 * MIB).max(frame.saturating_add(16 * MIB));
+        let copies = (self.entry_bytes_max / 4).min(16 * MIB);
         self.gateway.stanza_bytes_max = stanza;
         let Self {
             component,
@@ -147,6 +148,7 @@ impl Limits {
             link,
             mqtt,
             shard,
+            streams,
             ..
         } = self;
         #[rustfmt::skip]
@@ -161,6 +163,7 @@ impl Limits {
             ("limits.component.queue_bytes_max", &mut component.queue_bytes_max, stanzas(2).max(2 * MIB)),
             ("limits.mqtt.queue_bytes_max", &mut mqtt.queue_bytes_max, payloads(16).max(64 * MIB)),
             ("limits.mqtt.qos0_bytes_max", &mut mqtt.qos0_bytes_max, payloads(16).max(64 * MIB)),
+            ("limits.streams.copies_bytes_max", &mut streams.copies_bytes_max, copies),
         ];
         for (key, value, bytes) in followers {
             if !is_named(key) {
