@@ -25,6 +25,7 @@ from servers import keep_nothing
 # How long any one step may take.
 PATIENCE_SECONDS = 180
 READINGS = "select split_part(topic, '/', 2), payload->>'number' from heronry_records order by id"
+SECOND_READINGS = "select count(distinct topic) from heronry_records where payload->>'number' = '1'"
 
 
 @dataclass(frozen=True)
@@ -110,6 +111,8 @@ def main(options: argparse.Namespace) -> bool:
             return float(sum(edge.metric('heronry_mqtt_messages_total{direction="received"') for edge in edges))
 
         grows(postgres.records)
+        # The repeat of a session's very first message cannot be told from a new one (docs/promises/once-and-in-order.md).
+        until(PATIENCE_SECONDS, lambda: postgres.query(SECOND_READINGS) == [[str(options.devices)]])
         # The leader of the first shard also has the sink's lease.
         core, edge = cluster.nodes[cluster.leaders()[0][0] or 1], cluster.nodes[cluster.edges[0]]
         for name, victim in (("a core", core), ("an edge", edge), ("the sink's process", sink), ("PostgreSQL", postgres)):
