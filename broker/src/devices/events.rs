@@ -14,7 +14,7 @@ use heronry_xmpp::jid::{BareJid, local_account};
 use heronry_xmpp::xep::date_time::date_time_micros;
 use heronry_xmpp::xml::are_chars;
 
-/// The beginning of all topics of events. Only the broker publishes there.
+/// The beginning of all topics of events.
 pub(crate) const EVENTS: &str = "$events/";
 
 /// Bytes of a name in a topic. Beyond: the level ends with a digest of the name.
@@ -117,10 +117,12 @@ impl ConnectionEvent {
     }
 }
 
-/// Whether a topic or filter, as clients write it, is below [`EVENTS`].
+/// Whether a topic or filter, as clients write it, is below [`EVENTS`] and a protocol. Only the broker publishes there;
+/// other names below [`EVENTS`] are ordinary topics.
 #[inline]
 pub(crate) fn is_event_topic(name: &str) -> bool {
-    name.starts_with(EVENTS)
+    let protocol = name.strip_prefix(EVENTS).and_then(|rest| rest.split('/').next());
+    protocol.is_some_and(|it| matches!(it, "mqtt" | "xmpp" | "gateway" | "+" | "#") || GATEWAY_PROTOCOLS.contains(&it))
 }
 
 /// The topic of a device.
@@ -173,6 +175,15 @@ pub(crate) fn level(name: &str) -> Cow<'_, str> {
 mod tests {
     use super::*;
     use crate::link::address::ID_BYTES_MAX;
+
+    #[test]
+    fn only_the_topics_of_protocols_are_the_brokers() {
+        for resource in ["phone", "gateway-3f9a", "gateway-coap-3f9a"] {
+            assert!(is_event_topic(&topic_of(protocol_of(resource), "ann", resource)));
+        }
+        assert!(is_event_topic("$events/#") && is_event_topic("$events/+/ann/#"));
+        assert!(!is_event_topic("$events/door/open") && !is_event_topic("events/mqtt/ann/1"));
+    }
 
     #[test]
     fn every_name_is_one_level_of_its_own() {
