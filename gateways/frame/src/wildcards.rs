@@ -15,6 +15,10 @@ use crate::{
 /// The identifiers of these MQTT sessions begin with this.
 pub(crate) const CLIENT_PREFIX: &str = "gateway-wildcards-";
 
+/// The longest lifetime of a reader that only listens while it is there. Its identifier goes on with `live-`, which tells
+/// the broker that what waits when the session ends is no loss.
+const LIVE_LIFETIME_MAX: Duration = Duration::from_secs(60);
+
 /// First levels that mean something else than topics in MQTT.
 const RESERVED: [&str; 4] = ["$SYS", "$queue", "$share", "$xmpp"];
 
@@ -39,7 +43,8 @@ pub fn is_wildcard(name: &str) -> bool {
 
 impl Session {
     /// The filters among the topics of the reader with this name; `None` if there is none. The values of its other
-    /// topics are left out of their matches. While it is not connected, values wait for it for `lifetime`.
+    /// topics are left out of their matches. While it is not connected, values wait for it for `lifetime`. If
+    /// that is more than a minute, those that it never fetches are reported as lost.
     ///
     /// # Errors
     /// `BadRequest` for a malformed filter.
@@ -53,9 +58,11 @@ impl Session {
         let (filters, names): (BTreeSet<_>, _) = topics.partition(|topic| is_wildcard(topic));
         filters.iter().try_for_each(|filter| check_filter(filter))?;
         let parts = [self.account().as_str(), reader].map(str::as_bytes);
+        let kind = if lifetime <= LIVE_LIFETIME_MAX { "live-" } else { "" };
+        let name = self.gateway.secret().sign("wildcards", &parts);
         Ok((!filters.is_empty()).then(|| Wildcards {
             session: self.clone(),
-            client_id: format!("{CLIENT_PREFIX}{}", self.gateway.secret().sign("wildcards", &parts)),
+            client_id: format!("{CLIENT_PREFIX}{kind}{name}"),
             lifetime,
             filters,
             names,

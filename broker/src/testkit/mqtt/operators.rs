@@ -124,6 +124,22 @@ fn a_topic_shows_plain_and_shared_subscribers_once() {
 }
 
 #[test]
+fn what_waits_for_a_reader_of_events_that_has_left_is_no_loss_and_that_of_a_webhook_is() {
+    let mut world = world();
+    for (name, filter) in [("bob/gateway-wildcards-live-1", "#"), ("bob/gateway-wildcards-2", "hook")] {
+        let reader = world.subscriber(name, filter, 1);
+        world.leave_silently(reader);
+    }
+    let publisher = world.client("ann/c");
+    for topic in ["hook", "other"] {
+        world.publish(publisher, message(topic, "x", 1));
+    }
+    world.sleep(1001);
+    world.sleep(1);
+    assert_eq!(world.lost_by_bob(), counts([("mqtt-session-expired", 1)]));
+}
+
+#[test]
 fn what_a_session_loses_is_counted_for_it_and_then_for_its_account() {
     let mut world = world();
     world.configure(|config| config.limits.mqtt.queue_bytes_max = 2500);

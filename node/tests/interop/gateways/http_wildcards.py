@@ -126,7 +126,8 @@ def check_a_webhook_outlasts_its_receiver_and_its_gateway(bench: Bench) -> None:
     assert of_first[0]["id"] == first.headers["webhook-id"]
     assert api(200, "GET", "/v1/webhooks/h").json()["last_error"] is None
 
-    assert node.command("session", "list").count("gateway-wildcards-") == 1
+    sessions = node.command("session", "list")
+    assert (sessions.count("gateway-wildcards-"), sessions.count("gateway-wildcards-live-")) == (1, 0)
     api(204, "DELETE", "/v1/webhooks/h")
     until(lambda: "gateway-wildcards-" not in node.command("session", "list"))
 
@@ -142,6 +143,7 @@ def check_wildcards_get_only_what_the_account_may_read(bench: Bench) -> None:
     device.publish("plant/closed", "closed")
     api(200, "PUT", "/v1/topics/plant/own", b"own")
     assert stream.next()["text"] == "own"
+    assert "gateway-wildcards-live-" in node.command("session", "list"), "the broker counts no loss when it ends"
 
     apply(RULES)
     receiver, is_asked, is_answered = Receiver(bench), threading.Event(), threading.Event()

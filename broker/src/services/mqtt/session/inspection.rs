@@ -19,6 +19,9 @@ const IDS: u64 = u16::MAX as u64;
 /// So many bytes of a queue have fewer rows than that: each counts at least its position.
 const DISTINCT_BYTES: u64 = IDS * size_of::<Position>() as u64;
 
+/// The identifiers begin with this by which a gateway follows wildcards for a client that only listens while it is there.
+const LIVE_READER: &str = "gateway-wildcards-live-";
+
 impl MqttService<'_> {
     /// All but the losses, which the shard of the account has; `None` if there is no such session.
     pub(crate) fn inspect_client(&self, name: &str, io: &Io<'_>) -> Option<Findings> {
@@ -91,7 +94,8 @@ impl MqttService<'_> {
         PubsubService::new(self.engine, self.pubsub).browse_topics(ticket, request, subscribed, io)
     }
 
-    /// A session ends that was to outlive its connection for `expiry` seconds: its queue is lost.
+    /// A session ends that was to outlive its connection for `expiry` seconds: its queue is lost, unless it was
+    /// that of a [`LIVE_READER`], who has left.
     pub(super) fn abandon_queue(&mut self, transaction: &mut Transaction, name: &str, expiry: u32, io: &mut Io<'_>) {
         let shares = self.mqtt.sessions.clients.get(name).is_some_and(|client| client.shares);
         let loss = match (shares, expiry) {
@@ -99,7 +103,9 @@ impl MqttService<'_> {
             (false, 0) => Loss::MqttSessionEnded,
             (false, _) => Loss::MqttSessionExpired,
         };
-        self.engine.count_loss(loss, name, self.queue_length(name, io), io);
+        if !name.split_once('/').is_some_and(|(_, id)| id.starts_with(LIVE_READER)) {
+            self.engine.count_loss(loss, name, self.queue_length(name, io), io);
+        }
         self.engine.forget_losses(transaction, name, io);
     }
 
