@@ -5,7 +5,7 @@ use crate::policy::{PolicyRow, TopicsRow};
 use crate::tables::Table;
 use crate::testkit::conversation::{self, Conversation, Stage as _};
 use crate::testkit::mqtt::faults::{leader_fails, node_dies, publish_through, take_steps};
-use crate::testkit::mqtt::rules::apply_row;
+use crate::testkit::mqtt::rules::{apply_row, insist};
 use crate::testkit::mqtt::{NOTHING, desk, lasting, message, retained, with_will, world, world_of};
 use crate::testkit::{Seed, Topology};
 use heronry_mqtt::{Connect, Property, Publish, Reason};
@@ -285,6 +285,30 @@ fn a_refused_publish_is_not_recorded_and_one_to_a_closed_topic_is_marked() {
     world.publish(owner, message("will", "2", 1));
     let closed = Vec::from_iter(world.records("s").iter().map(|record| record.is_closed));
     assert_eq!(closed, [true, true]);
+}
+
+#[test]
+fn a_closed_record_reaches_its_publisher_and_no_later_account_of_that_address() {
+    let world = &mut world();
+    world.put_stream(stream("s", "#"));
+    create(world, "closed", &[("pubsub#access_model", "whitelist")]);
+    let owner = world.client("ann/c");
+    world.publish(owner, message("closed", "mine", 1));
+    let member = world.subscriber("ann/m", "$queue/s/q", 1);
+    world.calm();
+    assert_eq!(world.got(member), ["closed mine"]);
+
+    let (jid, keys) = (desk("ann").bare(), vec![crate::testkit::device::keys().server_side()]);
+    let shard = world.shard_of(&jid);
+    for request in [Administer::Delete(jid.clone()), Administer::Add(crate::shard::Account { jid, keys })] {
+        assert_eq!(insist(world, shard, &request), Administered::Done);
+        world.calm();
+        world.sleep(1);
+    }
+    let successor = world.subscriber("ann/n", "$queue/s/q", 1);
+    world.calm();
+    assert_eq!(world.got(successor), NOTHING);
+    assert_eq!(world.consumed(|it| it.skipped), 1);
 }
 
 #[test]

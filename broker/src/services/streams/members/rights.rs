@@ -6,7 +6,7 @@ use crate::engine::{Engine, Io};
 use crate::link::mqtt::queue::PREFIX;
 use crate::link::streams::{Consumer, ConsumerName, Record, Refusal, RefusalKind};
 use crate::policy::{Action, Subject};
-use heronry_xmpp::jid::Jid;
+use heronry_xmpp::jid::{BareJid, Jid};
 
 /// The refusal for a consumer that does not exist.
 pub(super) fn no_consumer(ConsumerName { stream, name }: &ConsumerName) -> Refusal {
@@ -66,9 +66,17 @@ pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, 
     let config = engine.config();
     let is_open = !record.is_closed
         || config.policies.rules_of(subject.domain()).is_some()
-        || Subject::at(&record.publisher, None).account == subject.account
+        || has_published(engine, subject.account, record, io)
         || Jid::parse(subject.account).is_ok_and(|account| config.administers_own(&account));
     is_open && may_subscribe(engine, subject, &[&record.message.topic], io)
+}
+
+/// Whether a record is of this account, and not of a removed one with its address. Only the account's shard can tell.
+fn has_published(engine: &Engine, account: &str, record: &Record, io: &Io<'_>) -> bool {
+    let row = || engine.account(&BareJid::parse(account).ok()?, io).ok()?;
+    Subject::at(&record.publisher, None).account == account
+        && engine.config().shard_of(account) == engine.id()
+        && row().is_some_and(|row| row.created() <= record.at)
 }
 
 /// Whether access rules let a subject read the topic of its domain that these pieces make.
