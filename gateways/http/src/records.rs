@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     convert::Infallible,
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use axum::{
@@ -133,16 +133,25 @@ impl Follower {
 
 /// The read that only asks for the position at which a request begins.
 fn read_of(stream: String, query: &Query, default: Start) -> Answer<Read> {
-    // The `+` of a time zone arrives as a space unless it was escaped.
     let from = query.get::<String>("from")?;
     Ok(Read {
         stream,
-        from: from.map_or(default, |text| Start::parse(&text.replace(' ', "+"))),
+        from: from.map_or(default, |text| start(&text)),
         filters: query.all("topic").into_iter().map(str::to_owned).collect(),
         max: 0,
         wait: Duration::ZERO,
         has_positions: false,
     })
+}
+
+/// The place that a text names, which may also be a duration ago.
+fn start(text: &str) -> Start {
+    let Ok(ago) = humantime::parse_duration(text) else {
+        // The `+` of a time zone arrives as a space unless it was escaped.
+        return Start::parse(&text.replace(' ', "+"));
+    };
+    let time = UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(ago);
+    Start::Time(u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
 }
 
 fn wait(query: &Query) -> Answer<Duration> {

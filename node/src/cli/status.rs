@@ -47,9 +47,9 @@ pub(super) fn run(args: &StatusArgs, loaded: Result<Loaded, Failure>) -> ExitCod
     } else {
         as_text(&status)
     });
-    // A sink that waits is no fault of the node. Only a healthy one knows of it at once.
+    // A full stream or a sink that waits is no fault of the node. Only a healthy one knows of it at once.
     if !args.json && status.health() == Health::Healthy {
-        super::streams::sink_problems(&loaded.config).into_iter().for_each(say);
+        super::streams::problems(&loaded.config).into_iter().for_each(say);
     }
     ExitCode::from(if status.health() == Health::Healthy {
         0

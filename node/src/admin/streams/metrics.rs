@@ -55,7 +55,7 @@ pub(crate) const METRICS: &[Metric] = &[
         "The age of the oldest record that it has not done",
     )
     .with(CONSUMER),
-    Metric::gauge("heronry_consumer_dead_letters", "Records that it has ever given up").with(CONSUMER),
+    Metric::gauge("heronry_consumer_dead_letters", "Records given up since its last seek").with(CONSUMER),
     Metric::gauge(
         "heronry_consumer_missed_records",
         "Records that were ever deleted before it had done them",
@@ -138,6 +138,7 @@ mod tests {
             },
             members: 0,
             unacknowledged: 0,
+            skipped: 0,
         };
         let text = render(Survey {
             consumers: (0..300).map(consumer).collect(),

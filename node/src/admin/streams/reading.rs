@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
-use super::{changes::stream_in, settings::start};
+use super::{changes::stream_in, missing, settings::start};
 use crate::admin::{
     Broker, Role,
     service::{AdminService, Replies},
@@ -147,13 +147,20 @@ impl<B: Broker> AdminService<B> {
         let catalog = self.catalog(&domain).await?;
         let parts = stream_in(&catalog, stream)?.parts;
         let of_all = selection.dead_letters.then(String::new);
-        let read = Read {
+        let mut read = Read {
             stream: stream.to_owned(),
             limit: PAGE_RECORDS,
-            topics: selection.topics.clone(),
             dead_letters: selection.consumer.clone().or(of_all),
             ..Read::default()
         };
+        // Dead letters outlast their consumer.
+        if let Some(name) = selection.consumer.as_deref().filter(|name| !name.is_empty())
+            && !catalog.consumers.iter().any(|it| it.stream == stream && it.name == name)
+            && self.latest(&domain, parts, &read, 1).await?.is_empty()
+        {
+            return Err(missing("consumer", name));
+        }
+        read.topics.clone_from(&selection.topics);
         Ok((domain, parts, read))
     }
 

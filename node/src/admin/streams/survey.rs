@@ -76,6 +76,8 @@ pub(crate) struct ConsumerState {
     pub(crate) members: u32,
     /// The records that are at members.
     pub(crate) unacknowledged: u64,
+    /// The records that it has skipped because their member had no right to read them.
+    pub(crate) skipped: u64,
 }
 
 /// A sink, with how far it has come.
@@ -104,7 +106,7 @@ pub(crate) struct Progress {
     pub(crate) lag: u64,
     /// The age of the oldest of them; 0 without any.
     pub(crate) lag_seconds: f64,
-    /// The records that it has given up.
+    /// The records that it has given up since its last seek.
     pub(crate) dead_letters: u64,
     /// The records that the stream has deleted before they were done.
     pub(crate) missed: u64,
@@ -238,6 +240,7 @@ impl ConsumerState {
             progress: Progress::default(),
             members: 0,
             unacknowledged: 0,
+            skipped: 0,
         };
         let (progress, mut position, mut oldest) = (&mut state.progress, Position::default(), now);
         for part in parts {
@@ -253,6 +256,7 @@ impl ConsumerState {
             progress.missed += own.missed;
             state.members = state.members.max(own.members);
             state.unacknowledged += own.unacknowledged;
+            state.skipped += own.skipped;
         }
         progress.lag_seconds = ((now - oldest) / 1000) as f64 / 1000.0;
         progress.complete = position.parts.len() >= stream.parts as usize;
@@ -286,6 +290,7 @@ mod tests {
                 lag,
                 oldest_at,
                 members: 2,
+                skipped: 1,
                 ..ConsumerFigures::default()
             }],
             ..PartFigures::default()
@@ -300,6 +305,7 @@ mod tests {
                 (streams[0].oldest, streams[0].complete),
                 (Some(Time(7_500_000)), progress.complete)
             );
+            assert_eq!(consumers[0].skipped, parts as u64);
             json!([progress.lag, progress.lag_seconds, members, progress.complete])
         };
         assert_eq!(seen(3), json!([9, 2.5, 2, true]));

@@ -16,7 +16,7 @@ use tonic::Status;
 
 pub(super) use self::{
     consumer::{ConsumerCommand, run as consumer},
-    sink::{SinkCommand, problems as sink_problems, run as sink},
+    sink::{SinkCommand, run as sink},
     stream::{StreamCommand, run as stream},
 };
 use super::{Failure, client, cluster, note, printable, say};
@@ -103,6 +103,20 @@ impl All {
             false => say(table(header, items.iter().map(row).collect())),
         }
     }
+}
+
+/// A line for each stream that refuses publishes and each sink that cannot write; none if the broker does not tell.
+pub(super) fn problems(config: &Config) -> Vec<String> {
+    let Survey { streams, sinks, .. } = All::default().survey("", config).unwrap_or_default();
+    let full = streams.into_iter().filter(|stream| stream.refusing).map(|stream| {
+        let (name, domain) = (stream.settings.name, stream.domain);
+        format!("stream {name} of {domain}: it is full and refuses publishes: see `heronry stream show {name}`")
+    });
+    let waiting = sinks.into_iter().filter_map(|sink| {
+        let (name, domain, problem) = (sink.settings.name, sink.domain, sink.problem?);
+        Some(format!("sink {name} of {domain}: {problem}"))
+    });
+    full.chain(waiting).map(|line| printable(&line)).collect()
 }
 
 fn call<T: DeserializeOwned>(call: &Call, config: &Config) -> Result<T, Failure> {

@@ -95,22 +95,6 @@ pub(in crate::cli) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Re
     }
 }
 
-/// A line for each sink that cannot write; none if the broker does not tell.
-pub(in crate::cli) fn problems(config: &Config) -> Vec<String> {
-    let sinks = All::default().survey("", config).unwrap_or_default().sinks;
-    let line = |sink: SinkState| {
-        Some(format!(
-            "sink {} of {}: {}",
-            sink.settings.name, sink.domain, sink.problem?
-        ))
-    };
-    sinks
-        .into_iter()
-        .filter_map(line)
-        .map(|line| printable(&line))
-        .collect()
-}
-
 impl SinkArgs {
     fn split(mut self) -> (SinkSettings, One) {
         self.settings.target = self.target.0;

@@ -33,6 +33,7 @@ def check_a_stream_is_read_by_time_position_and_as_events(bench: Bench) -> None:
     assert (texts(first), texts(read(f"from={first['next']}"))) == ("ab", "c")
     assert first["records"][0]["publisher"].startswith("juliet@localhost/")
     assert texts(read(f"from={first['records'][1]['time'].replace('Z', '+00:00')}")) == "bc"
+    assert [texts(read(f"from={ago}")) for ago in ["1h", "100years", "1us"]] == ["abc", "abc", ""]
     end = read("from=end")
     assert texts(end) == ""
     with ThreadPoolExecutor() as pool:
