@@ -5,7 +5,7 @@ use std::{cmp::Ordering, fmt, str::FromStr};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Record, Source, Type, Value, source::Reading};
+use crate::{Record, Settings, Source, Type, Value, source::Reading};
 
 /// The comparisons, longer signs first, each with the orders for which it holds.
 const SIGNS: [(&str, fn(Ordering) -> bool); 7] = [
@@ -30,18 +30,38 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// Whether a record meets it. A piece that is missing or has another type meets no comparison.
-    pub(crate) fn holds(&self, record: &Record) -> bool {
-        let value = Reading::of(record).value(&self.source);
-        let Some(value) = value.filter(|value| *value != Value::Null) else {
-            return false;
-        };
-        let comparison = self.comparison.as_ref();
-        comparison.is_none_or(|(sign, wanted)| compare(value, wanted).is_some_and(SIGNS[*sign].1))
+    /// Whether a record meets it. A missing piece meets none. The error says why a comparison cannot be made.
+    fn holds(&self, reading: &Reading<'_>) -> Result<bool, String> {
+        match (reading.value(&self.source), &self.comparison) {
+            (Some(Value::Null), _) | (None, None) => Ok(false),
+            (Some(_), None) => Ok(true),
+            (None, Some(_)) => Err(format!("condition {self}: the payload is not JSON")),
+            (Some(value), Some((sign, wanted))) => compare(value, wanted)
+                .map(|order| order.is_some_and(SIGNS[*sign].1))
+                .map_err(|reason| format!("condition {self}: a value {reason}")),
+        }
     }
 }
 
-fn compare(value: Value, wanted: &Value) -> Option<Ordering> {
+impl Settings {
+    /// A condition that a record does not meet, for which it is skipped.
+    ///
+    /// # Errors
+    /// The record fails none, but a comparison cannot be made. The sentence is the reason of its dead letter.
+    pub fn unmet(&self, record: &Record) -> Result<Option<&Condition>, String> {
+        let (reading, mut verdict) = (Reading::of(record), Ok(None));
+        for condition in &self.conditions {
+            match condition.holds(&reading) {
+                Ok(true) => {}
+                Ok(false) => return Ok(Some(condition)),
+                Err(reason) => verdict = Err(reason),
+            }
+        }
+        verdict
+    }
+}
+
+fn compare(value: Value, wanted: &Value) -> Result<Option<Ordering>, String> {
     let kind = match wanted {
         Value::Integer(_) if value.clone().convert(Type::Integer).is_ok() => Type::Integer,
         Value::Integer(_) | Value::Float(_) => Type::Float,
@@ -49,11 +69,11 @@ fn compare(value: Value, wanted: &Value) -> Option<Ordering> {
         _ if matches!(value, Value::Time(_)) => Type::Time,
         _ => Type::Text,
     };
-    match (value.convert(kind).ok()?, wanted.clone().convert(kind).ok()?) {
+    Ok(match (value.convert(kind)?, wanted.clone().convert(kind)?) {
         (Value::Integer(left), Value::Integer(right)) => Some(left.cmp(&right)),
         (Value::Float(left), Value::Float(right)) => left.partial_cmp(&right),
         (left, right) => Some(left.to_text().cmp(&right.to_text())),
-    }
+    })
 }
 
 impl FromStr for Condition {
@@ -123,14 +143,28 @@ mod tests {
             ("/on", true),
             ("/none", false),
             ("/missing != 1", false),
-            ("/state > 1", false),
         ] {
             let condition: Condition = text.parse().unwrap();
-            assert_eq!(condition.holds(&record), holds, "{text}");
+            assert_eq!(condition.holds(&Reading::of(&record)), Ok(holds), "{text}");
             assert_eq!(condition.to_string().parse(), Ok(condition));
         }
         for text in ["", "t > 1", "/t >", "/t ! 1", "/t <> 1", "/t > 1 and /u < 2", "/t = 'a'"] {
             assert!(text.parse::<Condition>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_comparison_that_cannot_be_made_rejects_unless_another_condition_skips() {
+        let settings = crate::testing::settings(serde_json::json!({"where": ["/t > -50", "topic = air"]}));
+        for (topic, payload, is_skipped) in [
+            ("air", r#"{"t": 1}"#, Ok(false)),
+            ("air", "{}", Ok(true)),
+            ("air", "on", Err("condition /t > -50: the payload is not JSON")),
+            ("air", r#"{"t": "x"}"#, Err(r#"condition /t > -50: a value is "x", which is no float"#)),
+            ("door", "on", Ok(true)),
+        ] {
+            let unmet = settings.unmet(&record(1, topic, payload));
+            assert_eq!(unmet.map(|it| it.is_some()), is_skipped.map_err(str::to_owned), "{payload}");
         }
     }
 }

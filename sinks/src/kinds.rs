@@ -93,8 +93,10 @@ pub async fn probe(context: Context) -> Result<Settings, Problem> {
 
 /// What a sink with these checked settings would do with a record.
 pub fn try_record(settings: &Settings, record: &Record) -> Trial {
-    if let Some(condition) = settings.conditions.iter().find(|condition| !condition.holds(record)) {
-        return Trial::Skipped(condition.to_string());
+    match settings.unmet(record) {
+        Ok(None) => {}
+        Ok(Some(condition)) => return Trial::Skipped(condition.to_string()),
+        Err(reason) => return Trial::Rejected(reason),
     }
     let columns = settings.columns_or_default();
     let written = row(&columns, record).and_then(|values| {

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use crate::{Record, Settings, Source, Type, Value, source::Reading};
 
@@ -40,6 +40,15 @@ pub fn row(columns: &[Column], record: &Record) -> Result<Vec<Value>, String> {
         value.map_err(|reason| format!("column {name}: {from} {reason}"))
     };
     columns.iter().map(value).collect()
+}
+
+/// Reads columns, each of which is an object or the text of its flag.
+pub(crate) fn columns<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Column>, D::Error> {
+    let column = |written: serde_json::Value| match written.as_str() {
+        Some(text) => text.parse::<Column>().map_err(D::Error::custom),
+        None => serde_json::from_value(written).map_err(D::Error::custom),
+    };
+    Vec::<serde_json::Value>::deserialize(from)?.into_iter().map(column).collect()
 }
 
 impl Settings {
@@ -104,6 +113,13 @@ mod tests {
         let row = r#""0000000000000007-0000" "d1" 21.0 null "c1" {"t":21}"#;
         assert_eq!(mapped(columns, r#"{"air":{"t":21}}"#).unwrap(), row);
         assert_eq!(mapped("t:float=payload", "21.5\r\n").unwrap(), "21.5");
+    }
+
+    #[test]
+    fn settings_take_a_column_as_its_flag_does() {
+        let both = serde_json::json!({"columns": ["t:float=/t", {"name": "t", "type": "float", "from": "/t"}]});
+        let columns = crate::testing::settings(both).columns;
+        assert_eq!(columns[0], columns[1]);
     }
 
     #[test]

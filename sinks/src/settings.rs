@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Column, Condition, Format, Record, Sasl, Secret, Size, Source,
+    Column, Condition, Format, Sasl, Secret, Size, Source,
     secret::{HIDDEN, hide_in_url},
 };
 
@@ -24,7 +24,7 @@ pub struct Settings {
     #[serde(rename = "where", skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
     /// What is written of a record [default: id, time, topic, publisher and payload].
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "crate::mapping::columns")]
     pub columns: Vec<Column>,
     /// The password of the user that the URL names.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,9 +115,13 @@ impl Settings {
         self.timeout.map_or(TIMEOUT, |span| span.0)
     }
 
-    /// Whether a record meets all conditions.
-    pub fn admits(&self, record: &Record) -> bool {
-        self.conditions.iter().all(|condition| condition.holds(record))
+    /// The filters of the local topics that a bridge sends out; none for another target.
+    pub fn outward_filters(&self) -> Vec<String> {
+        #[cfg(feature = "mqtt")]
+        if crate::mqtt::KIND.schemes.contains(&self.scheme()) {
+            return crate::mqtt::outward_filters(self);
+        }
+        Vec::new()
     }
 
     /// The settings for answers, logs and audit entries, with `***` in place of each secret.

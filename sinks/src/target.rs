@@ -41,6 +41,9 @@ pub trait Target: Send {
 pub struct Batch {
     /// Those of each part are in order. There may be none, when only `through` has moved or the target is due.
     pub records: Vec<Record>,
+    /// Records for which a condition cannot be decided. The runner makes dead letters of them, and a target that holds
+    /// the position keeps them for [`Target::resumed`].
+    pub rejected: Vec<Rejected>,
     /// The position after this batch, with all parts.
     pub through: Position,
 }

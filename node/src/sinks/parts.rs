@@ -46,6 +46,8 @@ pub(super) struct Parts {
 pub(super) struct Page {
     pub(super) part: u32,
     pub(super) records: Vec<Record>,
+    /// Those for which the filter cannot be decided.
+    pub(super) rejected: Vec<Rejected>,
     /// The time of the last record that was looked at.
     pub(super) through: u64,
 }
@@ -121,9 +123,16 @@ impl Parts {
             let (next, through, count) = (Instant::now() + PACE, page.through, page.records.len());
             if through > after {
                 let mut records: Vec<_> = page.records.into_iter().map(record).collect();
-                records.retain(|record| settings.admits(record));
-                metrics::records("skipped", count - records.len());
-                if pages.send(Ok(Page { part, records, through })).await.is_err() {
+                let mut rejected = Vec::new();
+                records.retain(|record| match settings.unmet(record) {
+                    Ok(unmet) => unmet.is_none(),
+                    Err(reason) => {
+                        rejected.push(Rejected { id: record.id, reason });
+                        false
+                    }
+                });
+                metrics::records("skipped", count - records.len() - rejected.len());
+                if pages.send(Ok(Page { part, records, rejected, through })).await.is_err() {
                     return Ok(());
                 }
                 after = through;

@@ -82,8 +82,8 @@ impl Pump {
         };
         let (mut target, committed, settings) = opened?;
         let mut batch = Batch {
-            records: Vec::new(),
             through: committed.clone(),
+            ..Batch::default()
         };
         let rejected = Vec::new();
         let mut progress = Progress { committed, rejected };
@@ -111,7 +111,9 @@ impl Pump {
             let began = Instant::now();
             let written = target.write(&batch).await?;
             metrics::written(batch.records.len(), written.rejected.len(), began.elapsed());
+            metrics::records("rejected", batch.rejected.len());
             batch.records = Vec::new();
+            progress.rejected.append(&mut batch.rejected);
             let is_all_confirmed = written.through == batch.through;
             self.confirm(&mut progress, written).await?;
             if is_all_confirmed {
@@ -208,7 +210,8 @@ async fn gather(batch: &mut Batch, mut page: Page, pages: &mut Pages) -> Result<
         }
         batch.through.insert(page.part, page.through);
         batch.records.append(&mut page.records);
-        if batch.records.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {
+        batch.rejected.append(&mut page.rejected);
+        if batch.records.len() + batch.rejected.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {
             break;
         }
         let Ok(Some(next)) = timeout_at(deadline, pages.next.recv()).await else { break };

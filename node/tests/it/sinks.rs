@@ -69,7 +69,7 @@ fn a_core_waits_for_the_target_passes_what_does_not_fit_and_follows_a_seek() {
     let (place, receiver) = (Place::new(), Receiver::start());
     let _broker = place.start();
     add_sink(&place, &receiver);
-    for n in ["1", "0", "2.5", "3"] {
+    for n in ["1", "0", "2.5", "true", "3"] {
         run(&place, &format!(r#"publish air {{"n":{n}}}"#));
     }
     let waiting = state(&place, |state| state["problem"].as_str().is_some_and(|it| it.contains("503")));
@@ -80,10 +80,29 @@ fn a_core_waits_for_the_target_passes_what_does_not_fit_and_follows_a_seek() {
     assert_eq!(receiver.numbers(), [1, 3]);
     let dead = run(&place, "stream read all --dead-letters");
     assert_eq!(dead.matches("which is no integer").count(), 1, "{dead}");
+    assert_eq!(dead.matches("condition /n != 0").count(), 1, "{dead}");
 
     run(&place, "sink seek out --to beginning");
     state(&place, |state| state["lag"] == 0);
     assert_eq!(receiver.numbers(), [1, 3, 1, 3]);
+}
+
+#[test]
+fn commands_tell_of_filters_that_get_nothing_and_of_lists_that_are_replaced() {
+    let (place, receiver) = (Place::new().with(&["--set", "sinks.run=false"]), Receiver::start());
+    let _broker = place.start();
+    add_sink(&place, &receiver);
+    let bridge = format!("sink add b --stream all --to {} --bridge cfg/#", receiver.url.replace("http", "mqtt"));
+    for (line, words) in [
+        ("sink change out --column p=/p", r#"all `columns` are replaced: they were {"#),
+        ("sink test out --topic cfg/a", "the stream all does not record it"),
+        ("consumer add all c --topics + door", "c gets no record for door"),
+        (bridge.as_str(), "b gets no record for cfg/#"),
+    ] {
+        let said = place.run(&line.split(' ').collect::<Vec<_>>()).ok();
+        let said = format!("{}{}", said.stdout, said.stderr);
+        assert!(said.contains(words) && !said.contains("for +"), "{said}");
+    }
 }
 
 #[test]

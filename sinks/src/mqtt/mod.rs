@@ -17,6 +17,7 @@ use heronry_mqtt::{Ack, Packet, Publish, RetainHandling, SubAck, Subscribe, Subs
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
+pub(crate) use self::rules::outward_filters;
 use self::{
     crossing::Crossing,
     inward::Inward,

@@ -67,6 +67,12 @@ impl Rules {
     }
 }
 
+/// The local filters of the rules that send out.
+pub(crate) fn outward_filters(settings: &Settings) -> Vec<String> {
+    let rules = Rules::of(settings).into_iter().flat_map(|rules| rules.0);
+    rules.filter(|rule| rule.is_out).map(|rule| rule.local.filter).collect()
+}
+
 impl Side {
     fn new(prefix: &str, pattern: &str) -> Option<Self> {
         let (prefix, filter) = (prefix.to_owned(), format!("{prefix}{pattern}"));

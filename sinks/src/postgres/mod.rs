@@ -128,22 +128,25 @@ impl Postgres {
         }
         self.connection.begin().await?;
         let lacks_partition = self.insert(&Rows { ids, columns }, &mut rejected).await?;
-        if let Some(first) = rejected.first() {
-            let table = &self.name.whole;
-            if table::layout(&self.connection, &self.name).await? != self.layout {
-                return Err(Problem(format!("the table {table} has been altered")));
-            }
-            if rejected.len() == batch.records.len() && (lacks_partition || self.layout != self.state.layout) {
-                return Err(Problem(format!("the table {table} takes no record any more: {}", first.reason)));
-            }
+        // The lock of the insert keeps the table as it is now until the commit. The next opening judges a new layout.
+        let table = &self.name.whole;
+        if table::layout(&self.connection, &self.name).await? != self.layout {
+            return Err(Problem(format!("the table {table} has been altered")));
+        }
+        if let Some(first) = rejected.first()
+            && rejected.len() == batch.records.len()
+            && (lacks_partition || self.layout != self.state.layout)
+        {
+            return Err(Problem(format!("the table {table} takes no record any more: {}", first.reason)));
         }
         if rejected.len() < batch.records.len() {
             self.state.layout = self.layout;
         }
         self.state.position.extend(&batch.through);
-        self.state.rejected = rejected;
+        self.state.rejected = [&rejected[..], &batch.rejected[..]].concat();
         self.claim.commit(&self.connection, &self.state).await?;
-        Ok(self.written())
+        let through = self.state.position.clone();
+        Ok(Written { through, rejected })
     }
 
     /// Inserts the rows that the database takes, and returns whether it has lacked a partition for another. A slice is
@@ -198,18 +201,14 @@ impl Postgres {
         let code = said.code().code();
         code != "2200H" && ["22", "23", "54000", "54001", "P0001"].iter().any(|class| code.starts_with(class))
     }
-
-    fn written(&self) -> Written {
-        Written {
-            through: self.state.position.clone(),
-            rejected: self.state.rejected.clone(),
-        }
-    }
 }
 
 impl Target for Postgres {
     fn resumed(&mut self) -> Option<Written> {
-        Some(self.written())
+        Some(Written {
+            through: self.state.position.clone(),
+            rejected: self.state.rejected.clone(),
+        })
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {

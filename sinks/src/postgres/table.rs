@@ -17,7 +17,8 @@ const NAME_BYTES_MAX: usize = 63;
 
 /// The name, the type without and with its size, and the short name of that type. A domain counts as its base type.
 const COLUMNS: &str = "\
-    select attname::text, format_type(base.oid, -1), format_type(atttypid, atttypmod), base.typname::text \
+    select attname::text, format_type(base.oid, -1), format_type(base.oid, greatest(atttypmod, own.typtypmod)), \
+    base.typname::text \
     from pg_attribute join pg_type own on own.oid = atttypid \
     join pg_type base on base.oid = coalesce(nullif(own.typbasetype, 0), own.oid) \
     where attrelid = to_regclass($1) and attnum > 0 and not attisdropped";
@@ -43,8 +44,8 @@ pub(super) struct Name {
 pub(super) struct Table {
     /// Each has a type.
     pub(super) columns: Vec<Column>,
-    /// For each column, the type that is nearest to the table's.
-    stored: Vec<Type>,
+    /// For each column, the table's.
+    stored: Vec<Stored>,
     /// Inserts arrays of text, one for each column.
     pub(super) insert: String,
     /// The same, but for the rows that the table has. Only a column with the id tells that.
@@ -52,6 +53,7 @@ pub(super) struct Table {
 }
 
 /// A column as the table has it.
+#[derive(Clone)]
 struct Stored {
     base: String,
     sized: String,
@@ -170,7 +172,7 @@ impl Table {
         Ok(Self {
             insert_missing: has_id.then(|| format!("{insert} where not exists (select from {table} kept where {same})")),
             insert,
-            stored: stored.into_iter().map(Stored::nearest).collect(),
+            stored: stored.into_iter().cloned().collect(),
             columns,
         })
     }
@@ -179,7 +181,7 @@ impl Table {
     pub(super) fn texts(&self, record: &Record) -> Result<Vec<Option<String>>, String> {
         let values = row(&self.columns, record)?.into_iter();
         let texts = values.zip(&self.stored).zip(&self.columns).map(|((value, stored), column)| {
-            let text = match (value, stored) {
+            let text = match (value, stored.nearest()) {
                 (Value::Null, _) => return Ok(None),
                 (Value::Json(json), Type::Json) if !is_storable(&json) => serde_json::Value::from(json).to_string(),
                 (Value::Bytes(bytes), _) => bytes.iter().fold("\\x".to_owned(), |mut hex, byte| {
@@ -192,6 +194,9 @@ impl Table {
             };
             if text.contains('\0') {
                 return Err(format!("column {}: PostgreSQL keeps no text with a NUL", column.name));
+            }
+            if stored.would_change(&text) {
+                return Err(format!("column {}: {} would round or cut the value", column.name, stored.sized));
             }
             Ok(Some(text))
         });
@@ -222,6 +227,21 @@ impl Stored {
         }
     }
 
+    /// Whether PostgreSQL would round or cut a value without an error.
+    fn would_change(&self, text: &str) -> bool {
+        // The scale of `numeric(5,1)`, or the length of `character varying(5)`.
+        let size = || self.sized.strip_suffix(')')?.rsplit(['(', ',']).next()?.parse::<i64>().ok();
+        match &*self.short {
+            "numeric" => size().is_some_and(|scale| decimals(text.trim()).is_some_and(|needed| needed > scale)),
+            "varchar" => text.ends_with(' ') && size().is_some_and(|length| text.chars().count() as i64 > length),
+            "float4" => text.parse::<f64>().is_ok_and(|number| {
+                let kept = number as f32;
+                f64::from(kept).to_bits() != number.to_bits() && kept.to_string().parse::<f64>() != Ok(number)
+            }),
+            _ => false,
+        }
+    }
+
     fn takes(&self, kind: Type) -> bool {
         match (kind, self.nearest()) {
             (Type::Bytes, nearest) => nearest == Type::Bytes,
@@ -230,6 +250,15 @@ impl Stored {
             (_, nearest) => kind == nearest || matches!(&*self.short, "text" | "varchar" | "bpchar"),
         }
     }
+}
+
+/// The place of a number's last digit that is not 0, counted from the point: 2 for `0.250`, and -1 for `2e1`.
+fn decimals(number: &str) -> Option<i64> {
+    number.parse::<f64>().ok().filter(|number| number.is_normal())?;
+    let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let whole = digits.find('.').unwrap_or(digits.len());
+    let significant = digits.replace('.', "").trim_end_matches('0').len();
+    Some(significant as i64 - whole as i64 - exponent.parse::<i64>().ok()?)
 }
 
 fn with_id(mut columns: Vec<Column>) -> Vec<Column> {

@@ -240,6 +240,20 @@ async fn payloads_stay_values_and_those_that_do_not_fit_are_rejected() {
     let Trial::Written { row, .. } = try_record(&fitted, &records[0]) else { panic!() };
     assert!(matches!(row[2].1, Value::Time(_)), "{row:?}");
 
+    server.sql("create domain tenths as numeric(5, 1); create table exact (n tenths, r real, v varchar(2))").await;
+    let sink = server.sink("exact", "n:optional=/n r:optional=/r v:optional=/v");
+    let fitting = [r#"{"n": 21.70, "r": 21.7, "v": "a "}"#, r#"{"n": 1.25e1, "r": 21.700000762939453}"#];
+    let others = [r#"{"n": 21.75}"#, r#"{"n": 1e-2}"#, r#"{"r": 16777217}"#, r#"{"v": "ab "}"#];
+    let rejected = sink.run(&stream(fitting.into_iter().chain(others))).await.unwrap();
+    assert_eq!(rejected[0], "3: column n: numeric(5,1) would round or cut the value");
+    assert_eq!(server.sql("select * from exact order by n").await, "12.5|21.7|null 21.7|21.7|a ");
+
+    // What the conditions have rejected outlives the runner too.
+    let (mut unfit, reason) = (batch([record(7, "air", "")]), String::new());
+    unfit.rejected.extend(unfit.records.pop().map(|it| crate::Rejected { id: it.id, reason }));
+    sink.open().await.unwrap().write(&unfit).await.unwrap();
+    assert_eq!(sink.open().await.unwrap().resumed().unwrap().rejected, unfit.rejected);
+
     // The sequence counts the rows that were tried.
     server.sql("create table many (n integer check (n % 10 <> 0), tried serial)").await;
     assert_eq!(server.sink("many", "n=payload").run(&numbers(500)).await.unwrap().len(), 50);
@@ -271,11 +285,18 @@ async fn a_table_that_is_altered_or_locked_makes_the_sink_wait() {
         assert_eq!(sink.run(&numbers(last)).await.unwrap(), [""; 0]);
     }
 
-    let mut connected = sink.open().await.unwrap();
-    server.sql("alter table t add constraint no check (false) not valid").await;
-    assert_has(&connected.write(&batch(numbers(8).split_off(7))).await.unwrap_err().0, "has been altered");
-    drop(connected);
-    server.sql("alter table t drop constraint no").await;
+    for (alter, sentence, undo) in [
+        ("add constraint no check (false) not valid", "has been altered", "drop constraint no"),
+        ("alter n type integer", "has been altered", "alter n type float8"),
+        ("alter n type numeric(5, 0)", "has been altered", "alter n type float8"),
+        ("rename n to m", "does not exist", "rename m to n"),
+    ] {
+        let mut connected = sink.open().await.unwrap();
+        server.sql(&format!("alter table t {alter}")).await;
+        assert_has(&connected.write(&batch([record(8, "air", "21.7")])).await.unwrap_err().0, sentence);
+        drop(connected);
+        server.sql(&format!("alter table t {undo}")).await;
+    }
 
     let full = "create function full_disk() returns trigger language plpgsql as 'begin raise disk_full; end'; \
         create trigger full_disk before insert on t execute function full_disk()";

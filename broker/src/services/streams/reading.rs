@@ -18,6 +18,10 @@ use heronry_rows::{Rows, RowsError};
 /// The longest that a shard lets a [`Read`] wait. One that asks for more gets an empty page then.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// The longest that a sink's or operator's read waits once it has passed over records. Until it is answered they
+/// count as the sink's lag.
+const WAIT_AFTER_SKIP: Duration = Duration::from_millis(500);
+
 /// Bytes of records after which a page ends.
 const PAGE_BYTES: usize = 1 << 20;
 
@@ -141,6 +145,9 @@ impl StreamsService<'_> {
         let records = reading.page.records.len() as u64;
         let is_at_end = reading.page.through >= reading.part.committed.at;
         if records == 0 && is_at_end && io.elapsed < reading.until {
+            if matches!(reading.asker, Asker::Operator(_)) {
+                reading.until = reading.until.min(io.elapsed + WAIT_AFTER_SKIP);
+            }
             return self.go_on(reading, io);
         }
         let part = streams::parts(self.engine).get(reading.part.id);

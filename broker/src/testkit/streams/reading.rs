@@ -78,6 +78,12 @@ fn a_read_waits_for_a_record_that_it_wants_or_for_its_time() {
     world.sleep(1);
     let empty = answered(&mut world).unwrap().page.unwrap();
     assert_eq!((empty.records.len(), empty.through), (0, found.through));
+
+    // Records that are passed over count as a sink's lag until it learns of them.
+    begin(&mut world, &read);
+    world.publish(client, message("other", "", 1));
+    world.sleep(1);
+    assert!(answered(&mut world).unwrap().page.unwrap().through > found.through);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{ConsumerSettings, Reading, Selection, changes::sink_in};
+use super::{ConsumerSettings, Reading, Selection, changes::{sink_in, stream_in}};
 use crate::{
     admin::{Broker, Role, api::non_empty, service::AdminService},
     clock::unix_micros,
@@ -214,13 +214,18 @@ impl<B: Broker> AdminService<B> {
             problem: tested.problem,
             ..SinkTrial::default()
         };
-        let is_wanted = |topic: &String| {
-            let mut filters = consumer.topics.iter();
-            filters.len() == 0 || filters.any(|filter| heronry_mqtt::topic::matches(filter, topic))
+        let topic = trial.topic.clone().unwrap_or_default();
+        let misses = |filters: &[String]| {
+            !filters.is_empty() && !filters.iter().any(|filter| heronry_mqtt::topic::matches(filter, &topic))
         };
+        let recorded = stream_in(&catalog, &sink.stream).map(|it| it.topics.clone()).unwrap_or_default();
         match tested.trial {
             None => {}
-            Some(_) if !trial.topic.iter().all(is_wanted) => trial.skipped = Some(consumer.topics.join(" or ")),
+            Some(_) if misses(&recorded) => {
+                let filters = recorded.join(" or ");
+                trial.skipped = Some(format!("{filters}, so the stream {} does not record it", sink.stream));
+            }
+            Some(_) if misses(&consumer.topics) => trial.skipped = Some(consumer.topics.join(" or ")),
             Some(Trial::Skipped(condition)) => trial.skipped = Some(condition),
             Some(Trial::Rejected(reason)) => trial.rejected = Some(reason),
             Some(Trial::Written { row, text }) => {

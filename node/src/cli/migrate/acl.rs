@@ -143,7 +143,7 @@ fn covers(filter: &str, other: &str) -> bool {
 }
 
 /// Whether two filters may match the same topic.
-pub(super) fn overlap(one: &str, other: &str) -> bool {
+pub(in crate::cli) fn overlap(one: &str, other: &str) -> bool {
     let (mut one, mut other) = (one.split('/'), other.split('/'));
     let is_open = |level: &str| level == "+" || level.contains("%u") || level.contains("%c");
     loop {

@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
+pub(super) use self::acl::overlap;
 use self::{
     configuration::Configuration,
     report::{Counts, Omissions, Report},

@@ -31,6 +31,8 @@ pub(in crate::cli) enum ConsumerCommand {
     /// Print a consumer's settings, lag and position
     Show(Named),
     /// Change a consumer's settings; the others stay, and so does its position
+    ///
+    /// --topics replaces all its filters.
     #[command(mut_arg("start", |start| start.hide(true)))]
     Change {
         #[command(flatten)]
@@ -80,7 +82,10 @@ pub(in crate::cli) fn run(command: ConsumerCommand, config: &Config) -> Result<(
     let edit = |one: One, name: String, edit| one.show(one.edit(edit, config)?.consumer(&name));
     match command {
         ConsumerCommand::Add { settings, one } => edit(one, settings.name.clone(), Edit::AddConsumer(settings)),
-        ConsumerCommand::Change { settings, one } => edit(one, settings.name.clone(), Edit::ChangeConsumer(settings)),
+        ConsumerCommand::Change { settings, one } => {
+            let (stream, name) = (settings.stream.clone(), settings.name.clone());
+            one.change(Edit::ChangeConsumer(settings), |survey| survey.consumer(&name), &stream, config)
+        }
         ConsumerCommand::Seek { named, place } => {
             let (Named { stream, name, one }, to) = (named, place.text());
             edit(one, name.clone(), Edit::SeekConsumer { stream, name, to })

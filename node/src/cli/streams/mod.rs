@@ -19,7 +19,7 @@ pub(super) use self::{
     sink::{SinkCommand, run as sink},
     stream::{StreamCommand, run as stream},
 };
-use super::{Failure, client, cluster, note, printable, say};
+use super::{Failure, client, cluster, migrate::overlap, note, printable, say};
 use crate::{
     admin::streams::{Call, Edit, Progress, Survey},
     config::Config,
@@ -59,7 +59,31 @@ impl One {
 
     fn edit(&self, edit: Edit, config: &Config) -> Result<Survey, Failure> {
         let domain = self.domain.clone();
-        call(&Call::Edit { domain, edit }, config)
+        let survey = call(&Call::Edit { domain, edit }, config)?;
+        warn_of_idle_filters(&survey);
+        Ok(survey)
+    }
+
+    /// Changes what `find` finds and prints it, with a remark for each list that has been replaced.
+    fn change<T: Serialize>(
+        &self,
+        edit: Edit,
+        find: impl Fn(Survey) -> Result<T, Status>,
+        stream: &str,
+        config: &Config,
+    ) -> Result<(), Failure> {
+        let before = json!(find(self.survey(stream, config)?).ok());
+        let found = find(self.edit(edit, config)?);
+        let after = json!(found.as_ref().ok());
+        for (name, was) in before.as_object().into_iter().flatten() {
+            let is_list = was.is_array() || name == "headers";
+            let (was, now) = (text(was), text(&after[name]));
+            if is_list && !was.is_empty() && was != now {
+                let now = if now.is_empty() { "none" } else { now.as_str() };
+                note(printable(&format!("all `{name}` are replaced: they were {was}, and are now {now}")));
+            }
+        }
+        self.show(found)
     }
 
     fn remove(&self, name: &str, edit: Edit, config: &Config) -> Result<(), Failure> {
@@ -159,6 +183,29 @@ fn text(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Array(items) => Vec::from_iter(items.iter().map(text)).join(", "),
         Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+/// Remarks on each filter of a consumer, sink or bridge that matches nothing of what its stream records.
+fn warn_of_idle_filters(survey: &Survey) {
+    let consumers = survey.consumers.iter().map(|it| &it.settings);
+    let consumers = consumers.map(|it| (&it.stream, &it.name, it.topics.clone().unwrap_or_default()));
+    let sinks = survey.sinks.iter().map(|it| &it.settings).map(|it| {
+        let target = serde_json::from_value::<heronry_sinks::Settings>(json!(it.target)).unwrap_or_default();
+        let filters = [it.topics.clone().unwrap_or_default(), target.outward_filters()];
+        (&it.stream, &it.name, filters.concat())
+    });
+    for (stream, name, filters) in consumers.chain(sinks) {
+        let own = survey.streams.iter().filter(|it| it.settings.name == *stream);
+        let recorded = Vec::from_iter(own.flat_map(|it| it.settings.topics.iter().flatten()));
+        for filter in filters {
+            // No wildcard matches the `$` at the beginning of a topic.
+            if !recorded.iter().any(|it| it.starts_with('$') == filter.starts_with('$') && overlap(it, &filter)) {
+                note(printable(&format!(
+                    "{name} gets no record for {filter}: the stream {stream} records no such topic"
+                )));
+            }
+        }
     }
 }
 

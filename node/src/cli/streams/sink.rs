@@ -21,6 +21,9 @@ pub(in crate::cli) enum SinkCommand {
     /// Print a sink's settings, lag and position, without its secrets
     Show(Named),
     /// Change a sink's settings; the others stay, and so does its position
+    ///
+    /// A list is one setting: --column replaces all columns, so name every one that is to stay. The same holds for
+    /// --topics, --where, --header, --tag and --bridge.
     #[command(mut_arg("start", |start| start.hide(true)))]
     Change(SinkArgs),
     /// Move a sink back, to write records again, or forwards, to skip them
@@ -70,14 +73,17 @@ pub(in crate::cli) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Re
         _ => flags.load_with_context()?,
     };
     let config = &loaded.config;
-    let put = |args: SinkArgs, edit: fn(SinkSettings) -> Edit| {
-        let (settings, one) = args.split();
-        let name = settings.name.clone();
-        one.show(one.edit(edit(settings), config)?.sink(&name))
-    };
     match command {
-        SinkCommand::Add(args) => put(args, Edit::AddSink),
-        SinkCommand::Change(args) => put(args, Edit::ChangeSink),
+        SinkCommand::Add(args) => {
+            let (settings, one) = args.split();
+            let name = settings.name.clone();
+            one.show(one.edit(Edit::AddSink(settings), config)?.sink(&name))
+        }
+        SinkCommand::Change(args) => {
+            let (settings, one) = args.split();
+            let name = settings.name.clone();
+            one.change(Edit::ChangeSink(settings), |survey| survey.sink(&name), "", config)
+        }
         SinkCommand::List(all) => {
             all.list(&all.survey("", config)?.sinks, HEADER, row);
             Ok(())

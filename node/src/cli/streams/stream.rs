@@ -35,6 +35,8 @@ pub(in crate::cli) enum StreamCommand {
         one: One,
     },
     /// Change a stream's settings; the others stay, and so do its records
+    ///
+    /// --topics replaces all its filters.
     Change {
         #[command(flatten)]
         settings: StreamSettings,
@@ -65,7 +67,7 @@ pub(in crate::cli) fn run(command: StreamCommand, config: &Config) -> Result<(),
         }
         StreamCommand::Change { settings, one } => {
             let name = settings.name.clone();
-            one.show(one.edit(Edit::ChangeStream(settings), config)?.stream(&name))
+            one.change(Edit::ChangeStream(settings), |survey| survey.stream(&name), &name, config)
         }
         StreamCommand::List(all) => {
             let header = "stream records size max-age max-bytes when-full topics";
