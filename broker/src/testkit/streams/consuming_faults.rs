@@ -106,3 +106,18 @@ fn what_a_member_holds_stays_its_own_when_all_leaders_fail_and_is_open_in_a_back
     world.calm();
     assert_eq!(world.got(member), ["t held"; 6]);
 }
+
+#[test]
+fn a_consumer_from_the_end_misses_nothing_in_the_parts_that_a_restore_adds() {
+    let backup = restored::rows(&world_with(Topology::Apart, 1, |consumer| consumer.start.is_end = true));
+    let mut world = restored::restore_into(World::of_shards(Topology::Apart, 1, Vec::new(), 8), &backup);
+    // The clock of a new world begins anew.
+    world.sleep(60);
+    for user in USERS {
+        let publisher = world.client(&format!("{user}/p"));
+        world.publish(publisher, message("t", "new", 1));
+    }
+    let member = world.subscriber("bob/m", QUEUE, 1);
+    world.calm();
+    assert_eq!(world.got(member).len(), USERS.len());
+}

@@ -21,7 +21,7 @@ use super::{StreamsService, Task};
 use crate::engine::streams::{self, PartId};
 use crate::engine::{Effect, Event, Io, Output, Transaction};
 use crate::link::ShardId;
-use crate::link::streams::{Consumer, MemberBody, MemberMessage, Offer, Pull, Stream};
+use crate::link::streams::{Consumer, MemberBody, MemberMessage, Offer, Position, Pull, Stream};
 use crate::rows::damaged_row;
 use cursor::Cursor;
 use heronry_rows::{Rows, RowsError};
@@ -104,14 +104,20 @@ impl StreamsService<'_> {
                 let (stream, part) = (definition.stream.id, id.1);
                 Some((streams::parts(self.engine).get(PartId { stream, part })?, consumer.clone()))
             });
-            let Some((part, consumer)) = found else { return Ok(None) };
+            let Some((part, mut consumer)) = found else { return Ok(None) };
             let key = position_key(self.engine.id(), part.id, &consumer.name);
             let row = self.engine.rows(io).row(&key)?.unwrap_or_default();
             let row = PositionRow::decode(row).map_err(|_| damaged_row(&key))?;
             let paused_until = consumers.grace_ends.filter(|until| *until > io.elapsed && !consumer.is_sink);
             let cursor = match row.consumer == consumer.id {
                 true => Cursor::of_row(part, consumer, &row, paused_until),
-                false => Cursor::new(part, consumer),
+                false => {
+                    // A restore has added this part, and its end has moved since the consumer was made.
+                    if std::mem::take(&mut consumer.start.is_end) {
+                        consumer.start.position = Position::before(consumer.id);
+                    }
+                    Cursor::new(part, consumer)
+                }
             };
             consumers.cursors.insert(id, cursor);
             consumers.busy.insert(id);
