@@ -373,6 +373,7 @@ fn record(
         publisher: jid,
         message,
         is_closed: true,
+        is_private: false,
         claim,
         packet_id: 0,
     };

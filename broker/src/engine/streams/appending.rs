@@ -25,6 +25,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) publisher: &'a str,
     pub(crate) message: &'a Message,
     pub(crate) is_closed: bool,
+    pub(crate) is_private: bool,
     pub(crate) claim: Claim,
     /// That of an MQTT client's PUBLISH, by which a [`Tail`](super::Tail) recognizes it; else 0.
     pub(crate) packet_id: u32,
@@ -93,7 +94,7 @@ pub(crate) fn append_where(
         room = room.saturating_sub(entry.message.payload.len());
         // Access rules may be taken away later.
         let is_closed = entry.is_closed || engine.config.policies.rules_of(entry.domain).is_some();
-        let row = row(entry.publisher, entry.message, (is_closed, entry.packet_id), None);
+        let row = row(entry.publisher, entry.message, (is_closed, entry.is_private, entry.packet_id), None);
         transaction.put_bytes(unsealed_key(engine, PartId::of_shard(stream.id, engine.id)), row);
     }
     transaction.writes.len() > written
@@ -107,7 +108,8 @@ pub(crate) fn append_dead_letter(
     original: &Record,
     why: &DeadLetter,
 ) {
-    let row = row(&original.publisher, &original.message, (original.is_closed, 0), Some(why));
+    let marks = (original.is_closed, original.is_private, 0);
+    let row = row(&original.publisher, &original.message, marks, Some(why));
     transaction.put_bytes(unsealed_key(engine, id), row);
 }
 
@@ -166,9 +168,14 @@ fn unsealed_key(engine: &Engine, id: PartId) -> Key {
 
 /// The row of a record, in one allocation and without a copy of its message. Until it is sealed, its first count is
 /// what it adds to the records of its part.
-fn row(publisher: &str, message: &Message, (is_closed, packet_id): (bool, u32), dead_letter: Option<&DeadLetter>) -> Value {
+fn row(
+    publisher: &str,
+    message: &Message,
+    (is_closed, is_private, packet_id): (bool, bool, u32),
+    dead_letter: Option<&DeadLetter>,
+) -> Value {
     let bytes = 1 + prost::length_delimiter_len(publisher.len()) + publisher.len();
-    let bytes = bytes + encoding::message::encoded_len(4, message) + 2 * usize::from(is_closed);
+    let bytes = bytes + encoding::message::encoded_len(4, message) + 2 * (usize::from(is_closed) + usize::from(is_private));
     let bytes = match packet_id {
         0 => bytes,
         _ => bytes + encoding::uint32::encoded_len(PACKET_ID_TAG, &packet_id),
@@ -188,6 +195,9 @@ fn row(publisher: &str, message: &Message, (is_closed, packet_id): (bool, u32), 
     }
     if let Some(why) = dead_letter {
         encoding::message::encode(6, why, &mut row);
+    }
+    if is_private {
+        encoding::bool::encode(7, &true, &mut row);
     }
     row.into()
 }
@@ -212,10 +222,11 @@ mod tests {
                     ..Message::default()
                 },
                 is_closed,
+                is_private: is_closed,
                 dead_letter: why.clone().map(Box::new),
                 ..Record::default()
             };
-            let row = row(&record.publisher, &record.message, (is_closed, 0), why.as_ref());
+            let row = row(&record.publisher, &record.message, (is_closed, is_closed, 0), why.as_ref());
             assert_eq!(row[HEADER_BYTES..], record.encode_to_vec());
         }
     }

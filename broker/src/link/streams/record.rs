@@ -28,6 +28,9 @@ pub struct Record {
     /// It is the copy of a record that a consumer has given up. Only a [`Read`](super::Read) for these finds it.
     #[prost(message, optional, boxed, tag = "6")]
     pub dead_letter: Option<Box<DeadLetter>>,
+    /// It is closed by a node that somebody has configured, so access rules do not open it.
+    #[prost(bool, tag = "7")]
+    pub is_private: bool,
 }
 
 impl Record {

@@ -5,7 +5,7 @@ use crate::policy::{PolicyRow, TopicsRow};
 use crate::tables::Table;
 use crate::testkit::conversation::{self, Conversation, Stage as _};
 use crate::testkit::mqtt::faults::{leader_fails, node_dies, publish_through, take_steps};
-use crate::testkit::mqtt::rules::{apply_row, insist};
+use crate::testkit::mqtt::rules::{apply_row, insist, policy};
 use crate::testkit::mqtt::{NOTHING, desk, lasting, message, retained, with_will, world, world_of};
 use crate::testkit::{Seed, Topology};
 use heronry_mqtt::{Connect, Property, Publish, Reason};
@@ -285,6 +285,28 @@ fn a_refused_publish_is_not_recorded_and_one_to_a_closed_topic_is_marked() {
     world.publish(owner, message("will", "2", 1));
     let closed = Vec::from_iter(world.records("s").iter().map(|record| record.is_closed));
     assert_eq!(closed, [true, true]);
+}
+
+#[test]
+fn only_final_rules_open_records_and_never_those_of_a_closed_node() {
+    const ALL: &str = "allow publish,subscribe who=* topics=#,$queue/#";
+    for (is_provisional, expected) in [(false, &["open 2"][..]), (true, &[][..])] {
+        let mut world = world();
+        world.put_stream(stream("s", "#"));
+        create(&mut world, "secret", &[("pubsub#access_model", "whitelist")]);
+        let row = PolicyRow {
+            is_provisional,
+            ..policy(ALL)
+        };
+        apply_row(&mut world, row);
+        let owner = world.client("ann/c");
+        world.publish(owner, message("secret", "1", 1));
+        world.publish(owner, message("open", "2", 1));
+        let members = ["ann", "bob"].map(|user| world.subscriber(&format!("{user}/m"), &format!("$queue/s/{user}"), 1));
+        world.calm();
+        assert_eq!(world.got(members[0]), ["secret 1", "open 2"]);
+        assert_eq!(world.got(members[1]), expected);
+    }
 }
 
 #[test]

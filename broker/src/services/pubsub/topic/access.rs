@@ -73,6 +73,8 @@ pub(crate) struct Access {
     pub(super) volatile_bytes_max: Option<usize>,
     /// The policy says `keep = 0`: no message is stored unless it is retained.
     pub(super) keeps_nothing: bool,
+    /// Nobody has configured the node, so access rules open it.
+    is_unconfigured: bool,
     /// The topic has no node.
     pub(super) is_unwritten: bool,
     /// The count of [changes](crate::policy::Policies::changes) of policies at which all this was true.
@@ -91,6 +93,11 @@ impl Access {
     /// Whether some account of the domain may not read the topic.
     pub(super) fn is_closed(&self) -> bool {
         !(self.readers.0.is_empty() && self.readers.1.is_everybody())
+    }
+
+    /// Whether it is closed also under access rules.
+    pub(super) fn is_private(&self) -> bool {
+        self.is_closed() && !self.is_unconfigured && !self.is_unwritten
     }
 
     /// Whether the readers in a shard differ for this account from those for any other.
@@ -161,6 +168,7 @@ impl Evaluation<'_> {
             delivers_notifications: config.deliver_notifications,
             delivers_payloads: config.deliver_payloads,
             keeps_nothing: self.keeps_nothing(node),
+            is_unconfigured: node.is_unconfigured(),
             is_unwritten: false,
             policy_changes: self.config.policies.changes(),
             volatile_bytes_max: (is_plain && !is_observed && !ends_history)

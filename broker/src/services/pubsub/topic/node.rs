@@ -382,7 +382,7 @@ impl PubsubService<'_> {
         let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
         cache.add(address.entity(), &access, bytes_max);
         if let Some(recorded) = outcome.recorded {
-            recorded.append(self.engine, transaction, (address.entity(), access.is_closed()), io);
+            recorded.append(self.engine, transaction, (address.entity(), &access), io);
         }
         if let Some(publication) = outcome.routed {
             let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();

@@ -163,6 +163,9 @@ pub(crate) struct Routing {
     /// Not every account of the domain may read the topic. Older programs neither set nor read it.
     #[prost(bool, tag = "250")]
     pub(crate) is_closed: bool,
+    /// Access rules would not change that.
+    #[prost(bool, tag = "259")]
+    pub(crate) is_private: bool,
 }
 
 /// The subscribers of a message in one shard, as in [`Deliver`].

@@ -71,7 +71,7 @@ pub(crate) fn record(
         transaction,
         &publish.topic,
         sent,
-        (routing.is_closed, claim),
+        (routing.is_closed, routing.is_private, claim),
         io,
     );
 }
@@ -109,7 +109,7 @@ impl Recorded {
         &self,
         engine: &mut Engine,
         transaction: &mut Transaction,
-        (topic, is_closed): (&str, bool),
+        (topic, access): (&str, &super::access::Access),
         io: &mut Io<'_>,
     ) {
         let claim = if self.is_admitted {
@@ -123,7 +123,7 @@ impl Recorded {
                 transaction,
                 topic,
                 (&self.publisher, 0, message),
-                (is_closed, claim),
+                (access.is_closed(), access.is_private(), claim),
                 io,
             );
         }
@@ -135,7 +135,7 @@ fn append(
     transaction: &mut Transaction,
     topic: &str,
     (publisher, packet_id, message): (&str, u32, &Message),
-    (is_closed, claim): (bool, Claim),
+    (is_closed, is_private, claim): (bool, bool, Claim),
     io: &mut Io<'_>,
 ) {
     let entry = domain_of(engine, topic).map(|domain| Entry {
@@ -143,6 +143,7 @@ fn append(
         publisher,
         message,
         is_closed,
+        is_private,
         claim,
         packet_id,
     });

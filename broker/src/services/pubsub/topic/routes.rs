@@ -112,6 +112,7 @@ impl PubsubService<'_> {
             drops_payload: !access.delivers_payloads,
             is_stored_later: false,
             is_closed: access.is_closed(),
+            is_private: access.is_private(),
         }
     }
 

@@ -64,8 +64,9 @@ pub(super) fn is_for(consumer: &Consumer, account: &str) -> Result<(), Refusal> 
 /// Whether a subject may have a record of its domain. A refusal by access rules is counted and traced.
 pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &mut Io<'_>) -> bool {
     let config = engine.config();
+    let (policies, domain) = (&config.policies, subject.domain());
     let is_open = !record.is_closed
-        || config.policies.rules_of(subject.domain()).is_some()
+        || (!record.is_private && policies.rules_of(domain).is_some() && !policies.is_provisional(domain))
         || has_published(engine, subject.account, record, io)
         || Jid::parse(subject.account).is_ok_and(|account| config.administers_own(&account));
     is_open && may_subscribe(engine, subject, &[&record.message.topic], io)
