@@ -57,7 +57,8 @@ pub(super) fn sinks<B: Broker>() -> Vec<Operation<B>> {
         Operation::new("GET /sinks/{sink}", "show_sink", Reader, show_sink, "Show a sink").details("Secrets are `***`."),
         Operation::new("PATCH /sinks/{sink}", "change_sink", Administrator, change_sink, "Change a sink")
             .details("What the body does not name stays, and null takes a setting of the target away. With another URL, \
-                      or when a caller of one domain changes a trusted sink, its secrets must be given again."),
+                      or when a caller of one domain changes a trusted sink, its secrets must be given again. \
+                      An administrator of the cluster who gives a tenant's sink a URL replaces all its settings."),
         Operation::new("DELETE /sinks/{sink}", "remove_sink", Administrator, remove_sink, "Remove a sink")
             .details("What it has written stays in the target."),
         Operation::new("POST /sinks/{sink}/seek", "seek_sink", Administrator, seek_sink, "Move a sink").details(SEEKING),

@@ -112,7 +112,7 @@ impl SinkSettings {
     /// out stays, unless they are `whole`. `may_trust`: the caller administers the cluster.
     ///
     /// Trust goes with the URL: an administrator who changes something else does not vouch for a tenant's. The secrets
-    /// of a trusted sink are kept only while it is trusted.
+    /// of a trusted sink are kept only while it is trusted, and a sink that becomes trusted keeps nothing of a tenant's.
     pub(in crate::admin) fn onto(
         &self,
         former: Option<(&Sink, &Consumer)>,
@@ -133,12 +133,13 @@ impl SinkSettings {
         };
         let was_trusted = sink.is_some_and(|sink| sink.is_trusted);
         let is_trusted = may_trust && (was_trusted || !self.url().is_empty());
+        let is_whole = is_whole || (is_trusted && !was_trusted);
         let before = sink.map(stored).unwrap_or_default();
         let mut target = if is_whole { Map::new() } else { members(&before.shown()) };
         target.extend(self.target.clone());
         target.retain(|_, value| !value.is_null());
         let mut settings = parsed(target)?;
-        if is_trusted || !was_trusted {
+        if is_trusted == was_trusted {
             settings.restore_secrets(&before);
         }
         let position = ConsumerSettings {
@@ -351,6 +352,15 @@ mod tests {
         assert_eq!(
             [json!({"table": "u"}), json!({"to": URL})].map(is_trusted),
             [false, true]
+        );
+    }
+
+    #[test]
+    fn a_sink_that_becomes_trusted_has_only_what_is_named() {
+        let named = json!({"stream": "s", "to": URL});
+        assert_eq!(
+            made(named.clone(), Some(&with_secrets(false)), true),
+            made(named, None, true)
         );
     }
 
