@@ -21,6 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// Where the requests of one sink go.
 pub(super) struct Endpoint {
     context: Context,
+    note: Note,
     client: Client,
     /// It has no login.
     url: Url,
@@ -36,22 +37,24 @@ pub(super) struct Refusal {
     pub(super) text: String,
 }
 
-/// The sink's note: a pause that the target has asked for. It holds for every runner, until the settings change.
-#[derive(Serialize, Deserialize)]
-struct Pause {
+/// The sink's note. It holds for every runner, until the settings change.
+#[derive(Default, Serialize, Deserialize)]
+struct Note {
     version: u64,
-    until: SystemTime,
-    sentence: String,
+    /// The end of a pause that the target has asked for, and the sentence about it.
+    pause: Option<(SystemTime, String)>,
+    /// A text that the target has taken.
+    taken: Option<String>,
 }
 
 impl Endpoint {
     /// Reads the secrets. Nothing is sent.
     pub(super) async fn new(context: Context, content_type: HeaderValue) -> Result<Self, Problem> {
-        if let Ok(pause) = serde_json::from_str::<Pause>(&context.note)
-            && pause.version == context.version
-            && SystemTime::now() < pause.until
-        {
-            return Err(Problem(pause.sentence));
+        let note = serde_json::from_str::<Note>(&context.note).ok();
+        let mut note = note.filter(|note| note.version == context.version).unwrap_or_default();
+        note.version = context.version;
+        if let Some((_, sentence)) = note.pause.take().filter(|(until, _)| SystemTime::now() < *until) {
+            return Err(Problem(sentence));
         }
         let mut url = network::parse(&context.settings.to).map_err(Problem)?;
         context
@@ -71,6 +74,7 @@ impl Endpoint {
         Ok(Self {
             client: network::http_client(&context)?,
             context,
+            note,
             url,
             headers,
             user,
@@ -79,7 +83,7 @@ impl Endpoint {
     }
 
     /// Sends a body. The result is `None` if the target has taken it.
-    pub(super) async fn post(&self, body: String) -> Result<Option<Refusal>, Problem> {
+    pub(super) async fn post(&mut self, body: String) -> Result<Option<Refusal>, Problem> {
         let mut request = self.client.post(self.url.clone()).headers(self.headers.clone());
         if let Some(user) = &self.user {
             request = request.basic_auth(user, self.password.as_ref());
@@ -109,16 +113,26 @@ impl Endpoint {
         }
     }
 
-    async fn pause(&self, status: StatusCode, length: Duration) -> Problem {
+    /// The text that [`Self::note_taken`] has got, perhaps from a former runner.
+    pub(super) fn taken(&self) -> Option<String> {
+        self.note.taken.clone()
+    }
+
+    pub(super) async fn note_taken(&mut self, text: String) -> Result<(), Problem> {
+        self.note.taken = Some(text);
+        self.save_note().await
+    }
+
+    async fn save_note(&self) -> Result<(), Problem> {
+        let note = serde_json::to_string(&self.note).unwrap_or_default();
+        self.context.cluster.save_note(note).await
+    }
+
+    async fn pause(&mut self, status: StatusCode, length: Duration) -> Problem {
         let seconds = length.as_secs();
-        let pause = Pause {
-            version: self.context.version,
-            until: SystemTime::now() + length,
-            sentence: format!("the target answers {status} and asks for a pause of {seconds}s"),
-        };
-        let note = serde_json::to_string(&pause).unwrap_or_default();
-        let saved = self.context.cluster.save_note(note).await;
-        saved.err().unwrap_or(Problem(pause.sentence))
+        let sentence = format!("the target answers {status} and asks for a pause of {seconds}s");
+        self.note.pause = Some((SystemTime::now() + length, sentence.clone()));
+        self.save_note().await.err().unwrap_or(Problem(sentence))
     }
 }
 

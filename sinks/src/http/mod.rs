@@ -10,6 +10,8 @@ mod template;
 #[cfg(test)]
 mod tests;
 
+use std::time::{Duration, Instant};
+
 use futures::future::BoxFuture;
 
 use self::{body::Body, endpoint::Endpoint};
@@ -24,6 +26,9 @@ const HEADERS_MAX: usize = 32;
 
 /// Suspects in a row after which the target has to show that it takes anything, and records with which it may.
 const SUSPECTS_MAX: usize = 16;
+
+/// Bytes of a taken text that the sink's note may keep, and the time after which it gets a newer one.
+const NOTED: (usize, Duration) = (32 << 10, Duration::from_secs(600));
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["http", "https"],
@@ -50,6 +55,8 @@ struct Http {
     bytes_max: usize,
     /// The text that the target has taken last.
     taken: Option<String>,
+    /// When the note has last got one, with which a later connection begins.
+    noted: Option<Instant>,
     interruption: Interruption,
 }
 
@@ -84,11 +91,13 @@ fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
 
 async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
     let body = Body::of(&context.settings).map_err(Problem)?;
+    let endpoint = Endpoint::new(context, body.content_type.clone()).await?;
     Ok(Box::new(Http {
-        endpoint: Endpoint::new(context, body.content_type.clone()).await?,
+        taken: endpoint.taken(),
+        noted: None,
+        endpoint,
         body,
         bytes_max: REQUEST_BYTES,
-        taken: None,
         interruption: Interruption::default(),
     }))
 }
@@ -158,6 +167,12 @@ impl Http {
             }
             delivery.rejected.append(&mut suspects);
             delivery.settled = next;
+        }
+        if self.noted.is_none_or(|at| at.elapsed() > NOTED.1)
+            && let Some(text) = self.taken.clone().filter(|text| text.len() <= NOTED.0)
+        {
+            self.noted = Some(Instant::now());
+            self.endpoint.note_taken(text).await?;
         }
         Ok(())
     }

@@ -131,6 +131,8 @@ async fn a_lone_record_is_rejected_only_while_the_target_takes_another() {
     let mut target = receiver.open_bare().await;
     target.write(&words("a")).await.unwrap();
     assert_eq!(target.write(&words("bad")).await.unwrap().rejected.len(), 1);
+    let mut target = receiver.open_bare().await;
+    assert_eq!(target.write(&words("bad bad")).await.unwrap().rejected.len(), 2);
 
     receiver.answers(|_| status(400));
     let problem = target.write(&words("b")).await.unwrap_err();

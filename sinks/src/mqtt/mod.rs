@@ -10,7 +10,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::{sync::Arc, time::UNIX_EPOCH};
+use std::{sync::Arc, time::{Duration, UNIX_EPOCH}};
 
 use futures::future::BoxFuture;
 use heronry_mqtt::{Ack, Packet, Publish, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe};
@@ -31,6 +31,9 @@ use crate::{
 };
 
 const CLIENT_ID_BYTES_MAX: usize = 256;
+
+/// How long a bridge whose records are all refused waits for later ones, before it has a problem.
+const LOOK_AHEAD: Duration = Duration::from_secs(1);
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["mqtt", "mqtts"],
@@ -60,6 +63,8 @@ struct Bridge {
     requests: usize,
     /// When it has last answered, or was last sent a request or a publish.
     progressed: Instant,
+    /// When it stops waiting for a record that settles a doubt. The time of writing is added.
+    due: Option<Instant>,
     interruption: Interruption,
 }
 
@@ -141,11 +146,22 @@ impl Target for Bridge {
                     Err(reason) => self.outward.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
+            let began = Instant::now();
+            let patience = self.due.take().map_or(LOOK_AHEAD, |due| due.duration_since(began));
             let outcome = self.deliver().await;
+            if outcome.is_ok() && self.outward.may_look_ahead() && !patience.is_zero() {
+                self.due = Some(Instant::now() + patience);
+                return Ok(Written::default());
+            }
+            let outcome = outcome.and_then(|()| self.outward.finish());
             let mut outward = std::mem::take(&mut self.outward);
             let rejected = std::mem::take(&mut outward.rejected);
             self.interruption.confirm(batch, outcome, outward.settled(), rejected)
         })
+    }
+
+    fn due(&self) -> Option<Instant> {
+        self.due
     }
 
     fn broken(&mut self) -> BoxFuture<'_, Problem> {
@@ -170,6 +186,7 @@ impl Bridge {
             outward: Outward::default(),
             requests: 0,
             progressed: Instant::now(),
+            due: None,
             interruption: Interruption::default(),
         }
     }
@@ -226,10 +243,11 @@ impl Bridge {
             if self.outward.send(&mut self.link) {
                 self.progressed = Instant::now();
             }
-            if self.outward.is_answered() {
+            if !self.outward.is_answered() {
+                self.turn().await?;
+            } else if !self.outward.call_witness() {
                 break;
             }
-            self.turn().await?;
         }
         if self.outward.needs_ping() {
             self.request(&Packet::PingReq);
@@ -237,7 +255,7 @@ impl Bridge {
                 self.turn().await?;
             }
         }
-        self.outward.finish()
+        Ok(())
     }
 
     /// Waits for one event and deals with it. It is cancel safe.

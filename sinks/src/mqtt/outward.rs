@@ -10,7 +10,10 @@ use crate::{Problem, RecordId, Rejected};
 /// Bytes that wait for the socket. Full: no further publish is encoded.
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
 
-/// The records of a batch that go out.
+/// Records since the first in doubt. Full: the sink waits.
+const DOUBTED_MAX: usize = 1 << 16;
+
+/// The records of a batch that go out, and those of earlier batches that are [in doubt](Self::is_in_doubt).
 #[derive(Default)]
 pub(super) struct Outward {
     ids: Vec<RecordId>,
@@ -25,6 +28,8 @@ pub(super) struct Outward {
     /// takes one.
     suspects: Vec<(usize, Problem)>,
     has_taken: bool,
+    /// The last publish with QoS 0.
+    witness: Option<(RecordId, Publish)>,
 }
 
 impl Outward {
@@ -43,6 +48,7 @@ impl Outward {
             let index = self.ids.len() - self.unsent.len() - 1;
             if publish.qos == QoS::AtMostOnce {
                 self.unanswered.get_or_insert(index);
+                self.witness = Some((self.ids[index], publish.clone()));
             } else {
                 publish.id = self.free_id();
                 self.in_flight.insert(publish.id, index);
@@ -77,6 +83,26 @@ impl Outward {
     /// Whether all are sent, and those with QoS 1 answered.
     pub(super) fn is_answered(&self) -> bool {
         self.unsent.is_empty() && self.in_flight.is_empty()
+    }
+
+    /// Whether there are suspects, and the other broker has taken no record.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        !self.suspects.is_empty() && !self.has_taken
+    }
+
+    /// Whether later records may still settle a doubt, and there is room for them.
+    pub(super) fn may_look_ahead(&self) -> bool {
+        self.is_in_doubt() && self.ids.len() < DOUBTED_MAX
+    }
+
+    /// In doubt, repeats the last publish of QoS 0 with QoS 1, which is answered. Returns whether it does.
+    pub(super) fn call_witness(&mut self) -> bool {
+        let Some((id, mut publish)) = self.witness.take().filter(|_| self.is_in_doubt()) else {
+            return false;
+        };
+        publish.qos = QoS::AtLeastOnce;
+        self.push(id, publish);
+        true
     }
 
     pub(super) const fn needs_ping(&self) -> bool {

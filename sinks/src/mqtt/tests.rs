@@ -138,13 +138,35 @@ async fn a_missing_right_is_a_records_fault_only_if_another_is_taken() {
     let (listener, sink) = played("# out").await;
     let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, [Property::ReceiveMaximum(1)]));
     let (mut target, records) = (target.unwrap(), batch((1..=2).map(|at| record(at, "t", "x"))));
-    for (second, rejected) in [(Reason::SUCCESS, Some(1)), (Reason::NOT_AUTHORIZED, None)] {
+    let (taken, refused) = (Reason::SUCCESS, Reason::NOT_AUTHORIZED);
+    // A batch that is refused as a whole is settled by the next.
+    for (second, rejected) in [(taken, 1), (refused, 0), (taken, 3), (refused, 0)] {
         let (written, ()) = join!(target.write(&records), async {
-            peer.acknowledge(Reason::NOT_AUTHORIZED).await;
+            peer.acknowledge(refused).await;
             peer.acknowledge(second).await;
         });
-        assert_eq!(written.ok().map(|written| written.rejected.len()), rejected);
+        let written = written.unwrap();
+        assert_eq!((written.rejected.len(), written.through.is_empty()), (rejected, rejected == 0));
     }
+    tokio::time::sleep_until(target.due().unwrap()).await;
+    assert!(target.write(&crate::Batch::default()).await.is_err());
+}
+
+#[tokio::test]
+async fn a_record_with_qos_0_can_show_that_the_other_broker_takes_any() {
+    let (listener, sink) = played("# out").await;
+    let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, []));
+    let (mut target, mut records) = (target.unwrap(), batch((1..=2).map(|at| record(at, "t", "x"))));
+    records.records[0].qos = 0;
+    let (written, ()) = join!(target.write(&records), async {
+        peer.packet().await;
+        peer.acknowledge(Reason::NOT_AUTHORIZED).await;
+        peer.acknowledge(Reason::SUCCESS).await;
+        assert_eq!(peer.packet().await, Packet::PingReq);
+        peer.send(Packet::PingResp).await;
+    });
+    let written = written.unwrap();
+    assert_eq!((written.through[&0], written.rejected[0].id.at), (2, 2));
 }
 
 #[tokio::test]
