@@ -13,7 +13,7 @@ use tokio::{sync::mpsc, time::sleep};
 
 use crate::{
     credit::Credit,
-    link::{invalid, translated},
+    link::translated,
     message,
 };
 
@@ -37,14 +37,19 @@ pub(crate) struct QueueSource {
 }
 
 impl QueueSource {
-    /// Joins the queue `STREAM/CONSUMER`.
-    pub(crate) async fn open(account: &Session, name: &str, credit: Credit) -> Result<Self, Error> {
+    /// Joins the queue `STREAM/CONSUMER`; `None` if that is not its form, or there is no such stream.
+    pub(crate) async fn open(account: &Session, name: &str, credit: Credit) -> Result<Option<Self>, Error> {
         let names = name.split_once('/');
-        let (stream, consumer) = names.ok_or_else(|| invalid("the address of a queue is $queue/STREAM/CONSUMER"))?;
-        let queue = account.queue(stream, consumer)?;
+        let Some(queue) = names.and_then(|(stream, consumer)| account.queue(stream, consumer).ok()) else {
+            return Ok(None);
+        };
         let member = queue.member();
-        member.fetch(0, Duration::ZERO).await?;
-        Ok(Self { queue, member, credit })
+        let joined = member.fetch(0, Duration::ZERO).await;
+        match joined {
+            Ok(_) => Ok(Some(Self { queue, member, credit })),
+            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Unsupported) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Ends with the reason to detach, or with `None` if the client has. The member goes when the broker has the last

@@ -79,8 +79,9 @@ impl Source {
         }
         let address = source.address.as_deref();
         let address = address.ok_or_else(|| invalid("the source needs an address"))?;
-        if let Some(name) = address.strip_prefix(queue::PREFIX) {
-            let queue = QueueSource::open(account, name, credit.clone()).await?;
+        if let Some(name) = address.strip_prefix(queue::PREFIX)
+            && let Some(queue) = QueueSource::open(account, name, credit.clone()).await?
+        {
             return Ok(Self::Queue(Box::new(queue)));
         }
         if address == INBOX {

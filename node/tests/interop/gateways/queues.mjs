@@ -123,15 +123,20 @@ const checks = {
     assert.ok((await take(1))[0].message.body.content.equals(large));
   },
 
-  async refusals_say_why() {
-    for (const [connection, address, condition] of [
-      [romeo, "$queue/missing/a", "amqp:not-found"],
-      [romeo, "$queue/readings", "amqp:invalid-field"],
-      [connect("juliet"), "$queue/readings/window", "amqp:unauthorized-access"],
-    ]) {
-      const [{ receiver }] = await once(connection.open_receiver(address), "receiver_error");
-      assert.equal(receiver.error.condition, condition);
+  async without_a_stream_or_a_consumer_the_address_is_a_topic() {
+    for (const address of ["$queue/missing/a", "$queue/readings"]) {
+      const receiver = romeo.open_receiver(address);
+      await once(receiver, "receiver_open");
+      const [arrived, link] = [once(receiver, "message"), romeo.open_sender(address)];
+      await once(link, "sendable");
+      link.send({ body: address });
+      assert.equal((await arrived)[0].message.body, address);
     }
+  },
+
+  async a_refusal_says_why() {
+    const [{ receiver }] = await once(connect("juliet").open_receiver("$queue/readings/window"), "receiver_error");
+    assert.equal(receiver.error.condition, "amqp:unauthorized-access");
   },
 };
 
