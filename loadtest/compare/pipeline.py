@@ -132,7 +132,7 @@ def main(options: argparse.Namespace) -> bool:
 
         def has_no_lag() -> bool:
             sinks = cluster.nodes[1].ask("sink", "list", "--json")
-            return bool(sinks) and sinks[0]["lag"] == 0
+            return bool(sinks) and sinks[0]["complete"] and sinks[0]["lag"] == 0
 
         until(PATIENCE_SECONDS, has_no_lag)
         counts = count(result["acknowledged"], ((int(device), int(number)) for device, number in postgres.query(READINGS)))

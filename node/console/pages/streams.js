@@ -314,8 +314,8 @@ function streamTable(streams, hasDomains) {
 
 /** @type {Column<Consumer | Sink>[]} */
 const LAG = [
-  ["Lag", ({ lag }) => count(lag), "number"],
-  ["Behind", ({ lag_seconds: seconds }) => duration(seconds), "number wide"],
+  ["Lag", ({ lag }) => (lag == null ? "?" : count(lag)), "number"],
+  ["Behind", ({ lag_seconds: seconds }) => (seconds == null ? "?" : duration(seconds)), "number wide"],
   ["Dead letters", ({ dead_letters: dead }) => count(dead), "number wide"],
 ];
 
@@ -363,8 +363,8 @@ function progress({ lag, lag_seconds: seconds, dead_letters: dead, missed, compl
   return [
     !complete && incomplete(),
     figures([
-      ["Lag", count(lag), "Records to do"],
-      ["Behind", duration(seconds), "The oldest of them"],
+      ["Lag", lag == null ? "?" : count(lag), "Records to do"],
+      ["Behind", seconds == null ? "?" : duration(seconds), "The oldest of them"],
       ["Dead letters", count(dead), "Given up"],
       ["Missed", count(missed), "Deleted before their turn"],
     ]),

@@ -56,7 +56,7 @@ fn state(place: &Place, is_it: impl Fn(&Value) -> bool) -> Value {
     let began = Instant::now();
     loop {
         let state: Value = serde_json::from_str(&run(place, "sink show out --json")).unwrap();
-        if is_it(&state) {
+        if state["complete"] == true && is_it(&state) {
             return state;
         }
         assert!(began.elapsed() < PATIENCE, "{state}");

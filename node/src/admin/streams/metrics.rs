@@ -101,7 +101,7 @@ fn record(mut survey: Survey) {
     let sinks = sinks.map(|it| ("sink", it.domain, it.settings.stream, it.settings.name, it.progress));
     let queues = queues.map(|it| ("queue", it.domain, it.settings.stream, it.settings.name, it.progress));
     let mut all = Vec::from_iter(sinks.chain(queues));
-    all.sort_by_key(|(kind, .., progress)| (*kind == "sink", progress.lag_seconds as u64));
+    all.sort_by_key(|(kind, .., progress)| (*kind == "sink", progress.lag_seconds.map(|age| age as u64)));
     for (kind, domain, stream, name, progress) in all.into_iter().rev().take(SUBJECTS_MAX) {
         let labels = [
             ("domain", domain),
@@ -109,8 +109,10 @@ fn record(mut survey: Survey) {
             ("consumer", name),
             ("kind", kind.to_owned()),
         ];
-        gauge!("heronry_consumer_lag_records", &labels).set(progress.lag as f64);
-        gauge!("heronry_consumer_lag_seconds", &labels).set(progress.lag_seconds);
+        if let Some((lag, seconds)) = progress.lag.zip(progress.lag_seconds) {
+            gauge!("heronry_consumer_lag_records", &labels).set(lag as f64);
+            gauge!("heronry_consumer_lag_seconds", &labels).set(seconds);
+        }
         if progress.complete {
             gauge!("heronry_consumer_dead_letters", &labels).set(progress.dead_letters as f64);
             gauge!("heronry_consumer_missed_records", &labels).set(progress.missed as f64);
@@ -132,7 +134,8 @@ mod tests {
                 ..ConsumerSettings::default()
             },
             progress: Progress {
-                lag_seconds: number.into(),
+                lag: Some(1),
+                lag_seconds: Some(number.into()),
                 complete: number != 299,
                 ..Progress::default()
             },

@@ -102,10 +102,11 @@ pub(crate) struct SinkState {
 /// How far a consumer or sink has come.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Progress {
-    /// The records that it has not done, with those that its filters will skip.
-    pub(crate) lag: u64,
-    /// The age of the oldest of them; 0 without any.
-    pub(crate) lag_seconds: f64,
+    /// The records that it has not done, with those that its filters will skip. Null if the shards that have answered
+    /// have none, and others have not answered.
+    pub(crate) lag: Option<u64>,
+    /// The age of the oldest of them; 0 without any, and null as `lag` is.
+    pub(crate) lag_seconds: Option<f64>,
     /// The records that it has given up since its last seek.
     pub(crate) dead_letters: u64,
     /// The records that the stream has deleted before they were done.
@@ -243,6 +244,7 @@ impl ConsumerState {
             skipped: 0,
         };
         let (progress, mut position, mut oldest) = (&mut state.progress, Position::default(), now);
+        let mut lag = 0;
         for part in parts {
             let Some(own) = part.consumers.iter().find(|it| it.name == consumer.name) else {
                 continue;
@@ -251,15 +253,16 @@ impl ConsumerState {
             if own.oldest_at > 0 {
                 oldest = oldest.min(own.oldest_at);
             }
-            progress.lag += own.lag;
+            lag += own.lag;
             progress.dead_letters += own.dead_letters;
             progress.missed += own.missed;
             state.members = state.members.max(own.members);
             state.unacknowledged += own.unacknowledged;
             state.skipped += own.skipped;
         }
-        progress.lag_seconds = ((now - oldest) / 1000) as f64 / 1000.0;
         progress.complete = position.parts.len() >= stream.parts as usize;
+        progress.lag = (progress.complete || lag > 0).then_some(lag);
+        progress.lag_seconds = progress.lag.map(|_| ((now - oldest) / 1000) as f64 / 1000.0);
         position.parts.retain(|_, at| *at > 0);
         progress.position = position.to_string();
         state
@@ -303,12 +306,13 @@ mod tests {
             let (progress, members) = (&consumers[0].progress, consumers[0].members);
             assert_eq!(
                 (streams[0].oldest, streams[0].complete),
-                (Some(Time(7_500_000)), progress.complete)
+                (progress.lag.map(|_| Time(7_500_000)), progress.complete)
             );
             assert_eq!(consumers[0].skipped, parts as u64);
             json!([progress.lag, progress.lag_seconds, members, progress.complete])
         };
         assert_eq!(seen(3), json!([9, 2.5, 2, true]));
         assert_eq!(seen(2), json!([5, 2.5, 2, false]));
+        assert_eq!(seen(1), json!([null, null, 2, false]));
     }
 }

@@ -165,10 +165,10 @@ fn table(header: &str, rows: Vec<Row>) -> String {
 
 /// The cells below `lag behind dead missed`.
 fn progress(progress: &Progress) -> [String; 4] {
-    let behind = Duration::from_secs(progress.lag_seconds as u64);
-    let behind = humantime::format_duration(behind).to_string();
+    let behind = progress.lag_seconds.map(|seconds| Duration::from_secs(seconds as u64));
+    let behind = behind.map_or_else(|| "?".to_owned(), |age| humantime::format_duration(age).to_string());
     [
-        progress.lag.to_string(),
+        progress.lag.map_or_else(|| "?".to_owned(), |lag| lag.to_string()),
         behind.split(' ').take(2).collect(),
         progress.dead_letters.to_string(),
         progress.missed.to_string(),

@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import threading
+import time
 from typing import Any
 from xml.etree import ElementTree
 
@@ -74,6 +75,7 @@ def check_events_come_once_from_every_protocol_and_resume(bench: Bench) -> None:
     assert (event := stream.next()).items() >= expected.items(), event
 
     # The second and third were written to a client that has not read them, and the others wait for it.
+    began = time.monotonic()
     for text in "123":
         device.publish("plant/7", text)
     assert stream.next()["text"] == "1"
@@ -81,11 +83,14 @@ def check_events_come_once_from_every_protocol_and_resume(bench: Bench) -> None:
     assert [stream.next()["text"] for _ in "23"] == list("23")
     stream.process.kill()
     until(lambda: node.metric("heronry_mqtt_connections") == 1)
+    # A value counts as read five seconds after it was written.
+    firsts = [2] if time.monotonic() - began < 5 else [2, 3, 4]
     for number in range(4, 30):
         device.publish("plant/7", str(number))
     resumed = api.events(query, "-H", f"last-event-id: {last}")
     assert (stream.ready["resumed"], resumed.ready["resumed"]) == (False, True)
-    assert [resumed.next()["text"] for _ in range(2, 30)] == [str(number) for number in range(2, 30)]
+    assert (begin := int(resumed.next()["text"])) in firsts
+    assert [int(resumed.next()["text"]) for _ in range(begin + 1, 30)] == list(range(begin + 1, 30))
     assert not api.as_user("romeo").events(query, "-H", f"last-event-id: {last}").ready["resumed"]
 
     for wrong in ["a/%23/b", "c%2B%2B/%23", "$share/g/%23", "$SYS/%23", "%00/%23"]:

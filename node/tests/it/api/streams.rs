@@ -11,7 +11,10 @@ use std::{
 use serde_json::{Value, json};
 
 use super::Api;
-use crate::process::{Ended, Place, ended};
+use crate::{
+    fleet::until,
+    process::{Ended, Place, ended},
+};
 
 fn run(place: &Place, line: &str) -> Ended {
     place.run(&line.split(' ').collect::<Vec<_>>())
@@ -19,6 +22,16 @@ fn run(place: &Place, line: &str) -> Ended {
 
 fn object(place: &Place, line: &str) -> Value {
     serde_json::from_str(&run(place, &format!("{line} --json")).ok().stdout).unwrap()
+}
+
+/// The first entry of a list, once all shards have given their figures in time.
+fn first_of(place: &Place, list: &str) -> Value {
+    let mut first = Value::Null;
+    until("all shards answer", || {
+        first = object(place, list)[0].take();
+        first["complete"] == true
+    });
+    first
 }
 
 fn publish(api: &Api<'_>, topic: &str, payload: &str) {
@@ -81,7 +94,9 @@ fn records_are_read_in_the_order_of_time_from_any_place() {
     publish(&api, "air/8", "\u{1b}[2J\n");
     let line = run(&place, "stream read air --last 1").ok().stdout;
     assert!(line.ends_with("  air/8  \\u{1b}[2J\\n\n"), "{line}");
-    assert!(run(&place, "stream remove air").stderr.contains("with 9 records"));
+    until("the records are counted", || {
+        run(&place, "stream remove air").stderr.contains("with 9 records")
+    });
     run(&place, "stream remove air --yes").ok();
     assert_eq!(object(&place, "stream list"), json!([]));
 }
@@ -138,25 +153,22 @@ fn the_lag_of_a_consumer_is_listed_and_measured_until_it_is_removed() {
     run(&place, "consumer add air bills --ordered --tries-max 3 --account ann").ok();
     (0..3).for_each(|number| publish(&api, &format!("air/{number}"), "1"));
 
-    let changed = object(&place, "consumer change air bills --ack-timeout 90s");
+    run(&place, "consumer change air bills --ack-timeout 90s").ok();
+    let changed = first_of(&place, "consumer list");
     let seen = ["ordered", "tries_max", "account", "ack_timeout", "lag"].map(|key| &changed[key]);
     assert_eq!(json!(seen), json!([true, 3, "ann@localhost", "90s", 3]));
-    assert!(
-        run(&place, "stream show air")
-            .ok()
-            .stdout
-            .contains("air     bills     0        0               3")
-    );
+    until("the lag is shown", || {
+        let shown = run(&place, "stream show air").ok().stdout;
+        shown.contains("air     bills     0        0               3")
+    });
     let labels = r#"domain="localhost",stream="air",consumer="bills",kind="queue""#;
-    assert_eq!(lags(), format!("heronry_consumer_lag_records{{{labels}}} 3"));
+    let line = format!("heronry_consumer_lag_records{{{labels}}} 3");
+    until(&line, || lags() == line);
 
     let second = &api.get("/streams/air/records")["records"][1];
     for (to, lag) in [("end", 0), (second["id"].as_str().unwrap(), 2), ("1h", 3)] {
-        assert_eq!(
-            object(&place, &format!("consumer seek air bills {to}"))["lag"],
-            lag,
-            "{to}"
-        );
+        run(&place, &format!("consumer seek air bills {to}")).ok();
+        assert_eq!(first_of(&place, "consumer list")["lag"], lag, "{to}");
     }
     run(&place, "consumer remove air bills").ok();
     assert_eq!(lags(), "");
@@ -263,7 +275,7 @@ fn the_file_of_the_manual_is_applied_once_and_records_are_pruned_only_by_name() 
             .stderr
             .contains("--allow-removal localhost/readings")
     );
-    assert_eq!(object(&place, "sink list")[0]["lag"], 1);
+    assert_eq!(first_of(&place, "sink list")["lag"], 1);
     let pruned = apply(bare, "--prune --allow-removal localhost/readings").ok().stdout;
     assert!(pruned.ends_with("2 changes made\n"), "{pruned}");
 }
