@@ -33,7 +33,7 @@ pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
             .body_bytes_max(key_file::FILE_BYTES_MAX as usize),
         Operation::new("PATCH /registration-keys/{id}", "set_key_quota", Administrator, change, "Change a key's quota"),
         Operation::new("DELETE /registration-keys/{id}", "revoke_registration_key", Administrator, revoke, "Revoke a key")
-            .details("This is final. The accounts that it has registered stay."),
+            .details("This is final. It stays in the list as revoked. The accounts that it has registered stay."),
         Operation::new("POST /invitations", "invite", Administrator, invite, "Make an invitation")
             .details("Only this answer has its URI (XEP-0401).")
             .checks_domain(),
