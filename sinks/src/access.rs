@@ -90,7 +90,9 @@ impl Access {
         let key = PrivateKeyDer::from_pem_slice(self.secret(key)?.as_bytes());
         let key = key.map_err(|_| Problem("`certificate_key` has no private key in PEM".to_owned()))?;
         let chain = certificates(&self.secret(chain)?, "certificate")?;
-        builder.with_client_auth_cert(chain, key).map_err(|error| unusable(&error))
+        builder
+            .with_client_auth_cert(chain, key)
+            .map_err(|error| unusable(&error))
     }
 
     /// The sink's `ca`, or else the public authorities with those of `gateway.callbacks.ca`.

@@ -87,7 +87,10 @@ impl FromStr for Condition {
             return Ok(Self { source, comparison });
         }
         let wrong = || format!("`{text}` is no condition: write one such as `/temperature > 30` or `/state = \"on\"`");
-        let sign = SIGNS.iter().position(|(sign, _)| rest.starts_with(sign)).ok_or_else(wrong)?;
+        let sign = SIGNS
+            .iter()
+            .position(|(sign, _)| rest.starts_with(sign))
+            .ok_or_else(wrong)?;
         let right = rest[SIGNS[sign].0.len()..].trim();
         let is_word = !right.is_empty() && right.chars().all(|c| c.is_alphanumeric() || "-_./:@+".contains(c));
         let wanted = match crate::json::text(right.as_bytes()).map(|json| Value::of_json(json).unwrapped()) {
@@ -130,7 +133,11 @@ mod tests {
 
     #[test]
     fn conditions_compare_by_the_type_of_their_right_side() {
-        let record = record(1, "devices/9/air", r#"{"t": 30.5, "on": true, "state": "a b", "none": null}"#);
+        let record = record(
+            1,
+            "devices/9/air",
+            r#"{"t": 30.5, "on": true, "state": "a b", "none": null}"#,
+        );
         for (text, holds) in [
             ("/t>30", true),
             ("/t <= 30", false),
@@ -148,7 +155,15 @@ mod tests {
             assert_eq!(condition.holds(&Reading::of(&record)), Ok(holds), "{text}");
             assert_eq!(condition.to_string().parse(), Ok(condition));
         }
-        for text in ["", "t > 1", "/t >", "/t ! 1", "/t <> 1", "/t > 1 and /u < 2", "/t = 'a'"] {
+        for text in [
+            "",
+            "t > 1",
+            "/t >",
+            "/t ! 1",
+            "/t <> 1",
+            "/t > 1 and /u < 2",
+            "/t = 'a'",
+        ] {
             assert!(text.parse::<Condition>().is_err(), "{text}");
         }
     }
@@ -160,11 +175,19 @@ mod tests {
             ("air", r#"{"t": 1}"#, Ok(false)),
             ("air", "{}", Ok(true)),
             ("air", "on", Err("condition /t > -50: the payload is not JSON")),
-            ("air", r#"{"t": "x"}"#, Err(r#"condition /t > -50: a value is "x", which is no float"#)),
+            (
+                "air",
+                r#"{"t": "x"}"#,
+                Err(r#"condition /t > -50: a value is "x", which is no float"#),
+            ),
             ("door", "on", Ok(true)),
         ] {
             let unmet = settings.unmet(&record(1, topic, payload));
-            assert_eq!(unmet.map(|it| it.is_some()), is_skipped.map_err(str::to_owned), "{payload}");
+            assert_eq!(
+                unmet.map(|it| it.is_some()),
+                is_skipped.map_err(str::to_owned),
+                "{payload}"
+            );
         }
     }
 }

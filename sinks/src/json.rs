@@ -30,7 +30,9 @@ fn child<'a>(value: &'a str, token: &str) -> Option<&'a str> {
     let (is_object, mut rest) = (value.starts_with('{'), value.strip_prefix(['{', '['])?);
     if !is_object {
         let index: usize = token.parse().ok()?;
-        return std::iter::from_fn(|| next::<IgnoredAny>(&mut rest)).nth(index).map(|(_, text)| text);
+        return std::iter::from_fn(|| next::<IgnoredAny>(&mut rest))
+            .nth(index)
+            .map(|(_, text)| text);
     }
     let mut found = None;
     while let Some((name, _)) = next::<String>(&mut rest) {

@@ -12,7 +12,15 @@ const CONDITIONS_MAX: usize = 32;
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The settings that every kind has.
-const COMMON: [&str; 7] = ["to", "where", "password", "ca", "certificate", "certificate_key", "timeout"];
+const COMMON: [&str; 7] = [
+    "to",
+    "where",
+    "password",
+    "ca",
+    "certificate",
+    "certificate_key",
+    "timeout",
+];
 
 /// The kinds of this build.
 const KINDS: &[Kind] = &[
@@ -111,7 +119,10 @@ fn kind_of(settings: &Settings) -> Result<&'static Kind, String> {
     let kind = KINDS.iter().find(|kind| kind.schemes.contains(&settings.scheme()));
     kind.ok_or_else(|| {
         let schemes: Vec<_> = KINDS.iter().flat_map(|kind| kind.schemes).copied().collect();
-        format!("the URL of the target must begin with one of {}://", schemes.join("://, "))
+        format!(
+            "the URL of the target must begin with one of {}://",
+            schemes.join("://, ")
+        )
     })
 }
 
@@ -130,10 +141,14 @@ fn checked(settings: &Settings, access: &Access) -> Result<(&'static Kind, Vec<S
 
 fn check_sizes(settings: &Settings) -> Result<(), String> {
     if settings.to.len() > URL_BYTES_MAX || settings.to.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err(format!("a URL has at most {URL_BYTES_MAX} bytes, and a blank is written as %20"));
+        return Err(format!(
+            "a URL has at most {URL_BYTES_MAX} bytes, and a blank is written as %20"
+        ));
     }
     if settings.columns.len() > COLUMNS_MAX || settings.conditions.len() > CONDITIONS_MAX {
-        return Err(format!("a sink has at most {COLUMNS_MAX} columns and {CONDITIONS_MAX} conditions"));
+        return Err(format!(
+            "a sink has at most {COLUMNS_MAX} columns and {CONDITIONS_MAX} conditions"
+        ));
     }
     if settings.timeout().is_zero() || settings.timeout() > TIMEOUT_MAX {
         return Err("`timeout` is more than 0s and at most 1h".to_owned());
@@ -141,7 +156,9 @@ fn check_sizes(settings: &Settings) -> Result<(), String> {
     let mut seen = HashSet::new();
     let mut names = settings.columns.iter().map(|column| &column.name);
     match names.find(|name| name.is_empty() || name.contains(char::is_control) || !seen.insert(*name)) {
-        Some(name) => Err(format!("the name of the column {name:?} is empty, repeated or has a control character")),
+        Some(name) => Err(format!(
+            "the name of the column {name:?} is empty, repeated or has a control character"
+        )),
         None => Ok(()),
     }
 }

@@ -31,7 +31,12 @@ pub struct Column {
 /// The reason why the record does not fit, as a sentence.
 pub fn row(columns: &[Column], record: &Record) -> Result<Vec<Value>, String> {
     let reading = Reading::of(record);
-    let value = |Column { name, from, kind, optional }: &Column| {
+    let value = |Column {
+                     name,
+                     from,
+                     kind,
+                     optional,
+                 }: &Column| {
         let value = match reading.value(from) {
             None => return Err(format!("column {name}: the payload is not JSON")),
             Some(Value::Null) if !optional => Err("is missing".to_owned()),
@@ -48,7 +53,10 @@ pub(crate) fn columns<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Column>,
         Some(text) => text.parse::<Column>().map_err(D::Error::custom),
         None => serde_json::from_value(written).map_err(D::Error::custom),
     };
-    Vec::<serde_json::Value>::deserialize(from)?.into_iter().map(column).collect()
+    Vec::<serde_json::Value>::deserialize(from)?
+        .into_iter()
+        .map(column)
+        .collect()
 }
 
 impl Settings {
@@ -57,7 +65,13 @@ impl Settings {
         if !self.columns.is_empty() {
             return self.columns.clone();
         }
-        let sources = [Source::Id, Source::Time, Source::Topic, Source::Publisher, Source::Payload];
+        let sources = [
+            Source::Id,
+            Source::Time,
+            Source::Topic,
+            Source::Publisher,
+            Source::Payload,
+        ];
         sources.map(Column::of).into()
     }
 }
@@ -80,7 +94,8 @@ impl FromStr for Column {
     fn from_str(text: &str) -> Result<Self, String> {
         let Some((left, from)) = text.split_once('=') else {
             let source = text.parse().ok().filter(|_| !text.contains(['/', '.']));
-            let wrong = || format!("`{text}` is no column: write NAME:TYPE=FROM, such as temperature:float=/temperature");
+            let wrong =
+                || format!("`{text}` is no column: write NAME:TYPE=FROM, such as temperature:float=/temperature");
             return source.map(Self::of).ok_or_else(wrong);
         };
         let mut words = left.split(':').map(str::trim);
@@ -128,7 +143,11 @@ mod tests {
             ("t=/t", "{}", "column t: /t is missing"),
             ("t:optional=/t", "on", "column t: the payload is not JSON"),
             ("t=topic.4", "", "column t: topic.4 is missing"),
-            ("t:float=/0", r#"["hot"]"#, r#"column t: /0 is "hot", which is no float"#),
+            (
+                "t:float=/0",
+                r#"["hot"]"#,
+                r#"column t: /0 is "hot", which is no float"#,
+            ),
         ] {
             assert_eq!(mapped(column, payload).unwrap_err(), reason);
         }

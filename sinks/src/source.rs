@@ -87,7 +87,9 @@ impl<'a> Reading<'a> {
         let text = |text: Option<&str>| text.map_or(Value::Null, |text| Value::Text(text.to_owned()));
         Some(match source {
             Source::Id => Value::Text(record.id.to_string()),
-            Source::Time => DateTime::from_timestamp_micros(record.id.at.cast_signed()).map_or(Value::Null, Value::Time),
+            Source::Time => {
+                DateTime::from_timestamp_micros(record.id.at.cast_signed()).map_or(Value::Null, Value::Time)
+            }
             Source::Topic => text(Some(&record.topic)),
             Source::Level(level) => text(record.topic.split('/').nth(level.get() - 1)),
             Source::Publisher => text(Some(&record.publisher)),
@@ -121,7 +123,10 @@ impl FromStr for Source {
             _ if json::is_pointer(text) => Some(Self::Pointer(text.to_owned())),
             Some(("topic", level)) => level.parse().ok().map(Self::Level),
             Some(("property", name)) => Some(Self::Property(name.to_owned())),
-            _ => NAMED.into_iter().find(|(name, _)| *name == text).map(|(_, source)| source),
+            _ => NAMED
+                .into_iter()
+                .find(|(name, _)| *name == text)
+                .map(|(_, source)| source),
         };
         source.ok_or_else(|| {
             format!(

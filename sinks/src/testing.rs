@@ -43,7 +43,11 @@ pub(crate) fn record(at: u64, topic: &str, payload: impl AsRef<[u8]>) -> Record 
 pub(crate) fn batch(records: impl IntoIterator<Item = Record>) -> Batch {
     let records: Vec<_> = records.into_iter().collect();
     let through = records.iter().map(|record| (record.id.part, record.id.at)).collect();
-    Batch { records, through, ..Batch::default() }
+    Batch {
+        records,
+        through,
+        ..Batch::default()
+    }
 }
 
 pub(crate) fn settings(json: serde_json::Value) -> Settings {

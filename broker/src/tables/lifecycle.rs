@@ -185,7 +185,9 @@ impl Table {
             Self::Connection => OnRestore::Afterwards(Afterwards::Effects),
             Self::StreamCatalog => OnRestore::Catalog,
             Self::SinkLease | Self::SinkNote => OnRestore::WithPart,
-            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => OnRestore::WithPart,
+            Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => {
+                OnRestore::WithPart
+            }
             // Deadlines are those of notes about frames.
             Self::Session
             | Self::StreamRequest

@@ -11,11 +11,7 @@ use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use heronry_gateway::{Error, ErrorKind, Member, Outcome, Queue, Session, StreamRecord};
 use tokio::{sync::mpsc, time::sleep};
 
-use crate::{
-    credit::Credit,
-    link::translated,
-    message,
-};
+use crate::{credit::Credit, link::translated, message};
 
 /// What the address of a queue begins with.
 pub(crate) const PREFIX: &str = "$queue/";

@@ -16,11 +16,7 @@ use tokio::{
 use super::measured::measured;
 use crate::{
     fleet::Fleet,
-    measure::{
-        generator::Verdict,
-        latency::Summary,
-        process::Process,
-    },
+    measure::{generator::Verdict, latency::Summary, process::Process},
     options::{MessagesOptions, TrafficOptions},
     progress,
     report::{Report, Rows, ServerUse, Tabular, microseconds, row},

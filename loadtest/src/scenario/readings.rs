@@ -240,7 +240,11 @@ impl Device {
     }
 
     fn reading(&self, number: u64, dup: bool) -> Packet {
-        let payload = format!("{:1$}", format!(r#"{{"number":{number}}}"#), self.load.body_bytes.min(0xffff));
+        let payload = format!(
+            "{:1$}",
+            format!(r#"{{"number":{number}}}"#),
+            self.load.body_bytes.min(0xffff)
+        );
         Packet::Publish(Publish {
             dup,
             qos: QoS::AtLeastOnce,

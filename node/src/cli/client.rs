@@ -101,7 +101,10 @@ pub(super) fn ask_within<T, E: Into<Interruption>>(
 
 /// A client of the admin port at `HOST:PORT`, which connects when it is used, and again after a failure.
 pub(super) fn lasting(config: &Config, address: &str) -> Result<Client, Failure> {
-    if address.rsplit_once(':').is_none_or(|(host, port)| host.contains('/') || port.parse::<u16>().is_err()) {
+    if address
+        .rsplit_once(':')
+        .is_none_or(|(host, port)| host.contains('/') || port.parse::<u16>().is_err())
+    {
         return Err(Failure::usage(format!("`{address}` is no address: write HOST:PORT")));
     }
     with_token(config, endpoint(config, address, None)?.connect_lazy())

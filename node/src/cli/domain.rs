@@ -158,7 +158,10 @@ fn show(domain: &Domain, json: bool) {
 
 fn remove(name: String, is_confirmed: bool, json: bool, config: &Config) -> Result<(), Failure> {
     if !is_confirmed {
-        confirm(&name, &format!("this deletes {name} with its accounts, topics, rooms and policy"))?;
+        confirm(
+            &name,
+            &format!("this deletes {name} with its accounts, topics, rooms and policy"),
+        )?;
     }
     let request = DomainRemoveRequest { name };
     let removed = client::ask_for_long(config, async |admin| admin.domain_remove(request).await)?.into_inner();

@@ -127,7 +127,10 @@ impl Ports {
         if addresses.is_empty() {
             addresses.push(config.admin_address().to_string());
         }
-        let clients: Result<Vec<_>, _> = addresses.iter().map(|address| client::lasting(config, address)).collect();
+        let clients: Result<Vec<_>, _> = addresses
+            .iter()
+            .map(|address| client::lasting(config, address))
+            .collect();
         Ok(Self {
             current: Mutex::new((0, clients?.swap_remove(0))),
             addresses,
@@ -151,7 +154,10 @@ impl Ports {
         {
             *current = (turn + 1, next);
         }
-        Err(Problem(format!("the broker at {} cannot be used: {why}", self.address(turn))))
+        Err(Problem(format!(
+            "the broker at {} cannot be used: {why}",
+            self.address(turn)
+        )))
     }
 
     fn address(&self, turn: usize) -> &str {
@@ -172,12 +178,19 @@ impl Shards for Ports {
             ..SinkRelayRequest::default()
         };
         Box::pin(async move {
-            let reply = self.relay(relayed, if is_renewal { RENEWAL_TIMEOUT } else { TIMEOUT }).await?;
+            let reply = self
+                .relay(relayed, if is_renewal { RENEWAL_TIMEOUT } else { TIMEOUT })
+                .await?;
             Answer::decode(reply.answer).map_err(|error| Problem(format!("the broker's answer is damaged: {error}")))
         })
     }
 
-    fn publish(&self, domain: String, sink: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
+    fn publish(
+        &self,
+        domain: String,
+        sink: String,
+        messages: Vec<Message>,
+    ) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
         let relayed = SinkRelayRequest {
             domain,
             sink,

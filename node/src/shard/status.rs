@@ -112,7 +112,8 @@ impl Statuses {
         }
         if stats.has_sinks != *self.has_sinks.borrow() {
             let knows = |status: &Status| status.stats.lock().unwrap_or_else(PoisonError::into_inner).has_sinks;
-            self.has_sinks.send_modify(|has_sinks| *has_sinks = self.shards.iter().any(knows));
+            self.has_sinks
+                .send_modify(|has_sinks| *has_sinks = self.shards.iter().any(knows));
         }
     }
 

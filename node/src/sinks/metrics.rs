@@ -15,10 +15,16 @@ pub(crate) const METRICS: &[Metric] = &[
     )
     .with(&[("result", "`taken`, `rejected`, `skipped`")])
     .each(&[&["taken", "rejected", "skipped"]]),
-    Metric::counter("heronry_sinks_bridged_total", "Messages that bridges have brought in from other brokers")
-        .with(&[("result", "`published`, or `refused` and dropped")])
-        .each(&[&["published", "refused"]]),
-    Metric::counter("heronry_sinks_failures_total", "Attempts of sinks that have ended in a problem"),
+    Metric::counter(
+        "heronry_sinks_bridged_total",
+        "Messages that bridges have brought in from other brokers",
+    )
+    .with(&[("result", "`published`, or `refused` and dropped")])
+    .each(&[&["published", "refused"]]),
+    Metric::counter(
+        "heronry_sinks_failures_total",
+        "Attempts of sinks that have ended in a problem",
+    ),
     Metric::histogram("heronry_sinks_batch_seconds", "How long a target has taken for a batch"),
 ];
 

@@ -76,7 +76,10 @@ impl Parts {
                 }
             });
         }
-        Pages { next, _readers: readers }
+        Pages {
+            next,
+            _readers: readers,
+        }
     }
 
     /// Moves the position in some parts, and makes dead letters of the rejected records that it passes.
@@ -97,7 +100,10 @@ impl Parts {
         self.commit_part(part, 0, BTreeMap::new()).await?;
         let SinkDefinition { sink, stream, .. } = &*self.definition;
         let figures = self.ask(part, What::Figures(stream.name.clone())).await?.figures;
-        let mut consumers = figures.into_iter().filter(|it| it.part == part).flat_map(|it| it.consumers);
+        let mut consumers = figures
+            .into_iter()
+            .filter(|it| it.part == part)
+            .flat_map(|it| it.consumers);
         let own = consumers.find(|consumer| consumer.name == sink.name);
         let own = own.ok_or_else(|| Problem(format!("part {part} of the stream does not know the sink yet")))?;
         Ok((part, own.position))
@@ -132,7 +138,16 @@ impl Parts {
                     }
                 });
                 metrics::records("skipped", count - records.len() - rejected.len());
-                if pages.send(Ok(Page { part, records, rejected, through })).await.is_err() {
+                if pages
+                    .send(Ok(Page {
+                        part,
+                        records,
+                        rejected,
+                        through,
+                    }))
+                    .await
+                    .is_err()
+                {
                     return Ok(());
                 }
                 after = through;
@@ -167,10 +182,15 @@ impl Parts {
     /// Asks the shard of a part, through a failover. A refusal is a problem at once.
     pub(super) async fn ask(&self, part: u32, what: What) -> Result<streams::Answer, Problem> {
         let (domain, mut failed_at) = (self.domain.to_string(), None);
-        let request = Request { domain, what: Some(what) };
+        let request = Request {
+            domain,
+            what: Some(what),
+        };
         loop {
             match self.shards.ask(part, request.clone()).await {
-                Ok(streams::Answer { refusal: Some(refusal), .. }) => return Err(Problem(refusal.sentence)),
+                Ok(streams::Answer {
+                    refusal: Some(refusal), ..
+                }) => return Err(Problem(refusal.sentence)),
                 Err(_) if failed_at.get_or_insert_with(Instant::now).elapsed() < PATIENCE => sleep(TRY_AGAIN).await,
                 result => return result,
             }
@@ -180,7 +200,13 @@ impl Parts {
 
 /// A record as targets see it.
 pub(crate) fn record(record: streams::Record) -> Record {
-    let streams::Record { at, part, publisher, message, .. } = record;
+    let streams::Record {
+        at,
+        part,
+        publisher,
+        message,
+        ..
+    } = record;
     Record {
         id: RecordId { at, part },
         topic: message.topic,

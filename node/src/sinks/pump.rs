@@ -70,7 +70,12 @@ impl Pump {
                 delays = Backoff::new(DELAYS.0, DELAYS.1);
             }
             self.report(Some(one_line(&problem.0)));
-            if self.stop.run_until_cancelled(sleep(delays.next_delay())).await.is_none() {
+            if self
+                .stop
+                .run_until_cancelled(sleep(delays.next_delay()))
+                .await
+                .is_none()
+            {
                 return;
             }
         }
@@ -125,7 +130,8 @@ impl Pump {
     async fn open(&self) -> Result<(Box<dyn Target>, Position, Arc<Settings>), Problem> {
         let definition = &self.parts.definition;
         let settings = serde_json::from_str::<Settings>(&definition.sink.settings);
-        let settings = settings.map_err(|_| Problem("its settings are of a newer version than its runner".to_owned()))?;
+        let settings =
+            settings.map_err(|_| Problem("its settings are of a newer version than its runner".to_owned()))?;
         let (parts, runner) = (self.parts.clone(), self.runner);
         let home = Home { parts, runner };
         let (note, position) = (home.note(None).await?, self.parts.position().await?);
@@ -149,7 +155,9 @@ impl Pump {
     async fn confirm(&self, progress: &mut Progress, written: Written) -> Result<(), Problem> {
         let Written { mut through, rejected } = written;
         progress.rejected.extend(rejected);
-        let passed = progress.rejected.extract_if(.., |rejected| rejected.id.is_behind(&through));
+        let passed = progress
+            .rejected
+            .extract_if(.., |rejected| rejected.id.is_behind(&through));
         let passed = passed.collect();
         through.retain(|part, at| progress.committed.get(part).is_some_and(|committed| *committed < *at));
         self.parts.commit(&through, passed).await?;
@@ -214,7 +222,9 @@ async fn gather(batch: &mut Batch, mut page: Page, pages: &mut Pages) -> Result<
         if batch.records.len() + batch.rejected.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {
             break;
         }
-        let Ok(Some(next)) = timeout_at(deadline, pages.next.recv()).await else { break };
+        let Ok(Some(next)) = timeout_at(deadline, pages.next.recv()).await else {
+            break;
+        };
         page = next?;
     }
     batch.records.sort_by_key(|record| record.id);

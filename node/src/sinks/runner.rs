@@ -88,10 +88,15 @@ impl Runner {
         // A pump ends by itself only by a panic. It is not named, so its definition comes again.
         self.running.retain(|_, running| !running.task.is_finished());
         let asked = Instant::now();
-        let deadline = if self.running.is_empty() { asked + LEASE } else { self.expires };
+        let deadline = if self.running.is_empty() {
+            asked + LEASE
+        } else {
+            self.expires
+        };
         let answer = timeout_at(deadline, self.shards.request("", 0, self.renewal(false))).await;
         let answer = answer.unwrap_or_else(|_| Err(Problem("the first shard does not answer".to_owned())));
-        self.contact.send_modify(|contact| *contact = answer.as_ref().map(drop).map_err(Problem::clone));
+        self.contact
+            .send_modify(|contact| *contact = answer.as_ref().map(drop).map_err(Problem::clone));
         match answer {
             Ok(answer) => {
                 self.expires = asked + LEASE;
@@ -137,7 +142,11 @@ impl Runner {
             self.running.extend(running.map(|running| (key, running)));
         }
         for (domain, sink) in former.keys() {
-            tracing::info!(domain, sink, "a sink stops here: it is removed, or another runner has it");
+            tracing::info!(
+                domain,
+                sink,
+                "a sink stops here: it is removed, or another runner has it"
+            );
         }
     }
 
@@ -164,7 +173,12 @@ impl Runner {
             }
             pump.run().await;
         }));
-        Running { revision, trouble, stop, task }
+        Running {
+            revision,
+            trouble,
+            stop,
+            task,
+        }
     }
 }
 

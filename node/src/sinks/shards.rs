@@ -27,7 +27,12 @@ pub(crate) trait Shards: Send + Sync {
     fn ask(&self, part: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>>;
 
     /// Publishes a sink's messages in its domain, and returns why each is refused: nothing for one that is published.
-    fn publish(&self, domain: String, sink: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>>;
+    fn publish(
+        &self,
+        domain: String,
+        sink: String,
+        messages: Vec<Message>,
+    ) -> BoxFuture<'_, Result<Vec<String>, Problem>>;
 }
 
 /// The shards through the node of this process.
@@ -55,10 +60,19 @@ impl<B: Broker> Local<B> {
 
 impl<B: Broker> Shards for Local<B> {
     fn ask(&self, part: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>> {
-        Box::pin(async move { ask(&*self.broker()?, part, request).await.map_err(|error| problem(&error)) })
+        Box::pin(async move {
+            ask(&*self.broker()?, part, request)
+                .await
+                .map_err(|error| problem(&error))
+        })
     }
 
-    fn publish(&self, domain: String, sink: String, messages: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
+    fn publish(
+        &self,
+        domain: String,
+        sink: String,
+        messages: Vec<Message>,
+    ) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
         Box::pin(async move {
             let published = publish(&*self.broker()?, &self.config, (&domain, &sink), messages).await;
             published.map_err(|error| problem(&error))
@@ -93,7 +107,10 @@ async fn ask<B: Broker>(broker: &B, part: u32, request: Request) -> Result<Answe
     let shard = shard_of_part(part, broker.shard_map()?.shards());
     match broker.ask_shard(shard, Administer::Streams(Box::new(request))).await? {
         Administered::Streams(answer) => Ok(*answer),
-        _ => Err(BrokerError::Failed(format!("shard {} has not answered what it was asked", shard.0))),
+        _ => Err(BrokerError::Failed(format!(
+            "shard {} has not answered what it was asked",
+            shard.0
+        ))),
     }
 }
 

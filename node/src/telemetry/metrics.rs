@@ -105,7 +105,11 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 24] {
             "The gateways for HTTP, CoAP, O-MI, oneM2M and AMQP.",
             gateways::METRICS,
         ),
-        ("sinks", "The [sinks](sinks.md) that this process runs.", crate::sinks::metrics::METRICS),
+        (
+            "sinks",
+            "The [sinks](sinks.md) that this process runs.",
+            crate::sinks::metrics::METRICS,
+        ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (
             "link",

@@ -19,9 +19,15 @@ struct Receiver {
 
 impl Receiver {
     fn start() -> Self {
-        let (threads, numbers) = (tokio::runtime::Runtime::new().unwrap(), Arc::<Mutex<Option<Vec<u64>>>>::default());
+        let (threads, numbers) = (
+            tokio::runtime::Runtime::new().unwrap(),
+            Arc::<Mutex<Option<Vec<u64>>>>::default(),
+        );
         let listener = threads.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
-        let (url, kept) = (format!("http://{}/", listener.local_addr().unwrap()), Arc::clone(&numbers));
+        let (url, kept) = (
+            format!("http://{}/", listener.local_addr().unwrap()),
+            Arc::clone(&numbers),
+        );
         let take = move |body: String| {
             let rows = body.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
             let numbers = rows.map(|row| row["n"].as_u64().unwrap());
@@ -29,7 +35,11 @@ impl Receiver {
             std::future::ready(taken.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK))
         };
         threads.spawn(axum::serve(listener, Router::new().route("/", post(take))).into_future());
-        Self { url, numbers, _threads: threads }
+        Self {
+            url,
+            numbers,
+            _threads: threads,
+        }
     }
 
     fn open(&self) {
@@ -47,7 +57,13 @@ fn run(place: &Place, line: &str) -> String {
 
 fn add_sink(place: &Place, receiver: &Receiver) {
     run(place, "stream add all --topics air");
-    run(place, &format!("sink add out --stream all --to {} --column n:integer=/n --where /n!=0", receiver.url));
+    run(
+        place,
+        &format!(
+            "sink add out --stream all --to {} --column n:integer=/n --where /n!=0",
+            receiver.url
+        ),
+    );
 }
 
 /// Waits for a state of the sink.
@@ -72,7 +88,9 @@ fn a_core_waits_for_the_target_passes_what_does_not_fit_and_follows_a_seek() {
     for n in ["1", "0", "2.5", "true", "3"] {
         run(&place, &format!(r#"publish air {{"n":{n}}}"#));
     }
-    let waiting = state(&place, |state| state["problem"].as_str().is_some_and(|it| it.contains("503")));
+    let waiting = state(&place, |state| {
+        state["problem"].as_str().is_some_and(|it| it.contains("503"))
+    });
     assert_ne!(waiting["lag"], 0);
 
     receiver.open();
@@ -92,9 +110,15 @@ fn commands_tell_of_filters_that_get_nothing_and_of_lists_that_are_replaced() {
     let (place, receiver) = (Place::new().with(&["--set", "sinks.run=false"]), Receiver::start());
     let _broker = place.start();
     add_sink(&place, &receiver);
-    let bridge = format!("sink add b --stream all --to {} --bridge cfg/#", receiver.url.replace("http", "mqtt"));
+    let bridge = format!(
+        "sink add b --stream all --to {} --bridge cfg/#",
+        receiver.url.replace("http", "mqtt")
+    );
     for (line, words) in [
-        ("sink change out --column p=/p", r#"all `columns` are replaced: they were {"#),
+        (
+            "sink change out --column p=/p",
+            r#"all `columns` are replaced: they were {"#,
+        ),
         ("sink test out --topic cfg/a", "the stream all does not record it"),
         ("consumer add all c --topics + door", "c gets no record for door"),
         (bridge.as_str(), "b gets no record for cfg/#"),

@@ -154,7 +154,10 @@ fn problem(error: Error) -> Problem {
         other => {
             let cause = network::cause(&other);
             // The library tells of its retries, and of each broker in a random order. One reason is enough.
-            let last = cause.rsplit("Source: ").next().and_then(|rest| rest.rsplit("\": ").next());
+            let last = cause
+                .rsplit("Source: ")
+                .next()
+                .and_then(|rest| rest.rsplit("\": ").next());
             let words = last.and_then(|last| last.split(" with message ").next());
             format!("Kafka cannot be used: {}", network::quoted(words.unwrap_or_default()))
         }

@@ -10,7 +10,10 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::{sync::Arc, time::{Duration, UNIX_EPOCH}};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use futures::future::BoxFuture;
 use heronry_mqtt::{Ack, Packet, Publish, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe};

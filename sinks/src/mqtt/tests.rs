@@ -146,7 +146,10 @@ async fn a_missing_right_is_a_records_fault_only_if_another_is_taken() {
             peer.acknowledge(second).await;
         });
         let written = written.unwrap();
-        assert_eq!((written.rejected.len(), written.through.is_empty()), (rejected, rejected == 0));
+        assert_eq!(
+            (written.rejected.len(), written.through.is_empty()),
+            (rejected, rejected == 0)
+        );
     }
     tokio::time::sleep_until(target.due().unwrap()).await;
     assert!(target.write(&crate::Batch::default()).await.is_err());

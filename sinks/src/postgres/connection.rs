@@ -43,7 +43,9 @@ impl Address {
     pub(super) fn parse(settings: &Settings, access: &Access) -> Result<Self, String> {
         let (place, query) = settings.to.split_once('?').unwrap_or((&settings.to, ""));
         if place.matches('@').count() > 1 || query.contains('@') {
-            return Err("write an @ in a name or password as %40, and a ? as %3F, or use the setting `password`".into());
+            return Err(
+                "write an @ in a name or password as %40, and a ? as %3F, or use the setting `password`".into(),
+            );
         }
         let (mut settings, mut mode, mut others) = (settings.clone(), None, Vec::new());
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
@@ -88,7 +90,11 @@ impl Address {
         if !config.get_hostaddrs().is_empty() {
             return Err("hostaddr is not supported: name the address as the host".to_owned());
         }
-        let address = Self { config, check, settings };
+        let address = Self {
+            config,
+            check,
+            settings,
+        };
         if !access.is_trusted && address.hosts().len() < address.config.get_hosts().len() {
             return Err("only an administrator of the cluster may name a Unix socket".to_owned());
         }
@@ -113,7 +119,9 @@ impl Connection {
             address.config.password(context.access.secret(password)?);
         }
         if address.config.get_application_name().is_none() {
-            address.config.application_name(format!("heronry sink {}", context.sink));
+            address
+                .config
+                .application_name(format!("heronry sink {}", context.sink));
         }
         let tls = MakeRustlsConnect::new(tls::config(address.check, &address.settings, &context.access)?);
         let (ports, mut problems) = (address.config.get_ports(), Vec::new());
@@ -140,7 +148,8 @@ impl Connection {
             Host::Unix(directory) => {
                 let path = directory.join(format!(".s.PGSQL.{port}"));
                 let socket = UnixStream::connect(&path).await;
-                let socket = socket.map_err(|error| Problem(format!("{} cannot be reached: {error}", path.display())))?;
+                let socket =
+                    socket.map_err(|error| Problem(format!("{} cannot be reached: {error}", path.display())))?;
                 let mut config = config.clone();
                 config.ssl_mode(SslMode::Disable);
                 Self::log_in(context, &config, socket, "localhost", tls).await
@@ -163,7 +172,9 @@ impl Connection {
             task: tokio::spawn(running),
             context: context.clone(),
         };
-        let mode = connection.one("select current_setting('transaction_read_only')", &[]).await?;
+        let mode = connection
+            .one("select current_setting('transaction_read_only')", &[])
+            .await?;
         if mode.try_get::<_, &str>(0)? == "on" {
             return Err(Problem(format!("the database at {name} is read-only")));
         }
@@ -181,7 +192,9 @@ impl Connection {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Result<Vec<Row>, Error>, Problem> {
-        self.context.within(self.client.query_typed(statement, parameters)).await
+        self.context
+            .within(self.client.query_typed(statement, parameters))
+            .await
     }
 
     /// The rows of a statement.

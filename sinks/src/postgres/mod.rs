@@ -72,7 +72,9 @@ impl Postgres {
         if !table::exists(&connection, &name.whole).await? {
             if unchanged.is_some() {
                 let table = &name.whole;
-                return Err(Problem(format!("the table {table} is gone: put it back, or `sink seek` makes it anew")));
+                return Err(Problem(format!(
+                    "the table {table} is gone: put it back, or `sink seek` makes it anew"
+                )));
             }
             table::create(&connection, &name, &context.settings).await?;
         }
@@ -121,7 +123,10 @@ impl Postgres {
             match self.table.texts(record) {
                 Ok(texts) => {
                     ids.push(record.id);
-                    columns.iter_mut().zip(texts).for_each(|(column, text)| column.push(text));
+                    columns
+                        .iter_mut()
+                        .zip(texts)
+                        .for_each(|(column, text)| column.push(text));
                 }
                 Err(reason) => rejected.push(Rejected { id: record.id, reason }),
             }
@@ -137,7 +142,10 @@ impl Postgres {
             && rejected.len() == batch.records.len()
             && (lacks_partition || self.layout != self.state.layout)
         {
-            return Err(Problem(format!("the table {table} takes no record any more: {}", first.reason)));
+            return Err(Problem(format!(
+                "the table {table} takes no record any more: {}",
+                first.reason
+            )));
         }
         if rejected.len() < batch.records.len() {
             self.state.layout = self.layout;
@@ -191,7 +199,9 @@ impl Postgres {
         let Some(said) = error.as_db_error() else { return false };
         let mut columns = self.table.columns.iter();
         if *said.code() == SqlState::NOT_NULL_VIOLATION {
-            return said.column().is_none_or(|name| columns.any(|column| column.name == name));
+            return said
+                .column()
+                .is_none_or(|name| columns.any(|column| column.name == name));
         }
         if is_about_partition(error) {
             // Only a device's clock can name a time for which nobody needs to make a partition.
@@ -199,7 +209,10 @@ impl Postgres {
         }
         // Data exceptions but for the end of a sequence, constraints, sizes, and exceptions that triggers raise.
         let code = said.code().code();
-        code != "2200H" && ["22", "23", "54000", "54001", "P0001"].iter().any(|class| code.starts_with(class))
+        code != "2200H"
+            && ["22", "23", "54000", "54001", "P0001"]
+                .iter()
+                .any(|class| code.starts_with(class))
     }
 }
 
@@ -221,11 +234,21 @@ impl Target for Postgres {
 }
 
 /// The state of a sink that has been made or moved, or whose row is gone.
-fn first_state(context: &Context, mut position: Position, former: Option<&State>, table: &Table, is_empty: bool) -> State {
+fn first_state(
+    context: &Context,
+    mut position: Position,
+    former: Option<&State>,
+    table: &Table,
+    is_empty: bool,
+) -> State {
     let mut known_until = 0;
     if !is_empty {
-        let times = former.iter().flat_map(|state| state.position.values().chain([&state.known_until]));
-        known_until = times.chain(context.position.values()).fold(context.generation, |last, at| last.max(*at));
+        let times = former
+            .iter()
+            .flat_map(|state| state.position.values().chain([&state.known_until]));
+        known_until = times
+            .chain(context.position.values())
+            .fold(context.generation, |last, at| last.max(*at));
         // A table without ids cannot tell what it has, so a sink that was removed and added again goes on.
         if let Some(former) = former.filter(|_| context.note.is_empty() && table.insert_missing.is_none()) {
             for (part, at) in &mut position {
@@ -244,7 +267,9 @@ fn first_state(context: &Context, mut position: Position, former: Option<&State>
 /// A row that no partition takes violates a check that has no name.
 fn is_about_partition(error: &Error) -> bool {
     let said = error.as_db_error();
-    said.is_some_and(|said| *said.code() == SqlState::CHECK_VIOLATION && said.constraint().is_none() && said.table().is_some())
+    said.is_some_and(|said| {
+        *said.code() == SqlState::CHECK_VIOLATION && said.constraint().is_none() && said.table().is_some()
+    })
 }
 
 async fn probe(context: Context) -> Result<Settings, Problem> {

@@ -55,9 +55,15 @@ impl Claim {
         let positions = format!("{}heronry_positions", name.schema);
         // `if not exists` would need the right to create tables.
         if !table::exists(connection, &positions).await? {
-            connection.run(&format!("create table {positions} ({DEFINITION})")).await?;
+            connection
+                .run(&format!("create table {positions} ({DEFINITION})"))
+                .await?;
         }
-        let key = (context.stream_id.cast_signed(), context.sink.clone(), name.whole.clone());
+        let key = (
+            context.stream_id.cast_signed(),
+            context.sink.clone(),
+            name.whole.clone(),
+        );
         let statement = format!(
             "insert into {positions} (stream_id, sink, table_name, domain, stream, turn, state) \
              values ($1, $2, $3, $4, $5, txid_current(), '') \

@@ -67,7 +67,9 @@ impl Name {
         let columns = settings.columns.iter().map(|column| column.name.as_str());
         let is_wrong = |name: &&str| name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control);
         if let Some(name) = pieces.iter().copied().chain(columns).find(is_wrong) {
-            return Err(format!("{name:?} is no name for PostgreSQL, which takes 1 to {NAME_BYTES_MAX} bytes"));
+            return Err(format!(
+                "{name:?} is no name for PostgreSQL, which takes 1 to {NAME_BYTES_MAX} bytes"
+            ));
         }
         let (schema, name) = match pieces[..] {
             [schema, name] => (format!("{}.", quoted(schema)), name),
@@ -80,12 +82,16 @@ impl Name {
 
 /// Whether there is a table with this quoted name.
 pub(super) async fn exists(connection: &Connection, name: &str) -> Result<bool, Problem> {
-    let found = connection.one("select to_regclass($1) is not null", &[(&name, Sql::TEXT)]).await?;
+    let found = connection
+        .one("select to_regclass($1) is not null", &[(&name, Sql::TEXT)])
+        .await?;
     Ok(found.try_get(0)?)
 }
 
 pub(super) async fn is_empty(connection: &Connection, name: &Name) -> Result<bool, Problem> {
-    let found = connection.all(&format!("select from {} limit 1", name.whole), &[]).await?;
+    let found = connection
+        .all(&format!("select from {} limit 1", name.whole), &[])
+        .await?;
     Ok(found.is_empty())
 }
 
@@ -115,7 +121,12 @@ pub(super) async fn create(connection: &Connection, name: &Name, settings: &Sett
     let indexed = of(Source::Time).or_else(|| of(Source::Id));
     let mut statements = format!("create table {} ({definitions})", name.whole);
     if let Some(column) = indexed {
-        let _ = write!(statements, "; create index on {} ({})", name.whole, quoted(&column.name));
+        let _ = write!(
+            statements,
+            "; create index on {} ({})",
+            name.whole,
+            quoted(&column.name)
+        );
     }
     connection.run(&statements).await
 }
@@ -141,7 +152,10 @@ impl Table {
         for column in &mut columns {
             let advice = "alter the table, or change the columns of the sink";
             let Some(has) = found.get(&column.name) else {
-                return Err(Problem(format!("the table {table} has no column {}: {advice}", quoted(&column.name))));
+                return Err(Problem(format!(
+                    "the table {table} has no column {}: {advice}",
+                    quoted(&column.name)
+                )));
             };
             let kind = column.kind.or_else(|| former.get(&column.name).copied());
             let kind = kind.unwrap_or_else(|| has.kind_for(&column.from));
@@ -163,14 +177,19 @@ impl Table {
             list(&columns, |index, _| format!("${}", index + 1)),
             list(&columns, |index, _| format!("c{index}")),
         );
-        let same = columns.iter().zip(&stored).enumerate().filter_map(|(index, (column, has))| {
-            let is_key = matches!(column.from, Source::Id | Source::Time | Source::Topic) && has.short != "json";
-            is_key.then(|| format!("kept.{} = batch.c{index}::{}", quoted(&column.name), has.sized))
-        });
+        let same = columns
+            .iter()
+            .zip(&stored)
+            .enumerate()
+            .filter_map(|(index, (column, has))| {
+                let is_key = matches!(column.from, Source::Id | Source::Time | Source::Topic) && has.short != "json";
+                is_key.then(|| format!("kept.{} = batch.c{index}::{}", quoted(&column.name), has.sized))
+            });
         let same = same.collect::<Vec<_>>().join(" and ");
         let has_id = columns.iter().any(|column| column.from == Source::Id) && !same.is_empty();
         Ok(Self {
-            insert_missing: has_id.then(|| format!("{insert} where not exists (select from {table} kept where {same})")),
+            insert_missing: has_id
+                .then(|| format!("{insert} where not exists (select from {table} kept where {same})")),
             insert,
             stored: stored.into_iter().cloned().collect(),
             columns,
@@ -180,26 +199,32 @@ impl Table {
     /// The values of a record as PostgreSQL reads them, or why it does not fit.
     pub(super) fn texts(&self, record: &Record) -> Result<Vec<Option<String>>, String> {
         let values = row(&self.columns, record)?.into_iter();
-        let texts = values.zip(&self.stored).zip(&self.columns).map(|((value, stored), column)| {
-            let text = match (value, stored.nearest()) {
-                (Value::Null, _) => return Ok(None),
-                (Value::Json(json), Type::Json) if !is_storable(&json) => serde_json::Value::from(json).to_string(),
-                (Value::Bytes(bytes), _) => bytes.iter().fold("\\x".to_owned(), |mut hex, byte| {
-                    let _ = write!(hex, "{byte:02x}");
-                    hex
-                }),
-                (Value::Json(text), _) | (Value::Text(text), Type::Text) => text,
-                (value, Type::Json) => value.to_json().into_owned(),
-                (value, _) => value.to_text().into_owned(),
-            };
-            if text.contains('\0') {
-                return Err(format!("column {}: PostgreSQL keeps no text with a NUL", column.name));
-            }
-            if stored.would_change(&text) {
-                return Err(format!("column {}: {} would round or cut the value", column.name, stored.sized));
-            }
-            Ok(Some(text))
-        });
+        let texts = values
+            .zip(&self.stored)
+            .zip(&self.columns)
+            .map(|((value, stored), column)| {
+                let text = match (value, stored.nearest()) {
+                    (Value::Null, _) => return Ok(None),
+                    (Value::Json(json), Type::Json) if !is_storable(&json) => serde_json::Value::from(json).to_string(),
+                    (Value::Bytes(bytes), _) => bytes.iter().fold("\\x".to_owned(), |mut hex, byte| {
+                        let _ = write!(hex, "{byte:02x}");
+                        hex
+                    }),
+                    (Value::Json(text), _) | (Value::Text(text), Type::Text) => text,
+                    (value, Type::Json) => value.to_json().into_owned(),
+                    (value, _) => value.to_text().into_owned(),
+                };
+                if text.contains('\0') {
+                    return Err(format!("column {}: PostgreSQL keeps no text with a NUL", column.name));
+                }
+                if stored.would_change(&text) {
+                    return Err(format!(
+                        "column {}: {} would round or cut the value",
+                        column.name, stored.sized
+                    ));
+                }
+                Ok(Some(text))
+            });
         texts.collect()
     }
 }
@@ -230,7 +255,14 @@ impl Stored {
     /// Whether PostgreSQL would round or cut a value without an error.
     fn would_change(&self, text: &str) -> bool {
         // The scale of `numeric(5,1)`, or the length of `character varying(5)`.
-        let size = || self.sized.strip_suffix(')')?.rsplit(['(', ',']).next()?.parse::<i64>().ok();
+        let size = || {
+            self.sized
+                .strip_suffix(')')?
+                .rsplit(['(', ','])
+                .next()?
+                .parse::<i64>()
+                .ok()
+        };
         match &*self.short {
             "numeric" => size().is_some_and(|scale| decimals(text.trim()).is_some_and(|needed| needed > scale)),
             "varchar" => text.ends_with(' ') && size().is_some_and(|length| text.chars().count() as i64 > length),
@@ -262,9 +294,15 @@ fn decimals(number: &str) -> Option<i64> {
 }
 
 fn with_id(mut columns: Vec<Column>) -> Vec<Column> {
-    if !columns.iter().any(|column| column.from == Source::Id || column.name == ID) {
+    if !columns
+        .iter()
+        .any(|column| column.from == Source::Id || column.name == ID)
+    {
         let name = ID.to_owned();
-        columns.push(Column { name, ..Column::of(Source::Id) });
+        columns.push(Column {
+            name,
+            ..Column::of(Source::Id)
+        });
     }
     columns
 }

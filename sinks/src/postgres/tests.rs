@@ -35,7 +35,10 @@ struct Sink {
 impl Server {
     /// A server with a certificate for `localhost`, at which every user but `postgres` needs a password.
     async fn start() -> Self {
-        let found = Command::new("../tools/postgres.sh").stderr(Stdio::inherit()).output().unwrap();
+        let found = Command::new("../tools/postgres.sh")
+            .stderr(Stdio::inherit())
+            .output()
+            .unwrap();
         let programs = PathBuf::from(String::from_utf8(found.stdout).unwrap().trim());
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         let is_root = directory.path().metadata().unwrap().uid() == 0;
@@ -43,7 +46,9 @@ impl Server {
         let script = |script: &str| {
             let user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"];
             let mut command = Command::new("env");
-            command.args(&user[..if is_root { user.len() } else { 0 }]).args(["sh", "-ec", script]);
+            command
+                .args(&user[..if is_root { user.len() } else { 0 }])
+                .args(["sh", "-ec", script]);
             command.env("BIN", &programs).current_dir(&directory);
             command.stdout(Stdio::null()).stderr(Stdio::null());
             command
@@ -67,7 +72,12 @@ impl Server {
                     let url = format!("postgres://postgres@127.0.0.1:{port}");
                     let (client, connection) = tokio_postgres::connect(&url, NoTls).await.unwrap();
                     tokio::spawn(connection);
-                    return Self { process, port, client, directory };
+                    return Self {
+                        process,
+                        port,
+                        client,
+                        directory,
+                    };
                 }
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
             }
@@ -112,7 +122,11 @@ impl Drop for Server {
 impl Sink {
     async fn open(&self) -> Result<Box<dyn Target>, Problem> {
         let note = self.cluster.note.lock().unwrap().clone();
-        open(Context { note, ..self.context.clone() }).await
+        open(Context {
+            note,
+            ..self.context.clone()
+        })
+        .await
     }
 
     /// Writes the records of a stream that are behind the target's position, and returns the rejections.
@@ -121,7 +135,11 @@ impl Sink {
         let position = target.resumed().unwrap().through;
         let records = stream.iter().filter(|record| !record.id.is_behind(&position));
         let written = target.write(&batch(records.cloned())).await?;
-        Ok(written.rejected.iter().map(|it| format!("{}: {}", it.id.at, it.reason)).collect())
+        Ok(written
+            .rejected
+            .iter()
+            .map(|it| format!("{}: {}", it.id.at, it.reason))
+            .collect())
     }
 
     async fn problem(&self, stream: &[Record]) -> String {
@@ -132,7 +150,9 @@ impl Sink {
 /// Records from the time 1 on.
 fn stream<P: AsRef<[u8]>>(payloads: impl IntoIterator<Item = P>) -> Vec<Record> {
     let records = (1..).zip(payloads);
-    records.map(|(at, payload)| record(at, "devices/d1/air", payload)).collect()
+    records
+        .map(|(at, payload)| record(at, "devices/d1/air", payload))
+        .collect()
 }
 
 fn numbers(last: u32) -> Vec<Record> {
@@ -165,7 +185,10 @@ async fn each_record_is_one_row_whatever_happens_to_runners_and_backups() {
     let restore = "delete from heronry_records where payload = '4'; delete from heronry_positions; \
         insert into heronry_positions table backup";
     server.sql(restore).await;
-    assert_has(&runner.write(&batch(numbers(5).split_off(4))).await.unwrap_err().0, "a restore");
+    assert_has(
+        &runner.write(&batch(numbers(5).split_off(4))).await.unwrap_err().0,
+        "a restore",
+    );
     drop(runner);
     sink.context.position.insert(0, 4);
     sink.run(&numbers(5)).await.unwrap();
@@ -187,31 +210,51 @@ async fn each_record_is_one_row_whatever_happens_to_runners_and_backups() {
 
     // A sink is removed and added again, with a table that has no ids, one that the sink has made, and its default.
     server.sql("create table plain (n integer)").await;
-    for (table, columns) in [("plain", "n=payload"), ("made", "n:integer=payload"), ("public.again", "")] {
+    for (table, columns) in [
+        ("plain", "n=payload"),
+        ("made", "n:integer=payload"),
+        ("public.again", ""),
+    ] {
         for generation in [3, 4] {
             let mut sink = server.sink(table, columns);
             sink.context.generation = generation;
             sink.run(&numbers(generation as u32)).await.unwrap();
         }
-        assert_eq!(server.sql(&format!("select count(*) from {table}")).await, "4", "{table}");
+        assert_eq!(
+            server.sql(&format!("select count(*) from {table}")).await,
+            "4",
+            "{table}"
+        );
     }
 }
 
 #[tokio::test]
 async fn payloads_stay_values_and_those_that_do_not_fit_are_rejected() {
     let server = Server::start().await;
-    let payloads = [&br#"{"t": 21.50}"#[..], b"'); drop table x; --", b"\xff", b"a\0", br#""\u0000""#, br#""\ud800""#];
+    let payloads = [
+        &br#"{"t": 21.50}"#[..],
+        b"'); drop table x; --",
+        b"\xff",
+        b"a\0",
+        br#""\u0000""#,
+        br#""\ud800""#,
+    ];
     assert_eq!(server.sink("", "").run(&stream(payloads)).await.unwrap(), [""; 0]);
     assert_eq!(
         server.sql("select payload from heronry_records order by id").await,
         r#"{"t": 21.50} "'); drop table x; --" {"$base64": "/w=="} {"$base64": "YQA="} "\"\\u0000\"" "\"\\ud800\"""#
     );
     assert_eq!(
-        server.sql("select * from heronry_records where payload->>'t' = '21.50'").await.split('|').nth(3),
+        server
+            .sql("select * from heronry_records where payload->>'t' = '21.50'")
+            .await
+            .split('|')
+            .nth(3),
         Some("fleet@localhost/c1")
     );
 
-    let own = r#"create table "a""b" (device varchar(2), t numeric check (t < 100), at timestamptz, raw bytea, n serial)"#;
+    let own =
+        r#"create table "a""b" (device varchar(2), t numeric check (t < 100), at timestamptz, raw bytea, n serial)"#;
     server.sql(own).await;
     let sink = server.sink("a\"b", "device=/d t=/t at:optional=/at raw=topic.3");
     let records = stream([
@@ -230,34 +273,64 @@ async fn payloads_stay_values_and_those_that_do_not_fit_are_rejected() {
     ];
     assert_eq!(sink.run(&records).await.unwrap(), rejected);
     assert_eq!(
-        server.sql(r#"select device, t, extract(epoch from at)::int, raw from "a""b" order by n"#).await,
+        server
+            .sql(r#"select device, t, extract(epoch from at)::int, raw from "a""b" order by n"#)
+            .await,
         r"d1|0.10000000000000000001|86400|\x616972 d2|2|null|\x616972"
     );
     // The runner has died before it told the cluster.
-    assert_eq!(sink.open().await.unwrap().resumed().unwrap().rejected.len(), rejected.len());
+    assert_eq!(
+        sink.open().await.unwrap().resumed().unwrap().rejected.len(),
+        rejected.len()
+    );
 
     let fitted = probe(sink.context.clone()).await.unwrap();
-    let Trial::Written { row, .. } = try_record(&fitted, &records[0]) else { panic!() };
+    let Trial::Written { row, .. } = try_record(&fitted, &records[0]) else {
+        panic!()
+    };
     assert!(matches!(row[2].1, Value::Time(_)), "{row:?}");
 
-    server.sql("create domain tenths as numeric(5, 1); create table exact (n tenths, r real, v varchar(2))").await;
+    server
+        .sql("create domain tenths as numeric(5, 1); create table exact (n tenths, r real, v varchar(2))")
+        .await;
     let sink = server.sink("exact", "n:optional=/n r:optional=/r v:optional=/v");
-    let fitting = [r#"{"n": 21.70, "r": 21.7, "v": "a "}"#, r#"{"n": 1.25e1, "r": 21.700000762939453}"#];
-    let others = [r#"{"n": 21.75}"#, r#"{"n": 1e-2}"#, r#"{"r": 16777217}"#, r#"{"v": "ab "}"#];
+    let fitting = [
+        r#"{"n": 21.70, "r": 21.7, "v": "a "}"#,
+        r#"{"n": 1.25e1, "r": 21.700000762939453}"#,
+    ];
+    let others = [
+        r#"{"n": 21.75}"#,
+        r#"{"n": 1e-2}"#,
+        r#"{"r": 16777217}"#,
+        r#"{"v": "ab "}"#,
+    ];
     let rejected = sink.run(&stream(fitting.into_iter().chain(others))).await.unwrap();
     assert_eq!(rejected[0], "3: column n: numeric(5,1) would round or cut the value");
-    assert_eq!(server.sql("select * from exact order by n").await, "12.5|21.7|null 21.7|21.7|a ");
+    assert_eq!(
+        server.sql("select * from exact order by n").await,
+        "12.5|21.7|null 21.7|21.7|a "
+    );
 
     // What the conditions have rejected outlives the runner too.
     let (mut unfit, reason) = (batch([record(7, "air", "")]), String::new());
-    unfit.rejected.extend(unfit.records.pop().map(|it| crate::Rejected { id: it.id, reason }));
+    unfit
+        .rejected
+        .extend(unfit.records.pop().map(|it| crate::Rejected { id: it.id, reason }));
     sink.open().await.unwrap().write(&unfit).await.unwrap();
     assert_eq!(sink.open().await.unwrap().resumed().unwrap().rejected, unfit.rejected);
 
     // The sequence counts the rows that were tried.
-    server.sql("create table many (n integer check (n % 10 <> 0), tried serial)").await;
-    assert_eq!(server.sink("many", "n=payload").run(&numbers(500)).await.unwrap().len(), 50);
-    assert_eq!(server.sql("select count(*), max(tried) < 2500 from many").await, "450|t");
+    server
+        .sql("create table many (n integer check (n % 10 <> 0), tried serial)")
+        .await;
+    assert_eq!(
+        server.sink("many", "n=payload").run(&numbers(500)).await.unwrap().len(),
+        50
+    );
+    assert_eq!(
+        server.sql("select count(*), max(tried) < 2500 from many").await,
+        "450|t"
+    );
 }
 
 #[tokio::test]
@@ -266,10 +339,26 @@ async fn a_table_that_is_altered_or_locked_makes_the_sink_wait() {
     server.sql("create table t (n double precision)").await;
     let mut sink = server.sink("t", "n=payload");
     let alterations = [
-        ("alter table t rename n to m", "has no column \"n\"", "alter table t rename m to n"),
-        ("alter table t alter n type integer", "the sink writes float", "alter table t alter n type float8"),
-        ("alter table t add m int not null default 0, alter m set default null", "\"m\"", "alter table t drop m"),
-        ("alter table t add constraint no check (false) not valid", "takes no record", "alter table t drop constraint no"),
+        (
+            "alter table t rename n to m",
+            "has no column \"n\"",
+            "alter table t rename m to n",
+        ),
+        (
+            "alter table t alter n type integer",
+            "the sink writes float",
+            "alter table t alter n type float8",
+        ),
+        (
+            "alter table t add m int not null default 0, alter m set default null",
+            "\"m\"",
+            "alter table t drop m",
+        ),
+        (
+            "alter table t add constraint no check (false) not valid",
+            "takes no record",
+            "alter table t drop constraint no",
+        ),
         ("alter table t rename to u", "is gone", "alter table u rename to t"),
         (
             "alter table t rename to u; create table t (n float8) partition by range (n)",
@@ -286,14 +375,21 @@ async fn a_table_that_is_altered_or_locked_makes_the_sink_wait() {
     }
 
     for (alter, sentence, undo) in [
-        ("add constraint no check (false) not valid", "has been altered", "drop constraint no"),
+        (
+            "add constraint no check (false) not valid",
+            "has been altered",
+            "drop constraint no",
+        ),
         ("alter n type integer", "has been altered", "alter n type float8"),
         ("alter n type numeric(5, 0)", "has been altered", "alter n type float8"),
         ("rename n to m", "does not exist", "rename m to n"),
     ] {
         let mut connected = sink.open().await.unwrap();
         server.sql(&format!("alter table t {alter}")).await;
-        assert_has(&connected.write(&batch([record(8, "air", "21.7")])).await.unwrap_err().0, sentence);
+        assert_has(
+            &connected.write(&batch([record(8, "air", "21.7")])).await.unwrap_err().0,
+            sentence,
+        );
         drop(connected);
         server.sql(&format!("alter table t {undo}")).await;
     }
@@ -313,7 +409,9 @@ async fn a_table_that_is_altered_or_locked_makes_the_sink_wait() {
     assert_eq!(server.sql("select n from t order by n").await, "1 2 3 4 5 6 7 8");
 
     let mut idle = sink.open().await.unwrap();
-    server.sql("select pg_terminate_backend(pid) from pg_stat_activity where application_name ~ 'heronry'").await;
+    server
+        .sql("select pg_terminate_backend(pid) from pg_stat_activity where application_name ~ 'heronry'")
+        .await;
     assert_has(&idle.broken().await.0, "PostgreSQL");
 }
 
@@ -322,11 +420,17 @@ async fn logins_and_tls_work_as_with_libpq() {
     let server = Server::start().await;
     server.sql("create user iot password 'p@ss'").await;
     let (port, mut context) = (server.port, server.sink("", "").context);
-    let (password, ca) = (server.directory.path().join("password"), server.directory.path().join("data/server.crt"));
+    let (password, ca) = (
+        server.directory.path().join("password"),
+        server.directory.path().join("data/server.crt"),
+    );
     context.settings.to = format!("postgres://iot@127.0.0.1:{port}/postgres");
     context.settings.password = Some(Secret::File(password.clone()));
     fs::write(&password, "wrong\n").unwrap();
-    assert_has(&probe(context.clone()).await.unwrap_err().0, "password authentication failed");
+    assert_has(
+        &probe(context.clone()).await.unwrap_err().0,
+        "password authentication failed",
+    );
     fs::write(&password, "p@ss\n").unwrap();
     probe(context.clone()).await.unwrap();
 
@@ -356,13 +460,19 @@ async fn mistakes_in_settings_are_refused_without_a_connection() {
         ("postgres://iot:se@cret@127.0.0.1/iot", "%40"),
         ("postgres://iot@127.0.0.1/iot?sslmode=yes", "sslmode is"),
         ("postgres://iot@127.0.0.1/iot?colour=red", "colour"),
-        ("postgres://iot@127.0.0.1/iot?sslrootcert=ca.pem", "only an administrator"),
+        (
+            "postgres://iot@127.0.0.1/iot?sslrootcert=ca.pem",
+            "only an administrator",
+        ),
         ("postgres://iot@%2Fnowhere/iot", "Unix socket"),
         ("postgres://iot@/iot?host=/nowhere", "Unix socket"),
         ("postgres://iot@127.0.0.1/iot?hostaddr=127.0.0.2", "hostaddr"),
         ("postgres://iot@127.0.0.1/iot", "gateway.callbacks.allow"),
     ] {
-        assert_has(&check(&settings(json!({"to": to})), &access(false)).await.unwrap_err(), sentence);
+        assert_has(
+            &check(&settings(json!({"to": to})), &access(false)).await.unwrap_err(),
+            sentence,
+        );
     }
     let mut long = settings(json!({"to": "postgres://iot@127.0.0.1/iot"}));
     long.columns = vec![format!("{}=/t", "t".repeat(64)).parse::<Column>().unwrap()];

@@ -67,7 +67,10 @@ impl ServerCertVerifier for Verifier {
         if !(is_authority && certificate.validity().is_valid()) {
             verify_server_cert_signed_by_trust_anchor(&parsed, &self.authorities, others, now, self.algorithms.all)?;
         }
-        let mut common_names = certificate.subject().iter_common_name().filter_map(|it| it.as_str().ok());
+        let mut common_names = certificate
+            .subject()
+            .iter_common_name()
+            .filter_map(|it| it.as_str().ok());
         let is_named = matches!(certificate.subject_alternative_name(), Ok(None))
             && common_names.any(|common| common.eq_ignore_ascii_case(&name.to_str()));
         if self.check == Check::Name && !is_named {

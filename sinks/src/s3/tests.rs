@@ -128,7 +128,13 @@ async fn run(sink: Context, records: &[Record], position: &mut Position) -> Resu
     for record in records.iter().filter(|record| !record.id.is_behind(&start)) {
         read.insert(record.id.part, record.id.at);
         let (records, through) = (vec![record.clone()], read.clone());
-        let written = target.write(&Batch { records, through, ..Batch::default() }).await?;
+        let written = target
+            .write(&Batch {
+                records,
+                through,
+                ..Batch::default()
+            })
+            .await?;
         position.extend(written.through);
         rejected.extend(written.rejected.iter().map(|rejected| rejected.id));
     }

@@ -102,7 +102,11 @@ impl Requests {
     /// packet. `limit` names the limit that a request has met.
     pub(super) fn answered(
         &mut self,
-        Done { frame, mut reasons, explanation }: Done,
+        Done {
+            frame,
+            mut reasons,
+            explanation,
+        }: Done,
         now: Duration,
         limit: impl FnOnce(&Action, &[u8]) -> Option<String>,
     ) -> Option<(Reply, Vec<u8>, Option<String>)> {

@@ -230,7 +230,11 @@ fn many_filters_go_in_parts_and_one_answer_names_the_limit() {
         for frame in [1, 1, 2, 3] {
             assert_eq!(rig.client_gets(), []);
             let reasons = parts[frame as usize - 1].clone();
-            rig.shard_sends(Notice::Done(Done { frame, reasons, explanation: None }));
+            rig.shard_sends(Notice::Done(Done {
+                frame,
+                reasons,
+                explanation: None,
+            }));
         }
         let answer = heronry_mqtt::SubAck {
             id: 7,

@@ -94,7 +94,12 @@ pub(crate) fn append_where(
         room = room.saturating_sub(entry.message.payload.len());
         // Access rules may be taken away later.
         let is_closed = entry.is_closed || engine.config.policies.rules_of(entry.domain).is_some();
-        let row = row(entry.publisher, entry.message, (is_closed, entry.is_private, entry.packet_id), None);
+        let row = row(
+            entry.publisher,
+            entry.message,
+            (is_closed, entry.is_private, entry.packet_id),
+            None,
+        );
         transaction.put_bytes(unsealed_key(engine, PartId::of_shard(stream.id, engine.id)), row);
     }
     transaction.writes.len() > written
@@ -175,7 +180,8 @@ fn row(
     dead_letter: Option<&DeadLetter>,
 ) -> Value {
     let bytes = 1 + prost::length_delimiter_len(publisher.len()) + publisher.len();
-    let bytes = bytes + encoding::message::encoded_len(4, message) + 2 * (usize::from(is_closed) + usize::from(is_private));
+    let bytes =
+        bytes + encoding::message::encoded_len(4, message) + 2 * (usize::from(is_closed) + usize::from(is_private));
     let bytes = match packet_id {
         0 => bytes,
         _ => bytes + encoding::uint32::encoded_len(PACKET_ID_TAG, &packet_id),
@@ -226,7 +232,12 @@ mod tests {
                 dead_letter: why.clone().map(Box::new),
                 ..Record::default()
             };
-            let row = row(&record.publisher, &record.message, (is_closed, is_closed, 0), why.as_ref());
+            let row = row(
+                &record.publisher,
+                &record.message,
+                (is_closed, is_closed, 0),
+                why.as_ref(),
+            );
             assert_eq!(row[HEADER_BYTES..], record.encode_to_vec());
         }
     }

@@ -112,7 +112,10 @@ fn remember(engine: &mut Engine, domain: &str, change: Change) {
     if is_of_stream {
         super::connections::streams_changed(engine, domain);
     }
-    let (has_streams, known) = (engine.streams.catalogs.of(domain).next().is_some(), &engine.config.stream_domains);
+    let (has_streams, known) = (
+        engine.streams.catalogs.of(domain).next().is_some(),
+        &engine.config.stream_domains,
+    );
     if has_streams != known.contains(domain) {
         let known = &mut Arc::make_mut(&mut engine.config).stream_domains;
         match has_streams {

@@ -39,7 +39,12 @@ pub struct MemberMessage {
 impl MemberMessage {
     pub(crate) fn new(member: u64, consumer: u64, part: u32, body: MemberBody) -> Self {
         let body = Some(body);
-        Self { member, consumer, part, body }
+        Self {
+            member,
+            consumer,
+            part,
+            body,
+        }
     }
 }
 

@@ -125,7 +125,9 @@ impl Position {
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "p{:x}", self.at)?;
-        self.parts.iter().try_for_each(|(part, at)| write!(f, ".{part:x}_{at:x}"))
+        self.parts
+            .iter()
+            .try_for_each(|(part, at)| write!(f, ".{part:x}_{at:x}"))
     }
 }
 

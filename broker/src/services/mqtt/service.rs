@@ -29,8 +29,18 @@ pub(crate) struct MqttService<'a> {
 
 impl<'a> MqttService<'a> {
     /// The service for one step.
-    pub(crate) fn new(engine: &'a mut Engine, mqtt: &'a mut Mqtt, pubsub: &'a mut Pubsub, streams: &'a mut Streams) -> Self {
-        Self { engine, mqtt, pubsub, streams }
+    pub(crate) fn new(
+        engine: &'a mut Engine,
+        mqtt: &'a mut Mqtt,
+        pubsub: &'a mut Pubsub,
+        streams: &'a mut Streams,
+    ) -> Self {
+        Self {
+            engine,
+            mqtt,
+            pubsub,
+            streams,
+        }
     }
 
     /// The streams, whose consumers are the queues.

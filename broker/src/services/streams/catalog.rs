@@ -7,7 +7,9 @@ use super::{StreamsService, Task};
 use crate::engine::streams::{self, rows};
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
-use crate::link::streams::{Answer, Change, Changing, Consumer, ConsumerName, EffectBody, Refusal, RefusalKind, Stream, Update};
+use crate::link::streams::{
+    Answer, Change, Changing, Consumer, ConsumerName, EffectBody, Refusal, RefusalKind, Stream, Update,
+};
 use crate::policy::FIRST_SHARD;
 use crate::tables::{OnRestore, Table};
 use heronry_rows::{Key, Value};

@@ -91,7 +91,9 @@ pub(super) fn consumer(consumer: &mut Consumer, limits: &Limits) -> Result<(), R
 /// Checks where a consumer is put.
 pub(super) fn start(start: &Start) -> Result<(), Refusal> {
     match start.position.parts.last_key_value() {
-        Some((part, _)) if *part >= u32::from(SHARD_SLOTS) => invalid("no stream has given out this position".to_owned()),
+        Some((part, _)) if *part >= u32::from(SHARD_SLOTS) => {
+            invalid("no stream has given out this position".to_owned())
+        }
         _ => Ok(()),
     }
 }

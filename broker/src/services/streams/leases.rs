@@ -88,12 +88,19 @@ impl StreamsService<'_> {
         }
         let (leases, now, runner) = (&mut self.streams.leases, io.elapsed, renewal.runner);
         leases.runners.insert(runner, now);
-        leases.runners.retain(|other, at| now < *at + PRESENT && !(*other == runner && renewal.is_leaving));
-        let running = renewal.running.iter().map(|state| ((&*state.domain, &*state.name), state));
+        leases
+            .runners
+            .retain(|other, at| now < *at + PRESENT && !(*other == runner && renewal.is_leaving));
+        let running = renewal
+            .running
+            .iter()
+            .map(|state| ((&*state.domain, &*state.name), state));
         let running: BTreeMap<_, _> = running.collect();
         let (mut share, mut defined, mut answer) = (leases.share_of(runner, now), 0, Answer::default());
         let catalogs = streams::catalogs(self.engine);
-        let definitions = catalogs.domains().flat_map(|domain| catalogs.of(domain).map(move |it| (domain, it)));
+        let definitions = catalogs
+            .domains()
+            .flat_map(|domain| catalogs.of(domain).map(move |it| (domain, it)));
         for (domain, definition) in definitions {
             for (name, sink) in &definition.sinks {
                 let (stream, consumer) = (&definition.stream, definition.consumers.get(name));
@@ -147,7 +154,10 @@ impl StreamsService<'_> {
     ) -> Option<Answer> {
         let refuse = |kind, sentence: &str| Some(Refusal::new(kind, sentence).into());
         let mut definitions = streams::catalogs(self.engine).of(domain);
-        let Some(stream) = definitions.find(|it| it.sinks.contains_key(&note.sink)).map(|it| it.stream.id) else {
+        let Some(stream) = definitions
+            .find(|it| it.sinks.contains_key(&note.sink))
+            .map(|it| it.stream.id)
+        else {
             return refuse(RefusalKind::NotFound, "the sink has been removed");
         };
         if note.runner == 0 || self.streams.leases.holder(self.engine, stream, &note.sink, io)?.runner != note.runner {
@@ -165,9 +175,14 @@ impl StreamsService<'_> {
     /// What the runners have last said of the sinks of a domain, or of all if that is empty.
     pub(super) fn sink_states(&self, domain: &str, io: &Io<'_>) -> Answer {
         let holders = self.streams.leases.holders.values();
-        let states = holders.filter(|holder| holder.is_there(io.elapsed)).filter_map(|holder| holder.state.as_ref());
+        let states = holders
+            .filter(|holder| holder.is_there(io.elapsed))
+            .filter_map(|holder| holder.state.as_ref());
         Answer {
-            sinks: states.filter(|state| domain.is_empty() || state.domain == domain).cloned().collect(),
+            sinks: states
+                .filter(|state| domain.is_empty() || state.domain == domain)
+                .cloned()
+                .collect(),
             ..Answer::default()
         }
     }

@@ -72,7 +72,10 @@ impl StreamsService<'_> {
 
     /// Reads for an account whose session is in that shard, which decides what it gets of the page.
     pub(super) fn peer_reads(&mut self, peer: ShardId, request: PartRead, io: &mut Io<'_>) {
-        let (asker, bytes) = (Asker::Reader(peer, request.reader), PAGE_BYTES.min(request.bytes as usize));
+        let (asker, bytes) = (
+            Asker::Reader(peer, request.reader),
+            PAGE_BYTES.min(request.bytes as usize),
+        );
         self.read_for(asker, &request.domain, request.read, bytes, io);
     }
 

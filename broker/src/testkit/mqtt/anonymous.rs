@@ -172,5 +172,8 @@ fn a_stream_records_anonymous_clients() {
     let client = world.anonymous("pump", Connect::default());
     world.publish(client, message("t", "21", 1));
     let publishers = Vec::from_iter(world.records("s").into_iter().map(|record| record.publisher));
-    assert_eq!(publishers, [format!("{}@example.org/pump", crate::link::mqtt::ANONYMOUS)]);
+    assert_eq!(
+        publishers,
+        [format!("{}@example.org/pump", crate::link::mqtt::ANONYMOUS)]
+    );
 }

@@ -180,7 +180,13 @@ impl World {
         }
     }
 
-    pub(super) fn send_subscribe(&mut self, client: usize, filter: &str, options: SubscriptionOptions, properties: &[Property]) {
+    pub(super) fn send_subscribe(
+        &mut self,
+        client: usize,
+        filter: &str,
+        options: SubscriptionOptions,
+        properties: &[Property],
+    ) {
         let (filters, properties) = (vec![(filter.into(), options)], properties.iter().cloned().collect());
         self.mqtt_send(
             client,

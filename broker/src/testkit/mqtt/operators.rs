@@ -126,7 +126,10 @@ fn a_topic_shows_plain_and_shared_subscribers_once() {
 #[test]
 fn what_waits_for_a_reader_of_events_that_has_left_is_no_loss_and_that_of_a_webhook_is() {
     let mut world = world();
-    for (name, filter) in [("bob/gateway-wildcards-live-1", "#"), ("bob/gateway-wildcards-2", "hook")] {
+    for (name, filter) in [
+        ("bob/gateway-wildcards-live-1", "#"),
+        ("bob/gateway-wildcards-2", "hook"),
+    ] {
         let reader = world.subscriber(name, filter, 1);
         world.leave_silently(reader);
     }

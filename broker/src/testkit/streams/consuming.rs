@@ -75,7 +75,10 @@ impl World {
 
     /// The sum of a figure of the only consumer over all parts.
     pub(super) fn consumed(&mut self, figure: fn(&ConsumerFigures) -> u64) -> u64 {
-        self.part_figures("s").iter().map(|part| figure(&part.consumers[0])).sum()
+        self.part_figures("s")
+            .iter()
+            .map(|part| figure(&part.consumers[0]))
+            .sum()
     }
 
     fn dead_reasons(&mut self) -> Vec<String> {
@@ -95,7 +98,9 @@ fn the_first_member_makes_a_consumer_of_its_account_and_gets_records_under_their
     world.put_stream(stream("s", "t/#"));
     let (publisher, member) = (world.client("ann/p"), world.client("bob/m"));
     let forged = Publish {
-        properties: [Property::User("heronry-publisher".into(), "eve".into())].into_iter().collect(),
+        properties: [Property::User("heronry-publisher".into(), "eve".into())]
+            .into_iter()
+            .collect(),
         retain: true,
         ..message("t/1", "early", 0)
     };
@@ -119,13 +124,19 @@ fn the_first_member_makes_a_consumer_of_its_account_and_gets_records_under_their
     let refusal = format!("{:?}", world.clients[other].answers);
     assert!(refusal.contains("belongs to another account"), "{refusal}");
     assert_eq!(world.reason(other), Reason::NOT_AUTHORIZED);
-    assert_eq!(world.subscribe(other, "$queue/s/#", options(1)), Reason::TOPIC_FILTER_INVALID);
+    assert_eq!(
+        world.subscribe(other, "$queue/s/#", options(1)),
+        Reason::TOPIC_FILTER_INVALID
+    );
 }
 
 #[test]
 fn a_subscription_is_ordinary_without_its_stream_and_a_member_with_it() {
     let mut world = world_of(Topology::Apart, 1);
-    let (here, away) = (world.subscriber("bob/m", QUEUE, 2), world.subscriber("cy/m", "$queue/s/r", 1));
+    let (here, away) = (
+        world.subscriber("bob/m", QUEUE, 2),
+        world.subscriber("cy/m", "$queue/s/r", 1),
+    );
     world.leave_silently(away);
     let publisher = world.client("ann/p");
     world.publish(publisher, message(QUEUE, "ordinary", 1));
@@ -216,8 +227,14 @@ fn a_record_that_times_out_goes_to_another_member_and_at_last_to_the_dead_letter
         ["heronry-original-id", "heronry-original-topic", "heronry-reason"].map(|name| user_property(&letter, name)),
         [&*user_property(&again, "heronry-id"), "t", reason]
     );
-    assert_eq!([world.got(watcher), world.got(first)], [vec!["dead-letters/s/q 0"], Vec::new()]);
-    assert_eq!([world.consumed(|it| it.dead_letters), world.consumed(|it| it.lag)], [1, 0]);
+    assert_eq!(
+        [world.got(watcher), world.got(first)],
+        [vec!["dead-letters/s/q 0"], Vec::new()]
+    );
+    assert_eq!(
+        [world.consumed(|it| it.dead_letters), world.consumed(|it| it.lag)],
+        [1, 0]
+    );
 }
 
 #[test]
@@ -282,12 +299,20 @@ fn a_member_that_crashes_costs_only_its_oldest_record_a_try_and_a_take_over_none
     let first_ids = Vec::from_iter(world.clients[member].messages.iter().map(|publish| publish.id));
     assert_eq!(world.got(member), numbers(0..5));
     world.reconnect(member);
-    assert!(world.clients[member].messages.iter().all(|publish| !first_ids.contains(&publish.id)));
+    assert!(
+        world.clients[member]
+            .messages
+            .iter()
+            .all(|publish| !first_ids.contains(&publish.id))
+    );
     assert_eq!(world.got(member), numbers(0..5));
     world.leave_silently(member);
     world.reconnect(member);
     assert_eq!(world.got(member), numbers(1..5));
-    assert_eq!(world.dead_reasons(), ["t 0: given up after try 1: its member lost the connection"]);
+    assert_eq!(
+        world.dead_reasons(),
+        ["t 0: given up after try 1: its member lost the connection"]
+    );
 }
 
 #[test]
@@ -369,7 +394,10 @@ fn retention_counts_what_a_consumer_misses_and_a_full_stream_waits_for_it() {
     assert_eq!(world.answer_all(member, Reason::SUCCESS), kept);
     world.calm();
     world.fill("ann/n", 13..14);
-    assert_eq!((world.got(member), world.consumed(|it| it.missed)), (numbers(13..14), 3));
+    assert_eq!(
+        (world.got(member), world.consumed(|it| it.missed)),
+        (numbers(13..14), 3)
+    );
 }
 
 #[test]
@@ -388,7 +416,11 @@ fn rules_decide_for_the_consumer_and_for_each_record_when_it_is_delivered() {
     world.publish(publisher, message("t", "1", 1));
     assert_eq!(world.answer_all(member, Reason::PAYLOAD_FORMAT_INVALID), ["t 1"]);
     assert_eq!(world.consumed(|it| it.skipped), 1);
-    assert_eq!(world.got(watcher), ["dead-letters/s/q "], "a closed record stays closed");
+    assert_eq!(
+        world.got(watcher),
+        ["dead-letters/s/q "],
+        "a closed record stays closed"
+    );
 
     give_role(&mut world, "bob", "none");
     world.publish(publisher, message("t", "2", 1));

@@ -98,7 +98,10 @@ fn a_runner_reports_problems_and_hears_of_a_seek_and_a_removal() {
         since: 7,
     };
     assert_eq!(renew(&mut world, 1, vec![state.clone()], false)[0].definition, None);
-    assert_eq!(world.ask_streams(0, What::Sinks(())).sinks, std::slice::from_ref(&state));
+    assert_eq!(
+        world.ask_streams(0, What::Sinks(())).sinks,
+        std::slice::from_ref(&state)
+    );
 
     let (stream, name, to) = ("all".to_owned(), "a".to_owned(), Start::default());
     let consumer = ConsumerName { stream, name };
@@ -109,5 +112,8 @@ fn a_runner_reports_problems_and_hears_of_a_seek_and_a_removal() {
     note(&mut world, 1, Some("plan")).unwrap();
     world.try_change(Change::RemoveSink("a".to_owned())).unwrap();
     assert_eq!(sinks_of(&mut world, 1), NOTHING);
-    assert_eq!([Table::SinkLease, Table::SinkNote].map(|table| world.rows_in(table)), [0, 0]);
+    assert_eq!(
+        [Table::SinkLease, Table::SinkNote].map(|table| world.rows_in(table)),
+        [0, 0]
+    );
 }

@@ -322,7 +322,10 @@ fn a_closed_record_reaches_its_publisher_and_no_later_account_of_that_address() 
 
     let (jid, keys) = (desk("ann").bare(), vec![crate::testkit::device::keys().server_side()]);
     let shard = world.shard_of(&jid);
-    for request in [Administer::Delete(jid.clone()), Administer::Add(crate::shard::Account { jid, keys })] {
+    for request in [
+        Administer::Delete(jid.clone()),
+        Administer::Add(crate::shard::Account { jid, keys }),
+    ] {
         assert_eq!(insist(world, shard, &request), Administered::Done);
         world.calm();
         world.sleep(1);

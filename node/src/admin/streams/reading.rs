@@ -155,7 +155,10 @@ impl<B: Broker> AdminService<B> {
         };
         // Dead letters outlast their consumer.
         if let Some(name) = selection.consumer.as_deref().filter(|name| !name.is_empty())
-            && !catalog.consumers.iter().any(|it| it.stream == stream && it.name == name)
+            && !catalog
+                .consumers
+                .iter()
+                .any(|it| it.stream == stream && it.name == name)
             && self.latest(&domain, parts, &read, 1).await?.is_empty()
         {
             return Err(missing("consumer", name));

@@ -12,7 +12,10 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{ConsumerSettings, Reading, Selection, changes::{sink_in, stream_in}};
+use super::{
+    ConsumerSettings, Reading, Selection,
+    changes::{sink_in, stream_in},
+};
 use crate::{
     admin::{Broker, Role, api::non_empty, service::AdminService},
     clock::unix_micros,
@@ -217,9 +220,14 @@ impl<B: Broker> AdminService<B> {
         };
         let topic = trial.topic.clone().unwrap_or_default();
         let misses = |filters: &[String]| {
-            !filters.is_empty() && !filters.iter().any(|filter| heronry_mqtt::topic::matches(filter, &topic))
+            !filters.is_empty()
+                && !filters
+                    .iter()
+                    .any(|filter| heronry_mqtt::topic::matches(filter, &topic))
         };
-        let recorded = stream_in(&catalog, &sink.stream).map(|it| it.topics.clone()).unwrap_or_default();
+        let recorded = stream_in(&catalog, &sink.stream)
+            .map(|it| it.topics.clone())
+            .unwrap_or_default();
         match tested.trial {
             None => {}
             Some(_) if misses(&recorded) => {

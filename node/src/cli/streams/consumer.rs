@@ -84,7 +84,12 @@ pub(in crate::cli) fn run(command: ConsumerCommand, config: &Config) -> Result<(
         ConsumerCommand::Add { settings, one } => edit(one, settings.name.clone(), Edit::AddConsumer(settings)),
         ConsumerCommand::Change { settings, one } => {
             let (stream, name) = (settings.stream.clone(), settings.name.clone());
-            one.change(Edit::ChangeConsumer(settings), |survey| survey.consumer(&name), &stream, config)
+            one.change(
+                Edit::ChangeConsumer(settings),
+                |survey| survey.consumer(&name),
+                &stream,
+                config,
+            )
         }
         ConsumerCommand::Seek { named, place } => {
             let (Named { stream, name, one }, to) = (named, place.text());

@@ -80,7 +80,9 @@ impl One {
             let (was, now) = (text(was), text(&after[name]));
             if is_list && !was.is_empty() && was != now {
                 let now = if now.is_empty() { "none" } else { now.as_str() };
-                note(printable(&format!("all `{name}` are replaced: they were {was}, and are now {now}")));
+                note(printable(&format!(
+                    "all `{name}` are replaced: they were {was}, and are now {now}"
+                )));
             }
         }
         self.show(found)
@@ -200,7 +202,10 @@ fn warn_of_idle_filters(survey: &Survey) {
         let recorded = Vec::from_iter(own.flat_map(|it| it.settings.topics.iter().flatten()));
         for filter in filters {
             // No wildcard matches the `$` at the beginning of a topic.
-            if !recorded.iter().any(|it| it.starts_with('$') == filter.starts_with('$') && overlap(it, &filter)) {
+            if !recorded
+                .iter()
+                .any(|it| it.starts_with('$') == filter.starts_with('$') && overlap(it, &filter))
+            {
                 note(printable(&format!(
                     "{name} gets no record for {filter}: the stream {stream} records no such topic"
                 )));

@@ -67,7 +67,12 @@ pub(in crate::cli) fn run(command: StreamCommand, config: &Config) -> Result<(),
         }
         StreamCommand::Change { settings, one } => {
             let name = settings.name.clone();
-            one.change(Edit::ChangeStream(settings), |survey| survey.stream(&name), &name, config)
+            one.change(
+                Edit::ChangeStream(settings),
+                |survey| survey.stream(&name),
+                &name,
+                config,
+            )
         }
         StreamCommand::List(all) => {
             let header = "stream records size max-age max-bytes when-full topics";

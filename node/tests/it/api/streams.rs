@@ -87,7 +87,10 @@ fn records_are_read_in_the_order_of_time_from_any_place() {
     api.ask("GET /streams/air/records?from=soon").problem(422, "no place");
     api.ask("GET /streams/water/records").problem(404, "no stream");
     let unknown = run(&place, "stream read air --dead-letters --consumer bills");
-    assert!(unknown.code != Some(0) && unknown.stderr.contains("no consumer"), "{unknown:?}");
+    assert!(
+        unknown.code != Some(0) && unknown.stderr.contains("no consumer"),
+        "{unknown:?}"
+    );
     assert_eq!(object(&place, "consumer add air bills")["skipped"], 0);
     assert_eq!(read(&place, "--dead-letters --consumer bills").0, "");
 
@@ -105,7 +108,11 @@ fn records_are_read_in_the_order_of_time_from_any_place() {
 fn the_status_names_a_stream_that_refuses_and_stays_healthy() {
     let place = Place::new();
     let _broker = place.start();
-    run(&place, "stream add air --topics air/# --max-bytes 1KiB --when-full refuse").ok();
+    run(
+        &place,
+        "stream add air --topics air/# --max-bytes 1KiB --when-full refuse",
+    )
+    .ok();
     let status = || run(&place, "status").ok().stdout;
     assert!(!status().contains("stream air"));
     publish(&Api::of(&place), "air/1", &"x".repeat(2000));

@@ -117,7 +117,9 @@ impl MqttService<'_> {
 
     fn has_stream(&self, name: &str, consumer: &ConsumerName) -> bool {
         let domain = Subject::at(name, None).domain();
-        streams::catalogs(self.engine).stream(domain, &consumer.stream).is_some()
+        streams::catalogs(self.engine)
+            .stream(domain, &consumer.stream)
+            .is_some()
     }
 
     /// SUBSCRIBE. Returns the number of steps that its frame waits for, and the reason code. QoS 2 is not granted.
@@ -133,7 +135,11 @@ impl MqttService<'_> {
             Ok(is_new) => (usize::from(is_new), Reason(options.qos.min(1) as u8)),
             Err(refusal) => {
                 let reason = report(name, &consumer, &refusal, io);
-                self.mqtt.sessions.consuming.refusals.insert(name.into(), refusal.sentence);
+                self.mqtt
+                    .sessions
+                    .consuming
+                    .refusals
+                    .insert(name.into(), refusal.sentence);
                 (0, reason)
             }
         }
@@ -158,7 +164,8 @@ impl MqttService<'_> {
         }
         let identity = self.mqtt.sessions.client(name).map(|client| client.identity.clone());
         let member = as_subject(name, identity.unwrap_or_default().as_deref(), |subject| {
-            self.queues().join(Owner::Client(Arc::from(name)), subject, consumer.clone(), io)
+            self.queues()
+                .join(Owner::Client(Arc::from(name)), subject, consumer.clone(), io)
         })?;
         self.consuming_connection(name, io).memberships.push(Membership {
             consumer,
@@ -172,7 +179,9 @@ impl MqttService<'_> {
     fn consuming_connection(&mut self, name: &str, io: &Io<'_>) -> &mut Connection {
         let sessions = &mut self.mqtt.sessions;
         sessions.consuming.connections.entry(name.into()).or_insert_with(|| {
-            let row = self.engine.row_or_log::<SessionRow>(&session_key(self.engine, name), io);
+            let row = self
+                .engine
+                .row_or_log::<SessionRow>(&session_key(self.engine, name), io);
             let row = row.unwrap_or_default();
             if let Some(last_id) = sessions.consuming.last_ids.remove(name)
                 && let Some(client) = sessions.clients.get_mut(name).filter(|client| client.queue.is_none())
@@ -237,7 +246,11 @@ impl MqttService<'_> {
         }
         let last_id = sessions.client(name).map(|client| (name.into(), client.last_id));
         sessions.consuming.last_ids.extend(last_id);
-        let parting = if has_crashed { Parting::Crashed } else { Parting::Returns };
+        let parting = if has_crashed {
+            Parting::Crashed
+        } else {
+            Parting::Returns
+        };
         for membership in connection.memberships {
             self.queues().leave(membership.member, parting);
         }
@@ -266,7 +279,9 @@ impl MqttService<'_> {
             if refusal.kind() == RefusalKind::NotFound && has_stream {
                 connection.removed.push(consumer);
             }
-            consuming.refusals.extend(awaited_by.as_ref().map(|_| (name.into(), refusal.sentence)));
+            consuming
+                .refusals
+                .extend(awaited_by.as_ref().map(|_| (name.into(), refusal.sentence)));
         }
         if let Some((frame_ref, part)) = awaited_by {
             self.frame_step(&frame_ref, part, reason, io);
@@ -282,15 +297,27 @@ impl MqttService<'_> {
         offer: Offer,
         io: &mut Io<'_>,
     ) -> Option<()> {
-        let options = self.mqtt.sessions.consuming.membership(name, member)?.options.unwrap_or_default();
-        let (identity, room) = (self.mqtt.sessions.client(name)?.identity.clone(), self.room_of(name, member));
+        let options = self
+            .mqtt
+            .sessions
+            .consuming
+            .membership(name, member)?
+            .options
+            .unwrap_or_default();
+        let (identity, room) = (
+            self.mqtt.sessions.client(name)?.identity.clone(),
+            self.room_of(name, member),
+        );
         self.queues().want(member, room);
         let records = as_subject(name, identity.as_deref(), |subject| {
             self.queues().accept((member, consumer, part), offer, subject, io)
         });
         let count = u32::try_from(records.len()).ok().filter(|count| *count > 0)?;
         let sessions = &mut self.mqtt.sessions;
-        let (connection, client) = (sessions.consuming.connections.get_mut(name)?, sessions.clients.get_mut(name)?);
+        let (connection, client) = (
+            sessions.consuming.connections.get_mut(name)?,
+            sessions.clients.get_mut(name)?,
+        );
         *connection.in_flight.entry(consumer).or_default() += count;
         client.window = connection.window_left();
         let records = Records {
@@ -320,7 +347,9 @@ impl MqttService<'_> {
         let window = connection.receive_maximum.saturating_sub(queued).min(WINDOW_MAX);
         let share = window.div_ceil(subscribed.count() as u32);
         let own = connection.in_flight_of(self.streams.members.consumer_of(member));
-        share.saturating_sub(own).min(window.saturating_sub(connection.all_in_flight()))
+        share
+            .saturating_sub(own)
+            .min(window.saturating_sub(connection.all_in_flight()))
     }
 
     /// Tells a client's members how much room they have, and ends those that it has unsubscribed from.
@@ -352,7 +381,10 @@ impl MqttService<'_> {
             }
             self.join_queues(name, io);
         }
-        for alike in receipts.receipts.chunk_by(|one, next| (one.consumer, one.reason) == (next.consumer, next.reason)) {
+        for alike in receipts
+            .receipts
+            .chunk_by(|one, next| (one.consumer, one.reason) == (next.consumer, next.reason))
+        {
             let (consumer, (outcome, reason)) = (alike[0].consumer, alike[0].outcome());
             let connection = self.consuming_connection(name, io);
             let in_flight = connection.in_flight.remove(&consumer).unwrap_or_default();
@@ -361,7 +393,9 @@ impl MqttService<'_> {
                 _ if inherits => in_flight,
                 _ => in_flight.saturating_sub(alike.len() as u32),
             };
-            connection.in_flight.extend((in_flight > 0).then_some((consumer, in_flight)));
+            connection
+                .in_flight
+                .extend((in_flight > 0).then_some((consumer, in_flight)));
             let members = Vec::from_iter(connection.memberships.iter().map(|it| it.member));
             let is_meant = |member: &MemberId| self.streams.members.consumer_of(*member) == Some(consumer);
             let records = Vec::from_iter(alike.iter().map(|receipt| receipt.id()));

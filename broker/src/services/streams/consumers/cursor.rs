@@ -51,7 +51,10 @@ struct Budget(usize, u64);
 
 impl Budget {
     fn spend(&mut self, record: &Record) {
-        (self.0, self.1) = (self.0.saturating_sub(1), self.1.saturating_sub(record.message.payload.len() as u64));
+        (self.0, self.1) = (
+            self.0.saturating_sub(1),
+            self.1.saturating_sub(record.message.payload.len() as u64),
+        );
     }
 
     fn is_spent(&self) -> bool {
@@ -121,7 +124,11 @@ impl Cursor {
     /// The time up to which it skips records from the start.
     fn start(&self) -> u64 {
         let start = &self.consumer.start;
-        if start.is_end { 0 } else { start.position.of_part(self.part.part) }
+        if start.is_end {
+            0
+        } else {
+            start.position.of_part(self.part.part)
+        }
     }
 
     /// All records up to this time are done.
@@ -183,7 +190,11 @@ impl Cursor {
                 return Ok(true);
             }
             after = at;
-            let failed = if let Place::Due(failed) = entry.place { failed } else { None };
+            let failed = if let Place::Due(failed) = entry.place {
+                failed
+            } else {
+                None
+            };
             if let Some(holder) = self.seats.next(self.ledger.takers(at, entry.publisher), failed) {
                 let stored = part.record(rows, at)?;
                 self.ledger.remove(at);
@@ -203,7 +214,11 @@ impl Cursor {
             }
             let waiting = part.committed.records.saturating_sub(self.through.records).max(1);
             let mean = part.committed.bytes.saturating_sub(self.through.bytes) / waiting;
-            let page = part.read(rows, self.through.at, count.min(waiting.min(READ.1 / mean.max(1)).max(1) as usize))?;
+            let page = part.read(
+                rows,
+                self.through.at,
+                count.min(waiting.min(READ.1 / mean.max(1)).max(1) as usize),
+            )?;
             if page.is_empty() {
                 self.pass_over(part.committed, true);
             }
@@ -249,7 +264,14 @@ impl Cursor {
     fn give(&mut self, holder: Holder, record: Record, entry: Entry, now: Duration) {
         self.hold(holder, record.at, entry, now);
         let Entry { tries, is_repeat, .. } = entry;
-        self.seats.give(holder, Handed { record, tries, is_repeat });
+        self.seats.give(
+            holder,
+            Handed {
+                record,
+                tries,
+                is_repeat,
+            },
+        );
     }
 
     fn hold(&mut self, holder: Holder, at: u64, entry: Entry, now: Duration) {
@@ -261,7 +283,10 @@ impl Cursor {
         let unread = part.committed.records.saturating_sub(self.through.records);
         let done = self.ahead.values().filter(|holder| holder.is_none()).count();
         let oldest_at = match self.ledger.first() {
-            None if unread > 0 => part.read(rows, self.through.at, 1)?.first().map_or(0, |next| next.mark.at),
+            None if unread > 0 => part
+                .read(rows, self.through.at, 1)?
+                .first()
+                .map_or(0, |next| next.mark.at),
             first => first.unwrap_or_default(),
         };
         Ok(ConsumerFigures {

@@ -31,7 +31,12 @@ impl StreamsService<'_> {
     }
 
     /// Makes dead letters of these records, in batches of their own. A sink has done all records before each of them.
-    pub(super) fn give_up(&mut self, id: CursorId, mut records: Vec<Rejected>, io: &mut Io<'_>) -> Result<(), RowsError> {
+    pub(super) fn give_up(
+        &mut self,
+        id: CursorId,
+        mut records: Vec<Rejected>,
+        io: &mut Io<'_>,
+    ) -> Result<(), RowsError> {
         records.sort_by_key(|rejected| rejected.at);
         records.dedup_by_key(|rejected| rejected.at);
         let mut records = records.into_iter().peekable();
@@ -45,7 +50,9 @@ impl StreamsService<'_> {
                 && let Some(rejected) = records.next()
             {
                 let stored = part.record(io.rows, rejected.at)?;
-                bytes += stored.as_ref().map_or(0, |stored| prost::Message::encoded_len(&stored.record));
+                bytes += stored
+                    .as_ref()
+                    .map_or(0, |stored| prost::Message::encoded_len(&stored.record));
                 found.push((rejected, stored.filter(|stored| stored.record.dead_letter.is_none())));
             }
             let (mut transaction, before) = (Transaction::of_shard(), cursor.counts.dead_letters);
@@ -60,7 +67,14 @@ impl StreamsService<'_> {
                 }
                 if let Some(stored) = stored {
                     cursor.counts.dead_letters += 1;
-                    write(self.engine, &mut transaction, (&part, &cursor.consumer), &stored.record, &reason, io);
+                    write(
+                        self.engine,
+                        &mut transaction,
+                        (&part, &cursor.consumer),
+                        &stored.record,
+                        &reason,
+                        io,
+                    );
                 }
             }
             let count = cursor.counts.dead_letters - before;
@@ -128,7 +142,11 @@ fn message_of(consumer: &Consumer, record: &Record, properties: &Properties, rea
         message.payload = record.message.payload.clone();
         let names = [PROPERTY_ORIGINAL_ID, PROPERTY_ORIGINAL_TOPIC, PROPERTY_REASON];
         let is_own = |it: &Property| matches!(it, Property::User(name, _) if names.contains(&name.as_str()));
-        let own = [id, user(PROPERTY_ORIGINAL_TOPIC, &record.message.topic), user(PROPERTY_REASON, reason)];
+        let own = [
+            id,
+            user(PROPERTY_ORIGINAL_TOPIC, &record.message.topic),
+            user(PROPERTY_REASON, reason),
+        ];
         properties.iter().filter(|it| !is_own(it)).chain(own).collect()
     };
     message.properties = properties.bytes().clone();

@@ -102,13 +102,20 @@ impl StreamsService<'_> {
             let found = definitions.find_map(|definition| {
                 let consumer = definition.consumers.values().find(|consumer| consumer.id == id.0)?;
                 let (stream, part) = (definition.stream.id, id.1);
-                Some((streams::parts(self.engine).get(PartId { stream, part })?, consumer.clone()))
+                Some((
+                    streams::parts(self.engine).get(PartId { stream, part })?,
+                    consumer.clone(),
+                ))
             });
-            let Some((part, mut consumer)) = found else { return Ok(None) };
+            let Some((part, mut consumer)) = found else {
+                return Ok(None);
+            };
             let key = position_key(self.engine.id(), part.id, &consumer.name);
             let row = self.engine.rows(io).row(&key)?.unwrap_or_default();
             let row = PositionRow::decode(row).map_err(|_| damaged_row(&key))?;
-            let paused_until = consumers.grace_ends.filter(|until| *until > io.elapsed && !consumer.is_sink);
+            let paused_until = consumers
+                .grace_ends
+                .filter(|until| *until > io.elapsed && !consumer.is_sink);
             let cursor = match row.consumer == consumer.id {
                 true => Cursor::of_row(part, consumer, &row, paused_until),
                 false => {
@@ -197,10 +204,13 @@ impl StreamsService<'_> {
             ("skipped", settled.skipped),
         ];
         let counts = counts.into_iter().filter(|(_, count)| *count > 0);
-        io.out.extend(counts.map(|(what, count)| Output::Count(Event::Consumer(what, count))));
+        io.out
+            .extend(counts.map(|(what, count)| Output::Count(Event::Consumer(what, count))));
         let given_up = self.give_up_next(id, DEAD_LETTERS_MAX, io);
         let consumers = &mut self.streams.consumers;
-        let Some(cursor) = consumers.cursors.get_mut(&id) else { return };
+        let Some(cursor) = consumers.cursors.get_mut(&id) else {
+            return;
+        };
         let Some(part) = streams::parts(self.engine).get(cursor.part) else {
             return;
         };
@@ -234,7 +244,11 @@ impl StreamsService<'_> {
 
     /// A part that was [awaited](crate::engine::streams::Parts::await_records) has committed records.
     pub(super) fn feed_consumers(&mut self, part: PartId, io: &mut Io<'_>) {
-        let waiting = self.streams.consumers.waiting.extract_if((part, 0)..=(part, u64::MAX), |_| true);
+        let waiting = self
+            .streams
+            .consumers
+            .waiting
+            .extract_if((part, 0)..=(part, u64::MAX), |_| true);
         for (_, consumer) in Vec::from_iter(waiting) {
             self.serve((consumer, part.part), &Settled::default(), false, io);
         }
@@ -252,7 +266,9 @@ impl StreamsService<'_> {
 
     pub(super) fn tick_consumers(&mut self, io: &mut Io<'_>) {
         let Consumers { busy, ticked, .. } = &self.streams.consumers;
-        let next = busy.range((ticked.0, ticked.1.saturating_add(1))..).chain(busy.range(..=*ticked));
+        let next = busy
+            .range((ticked.0, ticked.1.saturating_add(1))..)
+            .chain(busy.range(..=*ticked));
         for id in Vec::from_iter(next.take(TICK_MAX).copied()) {
             let (consumers, mut settled) = (&mut self.streams.consumers, Settled::default());
             consumers.busy.remove(&id);

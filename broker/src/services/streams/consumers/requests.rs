@@ -22,7 +22,10 @@ impl StreamsService<'_> {
     /// account has been faster.
     pub(super) fn make_consumer(&mut self, holder: Holder, consumer: Consumer, io: &mut Io<'_>) {
         let domain = Subject::at(&consumer.account, None).domain().to_owned();
-        if streams::catalogs(self.engine).consumer(&domain, &consumer.stream, &consumer.name).is_some() {
+        if streams::catalogs(self.engine)
+            .consumer(&domain, &consumer.stream, &consumer.name)
+            .is_some()
+        {
             return;
         }
         let mut transaction = Transaction::of_shard();
@@ -75,7 +78,9 @@ impl StreamsService<'_> {
     pub(in crate::services::streams) fn consumer_figures(&mut self, id: PartId, io: &Io<'_>) -> Vec<ConsumerFigures> {
         let (catalogs, part) = (streams::catalogs(self.engine), streams::parts(self.engine).get(id));
         let definition = part.and_then(|part| catalogs.definition(&part.domain, &part.stream));
-        let consumers = definition.into_iter().flat_map(|definition| definition.consumers.values());
+        let consumers = definition
+            .into_iter()
+            .flat_map(|definition| definition.consumers.values());
         let consumers = Vec::from_iter(consumers.map(|consumer| consumer.id));
         let figures = |consumer| {
             let (cursor, part) = self.current((consumer, id.part), io).ok()??;
@@ -98,7 +103,9 @@ impl StreamsService<'_> {
         match sink.filter(|consumer| consumer.is_sink) {
             // The first shard may have told the sink's runner before this shard.
             Some(sink) if sink.id < commit.id => return None,
-            Some(sink) if sink.id > commit.id => return refuse(RefusalKind::Conflict, format!("the sink {name} was moved")),
+            Some(sink) if sink.id > commit.id => {
+                return refuse(RefusalKind::Conflict, format!("the sink {name} was moved"));
+            }
             Some(_) => {}
             None => return refuse(RefusalKind::NotFound, format!("there is no sink {name}")),
         }

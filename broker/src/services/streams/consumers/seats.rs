@@ -31,7 +31,10 @@ impl Seats {
     /// How many records the members take, up to `most`.
     pub(super) fn credit(&self, most: usize) -> usize {
         let credits = self.turns.iter().take(most).filter_map(|holder| self.all.get(holder));
-        credits.map(|(_, credit)| credit.records as usize).sum::<usize>().min(most)
+        credits
+            .map(|(_, credit)| credit.records as usize)
+            .sum::<usize>()
+            .min(most)
     }
 
     pub(super) fn enter(&mut self, holder: Holder, term: Term) {
@@ -47,7 +50,10 @@ impl Seats {
     /// The members of a shard's leaders before this term.
     pub(super) fn of_former_terms(&self, shard: ShardId, term: Term) -> Vec<Holder> {
         let seats = self.all.range((shard, 0)..=(shard, u64::MAX));
-        seats.filter(|(_, seat)| seat.0 < term).map(|(holder, _)| *holder).collect()
+        seats
+            .filter(|(_, seat)| seat.0 < term)
+            .map(|(holder, _)| *holder)
+            .collect()
     }
 
     /// Takes a member's [credit](crate::link::streams::Pull::credit).
@@ -84,7 +90,11 @@ impl Seats {
     pub(super) fn next(&mut self, takers: Takers, failed: Option<Holder>) -> Option<Holder> {
         match takers {
             Takers::None => None,
-            Takers::Only(holder) => self.all.get(&holder).filter(|seat| !seat.1.is_used_up()).map(|_| holder),
+            Takers::Only(holder) => self
+                .all
+                .get(&holder)
+                .filter(|seat| !seat.1.is_used_up())
+                .map(|_| holder),
             Takers::Any => {
                 let turns = if Some(*self.turns.front()?) == failed { 2 } else { 1 };
                 self.turns.rotate_left(turns.min(self.turns.len()));
@@ -128,7 +138,8 @@ impl Seats {
 
     /// The offers to send. While the part `is_searching`, no member is told that there are no records.
     pub(super) fn take_offers(&mut self, is_searching: bool) -> impl Iterator<Item = (Holder, Offer)> {
-        let is_due = move |_: &Holder, (offers, _): &mut (Vec<Offer>, u32)| !is_searching || offers[0] != Offer::default();
+        let is_due =
+            move |_: &Holder, (offers, _): &mut (Vec<Offer>, u32)| !is_searching || offers[0] != Offer::default();
         let due = self.offers.extract_if(.., is_due);
         due.flat_map(|(holder, (offers, _))| offers.into_iter().map(move |offer| (holder, offer)))
     }

@@ -43,7 +43,12 @@ impl Cursor {
                 }
                 Outcome::Reject => self.given_up.push(Rejected {
                     at,
-                    reason: if reason.is_empty() { "its member has rejected it" } else { reason }.to_owned(),
+                    reason: if reason.is_empty() {
+                        "its member has rejected it"
+                    } else {
+                        reason
+                    }
+                    .to_owned(),
                 }),
                 Outcome::Progress if is_own || holder.is_none() => self.extend(at, holder.or(by), now),
                 _ if !is_own => {}
@@ -52,7 +57,11 @@ impl Cursor {
                     (self.counts.skipped, settled.skipped) = (self.counts.skipped + 1, settled.skipped + 1);
                 }
                 Outcome::Release => {
-                    let reason = if reason.is_empty() { "its member has released it" } else { reason };
+                    let reason = if reason.is_empty() {
+                        "its member has released it"
+                    } else {
+                        reason
+                    };
                     self.fail(at, reason, Some(now));
                     settled.released += 1;
                 }
@@ -73,7 +82,9 @@ impl Cursor {
     fn extend(&mut self, at: u64, holder: Option<Holder>, now: Duration) {
         match (self.ledger.entry(at).map(|entry| entry.place), holder) {
             (Some(Place::Due(_)), _) | (_, None) => {}
-            (Some(_), Some(holder)) => self.ledger.move_to(at, Place::Held(holder, now + self.consumer.time_out())),
+            (Some(_), Some(holder)) => self
+                .ledger
+                .move_to(at, Place::Held(holder, now + self.consumer.time_out())),
             (None, holder) => _ = self.ahead.insert(at, holder),
         }
     }
@@ -82,7 +93,14 @@ impl Cursor {
         self.ahead.remove(&at);
         if let Some(entry) = self.ledger.remove(at) {
             let is_repeat = entry.is_repeat || is_seen;
-            self.ledger.insert(at, Entry { is_repeat, place, ..entry });
+            self.ledger.insert(
+                at,
+                Entry {
+                    is_repeat,
+                    place,
+                    ..entry
+                },
+            );
         }
     }
 
@@ -97,7 +115,15 @@ impl Cursor {
             None => Place::Due(entry.place.holder()),
         };
         let is_repeat = true;
-        self.ledger.insert(at, Entry { tries, is_repeat, place, ..entry });
+        self.ledger.insert(
+            at,
+            Entry {
+                tries,
+                is_repeat,
+                place,
+                ..entry
+            },
+        );
         self.is_dirty = true;
         if tries >= self.consumer.tries() {
             let reason = format!("given up after try {tries}: {reason}");

@@ -141,7 +141,9 @@ impl Member {
         let mut withdrawn = Vec::from_iter(offer.withdrawn.iter().map(|&at| RecordId { at, part }));
         withdrawn.retain(|id| self.forget(*id).is_some());
         if let Some(fetch) = self.fetch.as_mut().filter(|_| !withdrawn.is_empty()) {
-            fetch.records.retain(|handed| self.held.contains_key(&handed.record.id()));
+            fetch
+                .records
+                .retain(|handed| self.held.contains_key(&handed.record.id()));
         }
         withdrawn
     }
@@ -306,7 +308,9 @@ impl Member {
                     (source.stage, pull.credit) = (Stage::Asked(credit, now), Some(credit));
                     (free, self.next) = (without(free, credit), index + 1);
                 }
-                Stage::Stopping(false) => (source.stage, pull.credit) = (Stage::Stopping(true), Some(Credit::default())),
+                Stage::Stopping(false) => {
+                    (source.stage, pull.credit) = (Stage::Stopping(true), Some(Credit::default()))
+                }
                 _ if source.untold.is_empty() => continue,
                 _ => {}
             }

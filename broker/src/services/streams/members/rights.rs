@@ -42,7 +42,12 @@ pub(super) fn admit(
 ///
 /// # Errors
 /// No access rule allows it.
-pub(crate) fn admit_reader(engine: &Engine, subject: &Subject<'_>, stream: &str, io: &mut Io<'_>) -> Result<(), Refusal> {
+pub(crate) fn admit_reader(
+    engine: &Engine,
+    subject: &Subject<'_>,
+    stream: &str,
+    io: &mut Io<'_>,
+) -> Result<(), Refusal> {
     if may_subscribe(engine, subject, &[PREFIX, stream], io) {
         return Ok(());
     }
@@ -57,7 +62,10 @@ pub(super) fn is_for(consumer: &Consumer, account: &str) -> Result<(), Refusal> 
         owner if owner.is_empty() || owner == account => return Ok(()),
         _ => "belongs to another account: choose another name, or have an operator open it to all",
     };
-    let sentence = format!("the consumer `{}` of the stream `{}` {why}", consumer.name, consumer.stream);
+    let sentence = format!(
+        "the consumer `{}` of the stream `{}` {why}",
+        consumer.name, consumer.stream
+    );
     Err(Refusal::new(RefusalKind::Forbidden, sentence))
 }
 

@@ -184,7 +184,13 @@ impl StreamsService<'_> {
         subject: &Subject<'_>,
         io: &mut Io<'_>,
     ) -> Vec<Handed> {
-        let Some(member) = self.streams.members.all.get_mut(&id).filter(|it| it.consumer == consumer) else {
+        let Some(member) = self
+            .streams
+            .members
+            .all
+            .get_mut(&id)
+            .filter(|it| it.consumer == consumer)
+        else {
             return Vec::new();
         };
         member.withdraw(part, &offer);
@@ -193,7 +199,13 @@ impl StreamsService<'_> {
         self.screen(id, subject, records, io)
     }
 
-    fn screen_for_session(&mut self, id: MemberId, of: SessionId, records: Vec<Handed>, io: &mut Io<'_>) -> Vec<Handed> {
+    fn screen_for_session(
+        &mut self,
+        id: MemberId,
+        of: SessionId,
+        records: Vec<Handed>,
+        io: &mut Io<'_>,
+    ) -> Vec<Handed> {
         let sessions = self.engine.sessions();
         let Some(session) = sessions.find(of).and_then(|index| sessions.get(index)) else {
             self.leave(id, Parting::Returns);
@@ -204,7 +216,13 @@ impl StreamsService<'_> {
     }
 
     /// Skips the records that a member may not read. One that has lost the right to its consumer ends.
-    fn screen(&mut self, id: MemberId, subject: &Subject<'_>, mut records: Vec<Handed>, io: &mut Io<'_>) -> Vec<Handed> {
+    fn screen(
+        &mut self,
+        id: MemberId,
+        subject: &Subject<'_>,
+        mut records: Vec<Handed>,
+        io: &mut Io<'_>,
+    ) -> Vec<Handed> {
         let Some(member) = self.streams.members.all.get_mut(&id) else {
             return Vec::new();
         };
@@ -227,7 +245,8 @@ impl StreamsService<'_> {
             self.end_member(id, refusal, io);
         }
         if !records.is_empty() {
-            io.out.push(Output::Count(Event::Consumer("delivered", records.len() as u64)));
+            io.out
+                .push(Output::Count(Event::Consumer("delivered", records.len() as u64)));
         }
         records
     }
@@ -244,7 +263,9 @@ impl StreamsService<'_> {
         self.leave(id, Parting::Returns);
         match owner {
             Some(Owner::Session(session)) => self.session_hears(session, id, News::Ended(refusal), io),
-            Some(Owner::Client(name)) => self.tell_client(name, MemberMessage::new(id, 0, 0, MemberBody::Ended(refusal))),
+            Some(Owner::Client(name)) => {
+                self.tell_client(name, MemberMessage::new(id, 0, 0, MemberBody::Ended(refusal)))
+            }
             None => {}
         }
     }
