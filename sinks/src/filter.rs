@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Record, Settings, Source, Type, Value, source::Reading};
 
-/// The comparisons, longer signs first, each with the orders for which it holds.
-const SIGNS: [(&str, fn(Ordering) -> bool); 7] = [
+/// The sign of a comparison, and the orders for which it holds.
+type Sign = (&'static str, fn(Ordering) -> bool);
+
+/// The comparisons, longer signs first.
+const SIGNS: [Sign; 7] = [
     ("!=", Ordering::is_ne),
     ("<=", Ordering::is_le),
     (">=", Ordering::is_ge),

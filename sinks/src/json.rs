@@ -46,7 +46,7 @@ fn child<'a>(value: &'a str, token: &str) -> Option<&'a str> {
 
 /// Takes the next value with its text, and the comma or colon behind it.
 fn next<'a, T: DeserializeOwned>(rest: &mut &'a str) -> Option<(T, &'a str)> {
-    let mut values = serde_json::Deserializer::from_str(*rest).into_iter();
+    let mut values = serde_json::Deserializer::from_str(rest).into_iter();
     let value = values.next()?.ok()?;
     let (text, after) = rest.split_at_checked(values.byte_offset())?;
     *rest = after.trim_ascii_start().trim_start_matches([',', ':']);

@@ -36,6 +36,9 @@ const KINDS: &[Kind] = &[
     crate::postgres::KIND,
 ];
 
+/// A function that connects to a sink's target.
+type Connecting<T> = fn(Context) -> BoxFuture<'static, Result<T, Problem>>;
+
 /// One kind of target.
 pub(crate) struct Kind {
     /// The schemes of its URLs.
@@ -45,11 +48,11 @@ pub(crate) struct Kind {
     /// Finds mistakes without I/O, and returns the hosts that the settings name.
     pub(crate) check: fn(&Settings, &Access) -> Result<Vec<String>, String>,
     /// Connects.
-    pub(crate) open: fn(Context) -> BoxFuture<'static, Result<Box<dyn Target>, Problem>>,
+    pub(crate) open: Connecting<Box<dyn Target>>,
     /// What it would send for a record, if that is more than the row, or why the record does not fit.
     pub(crate) preview: fn(&Settings, &Record) -> Result<Option<String>, String>,
     /// Connects and writes nothing. It returns the settings with what the target decides, such as the types of columns.
-    pub(crate) probe: fn(Context) -> BoxFuture<'static, Result<Settings, Problem>>,
+    pub(crate) probe: Connecting<Settings>,
 }
 
 /// What a sink would do with a record.

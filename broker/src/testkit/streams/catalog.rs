@@ -59,7 +59,8 @@ fn a_wrong_name_or_setting_is_refused_in_a_sentence() {
         let change = Change::PutStream(stream("s", filter));
         assert_refused(world, change, RefusalKind::Invalid, "is no topic filter");
     }
-    let wrong: [(fn(&mut Consumer), &str); 5] = [
+    type Case = (fn(&mut Consumer), &'static str);
+    let wrong: [Case; 5] = [
         (|it| it.name = "a/b".into(), "is no name for a consumer"),
         (|it| it.account = "example.org".into(), "is no address of an account"),
         (|it| it.ack_timeout = 1, "between 100 ms and 24 hours"),

@@ -46,7 +46,7 @@ fn publish_through(world: &mut World, seed: u64, trouble: fn(&mut World, &mut Se
 fn a_member_gets_each_record_once_and_in_order_while_leaders_fail() {
     for seed in 0..40 {
         let mut world = world_with(Topology::Apart, seed, |consumer| {
-            (consumer.ordered, consumer.tries_max) = (true, 1)
+            (consumer.ordered, consumer.tries_max) = (true, 1);
         });
         let window = Property::ReceiveMaximum([1, 3, 1000][seed as usize % 3]);
         let member = world.client_with(&format!("{}/m", USERS[seed as usize % 6]), connect_with(window));

@@ -213,7 +213,7 @@ impl From<&Consumer> for ConsumerSettings {
 pub(super) fn start(text: &str) -> Result<Start, String> {
     let time = Time::parse_past(text).or_else(|| Time::parse_past(&format!("{text}T00:00:00Z")));
     let id = text.parse::<RecordId>().ok().filter(|id| id.to_string() == text);
-    let position = match (text, time.map(|time| time.0).or(id.map(|id| id.at))) {
+    let position = match (text, time.map(|time| time.0).or_else(|| id.map(|id| id.at))) {
         ("beginning" | "end", _) => Position::default(),
         (_, Some(time)) => Position::before(time),
         (_, None) => text.parse().map_err(|_| {

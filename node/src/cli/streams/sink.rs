@@ -154,6 +154,6 @@ pub(super) fn row(sink: &SinkState) -> Row {
     let state = sink
         .problem
         .as_deref()
-        .unwrap_or(if sink.runner.is_some() { "running" } else { "starting" });
+        .unwrap_or_else(|| if sink.runner.is_some() { "running" } else { "starting" });
     [&names[..], &progress(&sink.progress), &[state.to_owned()]].concat()
 }

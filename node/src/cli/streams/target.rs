@@ -104,13 +104,8 @@ impl Flag {
     /// Adds one value of the flag to its setting.
     fn add(&self, text: &str, setting: &mut Value) -> Result<(), String> {
         let mut push = |item| {
-            *setting = setting
-                .as_array()
-                .into_iter()
-                .flatten()
-                .cloned()
-                .chain([item])
-                .collect()
+            let former = setting.as_array().into_iter().flatten();
+            *setting = former.cloned().chain([item]).collect();
         };
         match self.shape {
             Shape::Texts => push(json!(text)),

@@ -93,7 +93,7 @@ impl PubsubService<'_> {
                 browsing::answer(self.engine, Transaction::of_shard(), ticket, found, io);
             }
             Browse::Publish(Publish { topic, message }) => {
-                self.change_topic(ticket, topic, Change::Publish(message), io)
+                self.change_topic(ticket, topic, Change::Publish(message), io);
             }
             Browse::Bridged(bridged) => self.publish_bridged(ticket, bridged, io),
             Browse::Clear(topic) => self.change_topic(ticket, topic, Change::Clear, io),

@@ -168,7 +168,10 @@ fn publish(cx: &mut Evaluation<'_>, state: DeviceState) -> Result<(), StanzaErro
     let is_state = cx
         .node_if_any()
         .is_ok_and(|node| node.is_some_and(|node| node.row.is_state));
-    if held.map_or(state.message.is_none(), |held| is_state && held.number > state.number) {
+    if held.map_or_else(
+        || state.message.is_none(),
+        |held| is_state && held.number > state.number,
+    ) {
         return Ok(());
     }
     (cx.pressure, cx.waiver) = (&|_| Pressure::default(), Waiver::All);

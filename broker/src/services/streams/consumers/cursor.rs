@@ -134,7 +134,7 @@ impl Cursor {
     /// All records up to this time are done.
     pub(super) fn position(&self) -> u64 {
         let first = self.ledger.first();
-        first.map_or(self.through.at.max(self.start()), |first| first.saturating_sub(1))
+        first.map_or_else(|| self.through.at.max(self.start()), |first| first.saturating_sub(1))
     }
 
     /// Passes the records before its start, and those that retention has deleted.

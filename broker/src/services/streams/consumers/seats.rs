@@ -38,7 +38,7 @@ impl Seats {
     }
 
     pub(super) fn enter(&mut self, holder: Holder, term: Term) {
-        self.all.entry(holder).or_insert((term, Credit::default()));
+        self.all.entry(holder).or_insert_with(|| (term, Credit::default()));
     }
 
     pub(super) fn leave(&mut self, holder: Holder) {

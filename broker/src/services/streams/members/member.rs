@@ -309,7 +309,7 @@ impl Member {
                     (free, self.next) = (without(free, credit), index + 1);
                 }
                 Stage::Stopping(false) => {
-                    (source.stage, pull.credit) = (Stage::Stopping(true), Some(Credit::default()))
+                    (source.stage, pull.credit) = (Stage::Stopping(true), Some(Credit::default()));
                 }
                 _ if source.untold.is_empty() => continue,
                 _ => {}

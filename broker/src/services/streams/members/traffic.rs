@@ -264,7 +264,7 @@ impl StreamsService<'_> {
         match owner {
             Some(Owner::Session(session)) => self.session_hears(session, id, News::Ended(refusal), io),
             Some(Owner::Client(name)) => {
-                self.tell_client(name, MemberMessage::new(id, 0, 0, MemberBody::Ended(refusal)))
+                self.tell_client(name, MemberMessage::new(id, 0, 0, MemberBody::Ended(refusal)));
             }
             None => {}
         }
