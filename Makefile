@@ -161,6 +161,7 @@ test-clients:
 	@tools/venv.sh node/tests/interop/gateways/sparkplug-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/web/s3-requirements.txt >/dev/null
 	@tools/venv.sh sinks/src/kafka/requirements.txt >/dev/null
+	@tools/postgres.sh >/dev/null
 	@tools/npm.sh >/dev/null
 	@tools/prometheus.sh
 
