@@ -90,7 +90,7 @@ pub struct Settings {
     /// S3: how long a record waits for others before objects are written [default: 1m].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object_wait: Option<Span>,
-    /// MQTT: the topics, each as `PATTERN in|out|both QOS LOCAL-PREFIX REMOTE-PREFIX` [default: `# out 1`].
+    /// MQTT: the topics, each as `PATTERN in|out|both QOS LOCAL-PREFIX REMOTE-PREFIX` [default: all, out, with QoS 1].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bridge: Vec<String>,
     /// MQTT: the client identifier at the other broker [default: one of the sink's own].
