@@ -420,9 +420,9 @@ fn a_cluster_that_cannot_take_a_backup_is_left_as_it_is() {
             "the backup is of a broker that serves capulet.example, and this one does not: add it to `domains` at every node, or nobody there could log in",
         ),
         (
-            "\"feature_level\": 13",
+            "\"feature_level\": 14",
             "\"feature_level\": 77",
-            "the backup needs feature level 77, but this cluster is at 13, and this program knows 13: upgrade it first",
+            "the backup needs feature level 77, but this cluster is at 14, and this program knows 14: upgrade it first",
         ),
     ] {
         copy(&whole, &changed);
