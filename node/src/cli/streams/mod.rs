@@ -193,7 +193,10 @@ fn warn_of_idle_filters(survey: &Survey) {
     let consumers = survey.consumers.iter().map(|it| &it.settings);
     let consumers = consumers.map(|it| (&it.stream, &it.name, it.topics.clone().unwrap_or_default()));
     let sinks = survey.sinks.iter().map(|it| &it.settings).map(|it| {
-        let target = serde_json::from_value::<heronry_sinks::Settings>(json!(it.target)).unwrap_or_default();
+        // The target of a sink that was read from JSON has its figures too.
+        let mut target = it.target.clone();
+        target.retain(|key, _| key == "to" || key == "bridge");
+        let target = serde_json::from_value::<heronry_sinks::Settings>(target.into()).unwrap_or_default();
         let filters = [it.topics.clone().unwrap_or_default(), target.outward_filters()];
         (&it.stream, &it.name, filters.concat())
     });

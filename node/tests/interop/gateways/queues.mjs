@@ -32,7 +32,7 @@ async function member(connection, consumer, options) {
     link.drain_credit();
     await once(link, "receiver_drained");
     link.off("message", note).drain = false;
-    for (const _ of brought) await next();
+    for (let left = brought.length; left > 0; left--) await next();
     return brought;
   };
   const close = async () => {
