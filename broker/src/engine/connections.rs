@@ -36,8 +36,8 @@ pub(crate) struct Connections {
     /// The domains that have had a stream of events or a row in this term. Devices of the others cost nothing.
     domains: BTreeSet<Box<str>>,
     review: Option<Review>,
-    /// The domains whose topics may have states that no stream asks for, each with the key at which the search goes on.
-    pub(crate) states_to_sweep: BTreeMap<String, Key>,
+    /// See [`states_to_sweep`].
+    states_to_sweep: BTreeMap<String, Key>,
 }
 
 /// Where a review goes on.
@@ -180,6 +180,11 @@ pub(super) fn load(engine: &mut Engine, io: &Io<'_>) -> Result<(), RowsError> {
         engine.connections.begin_review(domain);
     }
     Ok(())
+}
+
+/// The domains whose topics may have states that no stream asks for, each with the key at which the search goes on.
+pub(crate) fn states_to_sweep(engine: &mut Engine) -> &mut BTreeMap<String, Key> {
+    &mut engine.connections.states_to_sweep
 }
 
 /// A stream of a domain has been made, changed, removed or loaded.

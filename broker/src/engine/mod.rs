@@ -222,7 +222,7 @@ pub(crate) struct Engine {
     /// The catalogs, and the ends of this shard's parts.
     streams: streams::State,
     /// The domains that have connection events.
-    pub(crate) connections: connections::Connections,
+    connections: connections::Connections,
     /// The entities that have an actor.
     actors: actors::Actors,
     notices: Notices,

@@ -75,7 +75,7 @@ impl PubsubService<'_> {
     /// Deletes the next states of disconnected devices that no stream records any more. The shards of the sessions see
     /// to the others.
     pub(crate) fn sweep_states(&mut self, io: &mut Io<'_>) {
-        let Some((domain, from)) = self.engine.connections.states_to_sweep.pop_first() else {
+        let Some((domain, from)) = connections::states_to_sweep(self.engine).pop_first() else {
             return;
         };
         let Some(service) = self.engine.config().pubsub_service_of(&domain) else {
@@ -85,7 +85,7 @@ impl PubsubService<'_> {
         let rows = self.engine.scan_or_log(&prefix, (&from).max(&prefix), SWEPT, io);
         if let Some((last, _)) = rows.get(SWEPT - 1) {
             let next = [&last[..], &[0]].concat().into();
-            self.engine.connections.states_to_sweep.insert(domain.clone(), next);
+            connections::states_to_sweep(self.engine).insert(domain.clone(), next);
         }
         for (key, value) in rows {
             if let Some(topic) = topic_of_retained(&key)
