@@ -32,7 +32,7 @@ EVERYWHERE = [
 ]
 THINGS = (f"things --users {{some}} --things {{many}} --searches 20 --decisions {{many}} {SCRAM}", "none")
 # These run without a policy, and again with this one.
-POLICY = b'topics = [{filter = "#", keep = 0}]\nrule = [{who = ["*"], allow = ["publish", "subscribe"], topics = ["#"]}]\n'
+POLICY = b'topics = [{filter = "#", keep = 0}]\nrule = [{who = ["*"], allow = ["publish", "subscribe"], topics = ["#", "$queue/#"]}]\n'
 MQTT = [
     (f"mqtt --pairs 20 --window 4 {TIMED}", "none"),
     (f"mqtt --pairs {{some}} --qos 1 {TIMED}", "direct"),
