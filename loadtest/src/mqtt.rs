@@ -27,6 +27,8 @@ pub struct Client {
     framer: Framer,
     input: Vec<u8>,
     output: Vec<u8>,
+    /// The packets that have come behind the answer to a request.
+    unread: Vec<Packet>,
 }
 
 impl Client {
@@ -61,6 +63,7 @@ impl Client {
             framer: Framer::default(),
             input: Vec::with_capacity(READ_BYTES),
             output: Vec::new(),
+            unread: Vec::new(),
         };
         match client.request(&Packet::Connect(Box::new(connect))).await? {
             Packet::ConnAck(answer) if answer.reason == Reason::SUCCESS => Ok(client),
@@ -108,7 +111,7 @@ impl Client {
     /// # Errors
     /// When the connection ends, or carries something that is not MQTT.
     pub async fn read(&mut self) -> anyhow::Result<Vec<Packet>> {
-        let mut packets = Vec::new();
+        let mut packets = std::mem::take(&mut self.unread);
         while packets.is_empty() {
             self.input.clear();
             let read = self.transport.read_buf(&mut self.input).await?;
@@ -124,9 +127,7 @@ impl Client {
     async fn request(&mut self, packet: &Packet) -> anyhow::Result<Packet> {
         self.queue(packet);
         self.flush().await?;
-        Ok(timeout(TIMEOUT, self.read())
-            .await
-            .context("no answer")??
-            .swap_remove(0))
+        self.unread = timeout(TIMEOUT, self.read()).await.context("no answer")??;
+        Ok(self.unread.remove(0))
     }
 }
