@@ -16,9 +16,10 @@ use crate::feature::Feature;
 use crate::federation::QueueLimits;
 use crate::link::{NodeId, ShardId};
 use crate::policy::Policies;
+use crate::shard_map::ShardMap;
 use crate::upload::UploadConfig;
 use crate::{archive, extensions, muc, pubsub};
-use heronry_rows::{Rows, RowsError, Timestamp};
+use heronry_rows::Timestamp;
 use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 use heronry_xmpp::xep::data_policy::DataPolicy;
@@ -208,58 +209,6 @@ impl Config {
     /// The shard an address belongs to.
     pub fn shard_of(&self, bare: &str) -> ShardId {
         self.map.shard_of(jid::slot(bare))
-    }
-}
-
-/// Slot to shard: a table, so that slots can move.
-#[derive(Clone, Debug)]
-pub struct ShardMap {
-    by_slot: Arc<[ShardId]>,
-    shards: u16,
-}
-
-impl ShardMap {
-    /// Equal runs of slots for each of `shards` shards; at least one shard, at most one per slot.
-    pub fn even(shards: u16) -> Self {
-        let slots = crate::tables::SHARD_SLOTS;
-        let shards = u32::from(shards.clamp(1, slots));
-        // At most the number of shards, which is a u16.
-        let shard = |slot: u16| ShardId((u32::from(slot) * shards / u32::from(slots)) as u16);
-        Self {
-            by_slot: (0..slots).map(shard).collect(),
-            shards: shards as u16,
-        }
-    }
-
-    /// The shard of a slot.
-    pub fn shard_of(&self, slot: u16) -> ShardId {
-        self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId(0))
-    }
-
-    /// One more than the highest number of a shard.
-    pub fn shards(&self) -> u16 {
-        self.shards
-    }
-
-    /// The slots of a shard that have a row, found by one scan each.
-    pub(crate) fn slots_with_rows(&self, shard: ShardId, rows: &dyn Rows) -> Result<Vec<u16>, RowsError> {
-        let mut slots = Vec::new();
-        for slot in self.slots_of(shard) {
-            let prefix = slot.to_be_bytes();
-            if !rows.scan(&prefix, &prefix, 1)?.is_empty() {
-                slots.push(slot);
-            }
-        }
-        Ok(slots)
-    }
-
-    /// The slots of a shard.
-    pub fn slots_of(&self, shard: ShardId) -> impl Iterator<Item = u16> + '_ {
-        self.by_slot
-            .iter()
-            .zip(0..)
-            .filter(move |(owner, _)| **owner == shard)
-            .map(|(_, slot)| slot)
     }
 }
 

@@ -8,7 +8,7 @@
 //! level 7 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 14;
+pub const HIGHEST: u32 = 15;
 
 // Level 2
 
@@ -162,3 +162,8 @@ pub const DEVICES: u32 = 13;
 
 /// Streams, their consumers and sinks, and connection events.
 pub const STREAMS: u32 = 14;
+
+// Level 15
+
+/// The split of shards.
+pub const SPLIT: u32 = 15;

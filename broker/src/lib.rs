@@ -62,7 +62,9 @@ pub mod quotas;
 pub mod rows;
 mod services;
 pub mod shard;
+mod shard_map;
 pub mod sizes;
+pub mod split;
 pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;

@@ -172,7 +172,7 @@ pub(super) fn session_disconnected(
 /// # Errors
 /// When the rows cannot be read.
 pub(super) fn load(engine: &mut Engine, io: &Io<'_>) -> Result<(), RowsError> {
-    let prefix = shard_key(Table::Connection, engine.id.0, &[]);
+    let prefix = shard_key(Table::Connection, engine.own_slot(), &[]);
     let mut from = prefix.clone();
     while let Some((key, _)) = io.rows.scan(&prefix, &from, 1)?.pop() {
         let domain = streams::rows::domain_in(&key).ok_or_else(|| damaged_row(&key))?;

@@ -51,7 +51,7 @@ impl Engine {
 
     /// Reads the pending removals at the beginning of a term.
     pub(crate) fn load_departing(&mut self, io: &Io<'_>) {
-        let prefix = shard_key(Table::PubsubDeparting, self.id.0, &[]);
+        let prefix = shard_key(Table::PubsubDeparting, self.own_slot(), &[]);
         match self.overlay.over(io.rows).scan(&prefix, &prefix, ACCOUNTS) {
             Ok(rows) => {
                 let account = |key: Key| BareJid::parse(std::str::from_utf8(key.get(prefix.len()..)?).ok()?).ok();
@@ -62,7 +62,7 @@ impl Engine {
     }
 
     fn departing_key(&self, account: &BareJid) -> Key {
-        shard_key(Table::PubsubDeparting, self.id.0, account.as_str().as_bytes())
+        shard_key(Table::PubsubDeparting, self.own_slot(), account.as_str().as_bytes())
     }
 }
 

@@ -155,6 +155,6 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn domain_key(&self, name: &str) -> Key {
-        shard_key(Table::Domain, self.engine.id.0, name.as_bytes())
+        shard_key(Table::Domain, self.engine.own_slot(), name.as_bytes())
     }
 }

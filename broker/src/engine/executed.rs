@@ -81,7 +81,7 @@ impl Engine {
 
     /// The key of the note of parts. They belong to no entity.
     fn part_key(&self, session: SessionId) -> Key {
-        shard_key(Table::Executed, self.id.0, &session.to_bytes())
+        shard_key(Table::Executed, self.own_slot(), &session.to_bytes())
     }
 
     fn noted_replies(&self, key: &Key, frame: u64, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {
@@ -200,7 +200,7 @@ impl Engine {
 
     /// Removes expired notes, and postpones the deadline of those that have been extended.
     pub(super) fn forget_executed(&mut self, io: &mut Io<'_>) {
-        let prefix = shard_key(Table::Deadline, self.id.0, &[]);
+        let prefix = shard_key(Table::Deadline, self.own_slot(), &[]);
         let (rows, now) = (self.overlay.over(io.rows), io.now.0);
         let deadlines = Deadlines::default().due(&prefix, &rows, now, DEADLINES);
         if deadlines.is_empty() {

@@ -47,6 +47,9 @@ pub enum Output {
         /// Its writes.
         batch: Batch,
     },
+    /// Commit this as the shard's next entry, if it is still in this term. Whether that succeeds or not, call
+    /// [`Shard::failed`](crate::shard::Shard::failed): the next round reads from the rows which slots are left.
+    Cut(Box<crate::split::Cut>),
     /// Send this to an edge.
     Edge {
         /// The recipient.

@@ -118,7 +118,8 @@ use revocations::Revocations;
 use scans::Scans;
 use session::Session;
 
-pub use crate::config::{Config, Conflict, Creators, IqFromStrangers, Limits, ShardMap};
+pub use crate::config::{Config, Conflict, Creators, IqFromStrangers, Limits};
+pub use crate::shard_map::ShardMap;
 pub use crate::engine::account::commands::administration::{Stop, access_lists::AccessLists};
 pub use crate::engine::account::management::{
     Account, Administer, Administered, Existing, Imported, ImportedAccount, Listed, SessionInfo, accounts_beginning,
@@ -284,6 +285,11 @@ impl Engine {
     /// See [`Shard::id`](crate::shard::Shard::id).
     pub(crate) fn id(&self) -> ShardId {
         self.id
+    }
+
+    /// The slot of the shard's own rows.
+    pub(crate) fn own_slot(&self) -> crate::tables::OwnSlot {
+        self.config.map.own_slot(self.id)
     }
 
     /// See [`Shard::term`](crate::shard::Shard::term).

@@ -114,7 +114,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn policy_key(&self, domain: &str) -> Key {
-        shard_key(Table::Policy, self.engine.id.0, domain.as_bytes())
+        shard_key(Table::Policy, self.engine.own_slot(), domain.as_bytes())
     }
 }
 

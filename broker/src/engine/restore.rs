@@ -404,7 +404,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn restored_key(&self) -> Key {
-        shard_key(Table::Restored, self.engine.id.0, &[])
+        shard_key(Table::Restored, self.engine.own_slot(), &[])
     }
 }
 

@@ -136,6 +136,22 @@ pub(crate) trait Service {
         Ok(true)
     }
 
+    /// The shard drains for a split: the service turns what it has only in memory, or keeps in other shards' outboxes,
+    /// into rows, and returns how much work it has left. The shard calls this instead of [`Self::tick`], after each run
+    /// of messages, and cannot be sealed before all services return 0.
+    fn drain(&mut self, _: &mut Io<'_>) -> u64 {
+        0
+    }
+
+    /// Adds a bounded number of writes to the batch that cuts the sealed shard into its successors under that map. They
+    /// may be in the successors' own and lasting slots, and are not copied. The transaction may have no effects.
+    ///
+    /// # Errors
+    /// When the store cannot be read; the cut is then tried again.
+    fn cut(&mut self, _: &mut Transaction, _: &super::ShardMap, _: &mut Io<'_>) -> Result<(), RowsError> {
+        Ok(())
+    }
+
     /// Adds to the transaction that removes an account, in the account's own shard.
     ///
     /// # Errors

@@ -304,7 +304,11 @@ pub struct ResumeRefused {
 #[derive(Clone, Debug)]
 pub enum ToEdge {
     /// A new term begins: attach. Nothing else is accepted until [`Self::Leading`].
-    Lead,
+    Lead {
+        /// The number of shards by which the shard evaluates; 0 before the first split. An edge that knows fewer takes this
+        /// map first, and one that knows more does not attach.
+        shards: u16,
+    },
     /// All edges have attached: repeat the unanswered requests, then continue.
     Leading,
     /// Answers [`ToShard::Credentials`].

@@ -164,6 +164,7 @@ impl Table {
             | Self::PubsubSubscriber
             | Self::PubsubFollowed => OnRestore::MadeAnew,
             Self::OutboxLast | Self::InboxLast | Self::Restored | Self::PubsubDeadline => OnRestore::BeginsAnew,
+            Self::Split => OnRestore::BeginsAnew,
             Self::ThingDevice
             | Self::ThingRecord
             | Self::ThingRules
@@ -302,6 +303,7 @@ impl Table {
             | Self::DelegatedInfo
             | Self::Deadline
             | Self::Restored
+            | Self::Split
             | Self::AccessList
             | Self::Policy
             | Self::Domain

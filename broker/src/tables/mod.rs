@@ -5,11 +5,47 @@ pub(crate) mod place;
 
 pub use lifecycle::{Afterwards, LeftOut, OnRemoval, OnRestore, not_restored};
 
+use crate::link::ShardId;
 use heronry_rows::Key;
 use heronry_xmpp::jid;
 
-/// The first slot that holds a shard's own rows instead of an address's: `SHARD_SLOTS + shard`.
+/// The number of slots of addresses. The slots from this one on hold shards' [own rows](OwnSlot).
 pub const SHARD_SLOTS: u16 = 4096;
+
+/// A slot with rows that belong to a shard and to no address.
+///
+/// Each doubling of the shards gives every shard another one ([`ShardMap::own_slot`](crate::shard::ShardMap::own_slot)),
+/// so a [split](crate::split) can fill the new slots while the old ones are in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwnSlot(u16);
+
+impl OwnSlot {
+    pub(crate) const fn new(shard: ShardId, doublings: u8) -> Self {
+        Self(SHARD_SLOTS * (1 + doublings as u16) + shard.0)
+    }
+
+    /// The slot that a shard keeps through all splits, for its parts of streams and its [`Table::Split`]. Before the first
+    /// split it has the shard's other rows too.
+    pub const fn lasting(shard: ShardId) -> Self {
+        Self::new(shard, 0)
+    }
+
+    /// The slot of a key, unless that is an address's.
+    pub fn of_key(key: &[u8]) -> Option<Self> {
+        let slot = u16::from_be_bytes(*key.first_chunk()?);
+        (slot >= SHARD_SLOTS).then_some(Self(slot))
+    }
+
+    /// The shard whose rows it has.
+    pub const fn shard(self) -> ShardId {
+        ShardId(self.0 % SHARD_SLOTS)
+    }
+
+    /// Its number, with which its keys begin.
+    pub const fn number(self) -> u16 {
+        self.0
+    }
+}
 
 /// Gives the enum [`Table::ALL`] and [`Table::of_number`], so that neither can miss a table.
 macro_rules! with_list {
@@ -304,6 +340,8 @@ pub enum Table {
     StreamPosition = 234,
     /// (kind, session, frame): a session's member of a consumer, or its read that waits. Written by the account.
     StreamRequest = 244,
+    /// The number of shards, and how far a split is. Written by the shard.
+    Split = 245,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }
@@ -327,8 +365,8 @@ pub fn named_key(slot: u16, table: Table, name: &str, rest: &[u8]) -> Key {
 }
 
 /// The key of a row that belongs to the shard itself.
-pub fn shard_key(table: Table, shard: u16, rest: &[u8]) -> Key {
-    key(SHARD_SLOTS + shard, table, &[rest])
+pub fn shard_key(table: Table, slot: OwnSlot, rest: &[u8]) -> Key {
+    key(slot.0, table, &[rest])
 }
 
 /// The key of a row from its parts, in one allocation.

@@ -1,11 +1,11 @@
 //! Row types: what the broker, the cluster and the store share.
 //!
 //! A row is a key and a value, both bytes. Keys start with the slot of the address they belong to (2 bytes, big endian;
-//! slots `0..4096` are addresses, `4096 + shard` holds a shard's own rows), so that a set of slots is a set of key
+//! slots `0..4096` are addresses, higher ones hold shards' own rows), so that a set of slots is a set of key
 //! ranges and can move between shards. What follows the slot is one byte for the table and then the table's own key;
 //! values are prost messages. The order of keys is the order of their bytes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
@@ -72,6 +72,15 @@ impl Batch {
     pub fn size(&self) -> usize {
         self.writes.iter().map(Write::size).sum()
     }
+}
+
+/// A shard that begins with some slots of another one, and with all rows in them. Needs feature level 15.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Successor {
+    /// The number of the new shard.
+    pub shard: u16,
+    /// Its slots. It writes to no others, until it prepares a split of its own.
+    pub slots: Vec<Range<u16>>,
 }
 
 /// A reading of one shard's applied rows. Reads are synchronous and never see half a batch.

@@ -276,6 +276,6 @@ impl Engine {
     }
 
     pub(super) fn inbox_last_key(&self, from: ShardId) -> Key {
-        shard_key(Table::InboxLast, self.id.0, &from.0.to_be_bytes())
+        shard_key(Table::InboxLast, self.own_slot(), &from.0.to_be_bytes())
     }
 }

@@ -338,7 +338,7 @@ impl Engine {
 
     /// Reads the queues when a term begins. Deadlines begin anew: nothing was tried while there was no leader.
     pub(crate) fn read_federation_queues(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        let prefix = shard_key(Table::FederationQueue, self.id.0, &[]);
+        let prefix = shard_key(Table::FederationQueue, self.own_slot(), &[]);
         for_each_row(io.rows, &prefix, |key, value| {
             if let Some((pair, entry)) = read_entry(value, io.elapsed) {
                 self.advance_clock(entry.item.at.0);

@@ -59,7 +59,7 @@ pub(super) fn load(engine: &mut Engine, io: &Io<'_>) -> Result<(), RowsError> {
     if !engine.config.stream_domains.is_empty() {
         Arc::make_mut(&mut engine.config).stream_domains.clear();
     }
-    let prefix = shard_key(Table::StreamCatalog, engine.id.0, &[]);
+    let prefix = shard_key(Table::StreamCatalog, engine.own_slot(), &[]);
     for_each_row(io.rows, &prefix, |key, value| {
         let change = Changing::decode(value.clone()).ok()?.change?;
         remember(engine, rows::domain_in(key)?, change);

@@ -60,7 +60,7 @@ impl ArchiveService<'_> {
     /// A slice of the sweep. Returns where the next one begins, unless this was the last.
     fn sweep(&self, writes: &mut Vec<Write>, io: &mut Io<'_>) -> Result<Option<Key>, StanzaError> {
         let rows = self.engine.rows(io);
-        let prefix = shard_key(Table::ArchiveExpiry, self.engine.id().0, &[]);
+        let prefix = shard_key(Table::ArchiveExpiry, self.engine.own_slot(), &[]);
         let mut from = self.expiry.from.clone().max(prefix.clone());
         for _ in 0..ROWS_PER_TICK {
             let Some((key, _)) = rows.scan(&prefix, &from, 1).map_err(unreadable)?.pop() else {

@@ -48,6 +48,8 @@ pub struct Account {
 /// An operator's request.
 #[derive(Clone, Debug)]
 pub enum Administer {
+    /// A step of a split; answered by [`Administered::Split`]. Not below feature level 15.
+    Split(crate::split::Step),
     /// Creates an account.
     Add(Account),
     /// Replaces an account's keys and ends its sessions.
@@ -143,6 +145,8 @@ pub enum Administer {
 /// The result of an operator's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Administered {
+    /// Where the shard is in a split.
+    Split(crate::split::Progress),
     /// It is committed.
     Done,
     /// An import is committed: the result for each account, in the order of the request.

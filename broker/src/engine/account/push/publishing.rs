@@ -98,7 +98,7 @@ impl Pushes<'_> {
 
     /// Repeats or gives up the notifications whose deadline has come.
     pub(crate) fn tick_push(&mut self, io: &mut Io<'_>) {
-        let prefix = shard_key(Table::PushDeadline, self.engine.id.0, &[]);
+        let prefix = shard_key(Table::PushDeadline, self.engine.own_slot(), &[]);
         let (rows, deadlines) = (self.engine.overlay.over(io.rows), &mut self.engine.push_deadlines);
         for due in deadlines.due(&prefix, &rows, io.now.0, DEADLINES_PER_TICK) {
             let mut transaction = Transaction::of_shard();

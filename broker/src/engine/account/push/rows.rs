@@ -111,7 +111,7 @@ impl Pushes<'_> {
     }
 
     pub(super) fn pending_push_key(&self, id: &str) -> Key {
-        shard_key(Table::PushPending, self.engine.id.0, id.as_bytes())
+        shard_key(Table::PushPending, self.engine.own_slot(), id.as_bytes())
     }
 
     pub(super) fn push_deadline_key(&self, deadline: u64, id: &str) -> Key {

@@ -144,7 +144,7 @@ fn subscriptions_in(slice: &Slice) -> Vec<(&str, &Options)> {
 }
 
 fn progress_key(engine: &Engine, from: ShardId) -> Key {
-    shard_key(Table::MqttProgress, engine.id().0, &from.0.to_be_bytes())
+    shard_key(Table::MqttProgress, engine.own_slot(), &from.0.to_be_bytes())
 }
 
 impl MqttService<'_> {

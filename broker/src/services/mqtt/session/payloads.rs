@@ -86,7 +86,7 @@ fn key(engine: &Engine, kind: u8, numbers: &[u64]) -> Key {
     let rest = [kind]
         .into_iter()
         .chain(numbers.iter().flat_map(|number| number.to_be_bytes()));
-    shard_key(Table::MqttPayload, engine.id().0, &Vec::from_iter(rest))
+    shard_key(Table::MqttPayload, engine.own_slot(), &Vec::from_iter(rest))
 }
 
 /// Puts a shared payload back into its message. Returns whether the message is whole.
@@ -260,7 +260,7 @@ impl MqttService<'_> {
             self.look_at_payload_after(&mut transaction, id, INTERVAL.0, io);
         }
         if kind != DEADLINE {
-            transaction.put_bytes(shard_key(Table::MqttPayload, self.engine.id().0, rest), value.clone());
+            transaction.put_bytes(shard_key(Table::MqttPayload, self.engine.own_slot(), rest), value.clone());
         }
         self.engine.finish(transaction, io);
         Some(())

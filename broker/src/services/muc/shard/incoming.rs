@@ -114,7 +114,7 @@ impl RoomService<'_> {
         }
         let request = PageRequest {
             source: Source::Dispatches,
-            prefix: shard_key(Table::RoomIncoming, self.engine.id().0, &[]),
+            prefix: shard_key(Table::RoomIncoming, self.engine.own_slot(), &[]),
             from: self.incoming_key(next),
             limit: LOADED,
             room: LOADED,
@@ -175,6 +175,6 @@ impl RoomService<'_> {
     }
 
     fn incoming_key(&self, stamp: u64) -> Key {
-        shard_key(Table::RoomIncoming, self.engine.id().0, &stamp.to_be_bytes())
+        shard_key(Table::RoomIncoming, self.engine.own_slot(), &stamp.to_be_bytes())
     }
 }

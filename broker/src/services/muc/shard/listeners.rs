@@ -164,6 +164,6 @@ impl RoomService<'_> {
 
     fn listener_key(&self, room: &BareJid, jid: &str) -> Key {
         let rest = [room.as_str(), jid].join("\0");
-        shard_key(Table::RoomListener, self.engine.id().0, rest.as_bytes())
+        shard_key(Table::RoomListener, self.engine.own_slot(), rest.as_bytes())
     }
 }

@@ -123,7 +123,7 @@ impl RoomService<'_> {
     }
 
     fn outgoing_key(&self, stamp: u64) -> Key {
-        shard_key(Table::RoomOutgoing, self.engine.id().0, &stamp.to_be_bytes())
+        shard_key(Table::RoomOutgoing, self.engine.own_slot(), &stamp.to_be_bytes())
     }
 }
 

@@ -108,7 +108,7 @@ impl RoomService<'_> {
 
     fn read_rooms(&mut self, rows: &dyn Rows) -> Result<Inherited> {
         let (rows, mut inherited) = (EvaluationRows::new(rows), Inherited::default());
-        let table = |table| shard_key(table, self.engine.id().0, &[]);
+        let table = |table| shard_key(table, self.engine.own_slot(), &[]);
         for_each(&rows, &table(Table::RoomListener), |_, row: ListenerRow| {
             inherited.sessions.extend(row.client.session());
             inherited.listeners.push(row);
@@ -173,7 +173,7 @@ impl RoomService<'_> {
     }
 
     fn routed_key(&self) -> Key {
-        shard_key(Table::RoomProgress, self.engine.id().0, b"routed")
+        shard_key(Table::RoomProgress, self.engine.own_slot(), b"routed")
     }
 }
 

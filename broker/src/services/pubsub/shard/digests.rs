@@ -75,12 +75,12 @@ impl PubsubService<'_> {
     /// Restores a digest row from a backup, under a key of this shard.
     pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
         let rest = key.get(KEY_BEGINS..).unwrap_or_default();
-        transaction.put_bytes(shard_key(Table::PubsubDigest, self.engine.id().0, rest), value.clone());
+        transaction.put_bytes(shard_key(Table::PubsubDigest, self.engine.own_slot(), rest), value.clone());
     }
 
     fn digest_key(&self, part: Part, rest: &[&[u8]]) -> Key {
         let rest = [&[part as u8], rest.concat().as_slice()].concat();
-        shard_key(Table::PubsubDigest, self.engine.id().0, &rest)
+        shard_key(Table::PubsubDigest, self.engine.own_slot(), &rest)
     }
 
     /// The digest of a subscriber, without the changes of the current transaction.
@@ -170,7 +170,7 @@ impl PubsubService<'_> {
         if self.engine.config().is_foreign(jid) {
             return self.engine.durably(transaction, stanza, io);
         }
-        let subscriber = shard_key(Table::PubsubSubscriber, self.engine.id().0, name);
+        let subscriber = shard_key(Table::PubsubSubscriber, self.engine.own_slot(), name);
         let subscriber = self.engine.rows(io).row(&subscriber).ok().flatten();
         let subscriber = subscriber.and_then(|row| SubscriberRow::decode(row).ok());
         let Some(options) = subscriber.and_then(|row| row.options) else {

@@ -78,12 +78,12 @@ impl PubsubService<'_> {
 
     fn directed_presence_key(&self, account: &BareJid, device: &str) -> Key {
         let rest = [account.as_str().as_bytes(), &[0], device.as_bytes()].concat();
-        shard_key(Table::PubsubDirectedPresence, self.engine.id().0, &rest)
+        shard_key(Table::PubsubDirectedPresence, self.engine.own_slot(), &rest)
     }
 
     /// Reads the rows at the start of a term.
     pub(super) fn load_directed_presence(&mut self, io: &Io<'_>) {
-        let prefix = shard_key(Table::PubsubDirectedPresence, self.engine.id().0, &[]);
+        let prefix = shard_key(Table::PubsubDirectedPresence, self.engine.own_slot(), &[]);
         let rows = io.rows.scan(&prefix, &prefix, ROWS_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, "who shows itself to accounts cannot be read");
             Vec::new()

@@ -73,7 +73,7 @@ impl PubsubService<'_> {
 
     fn followed_prefix(&self, account: &str) -> Key {
         let rest = [account.as_bytes(), &[0]].concat();
-        shard_key(Table::PubsubFollowed, self.engine.id().0, &rest)
+        shard_key(Table::PubsubFollowed, self.engine.own_slot(), &rest)
     }
 
     fn followed_key(&self, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {

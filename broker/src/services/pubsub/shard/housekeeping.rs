@@ -54,7 +54,7 @@ impl PubsubService<'_> {
     }
 
     fn meet_deadlines(&mut self, io: &mut Io<'_>) {
-        let prefix = shard_key(Table::PubsubDeadline, self.engine.id().0, &[]);
+        let prefix = shard_key(Table::PubsubDeadline, self.engine.own_slot(), &[]);
         let (rows, mut written) = (self.engine.rows(io), 0);
         for due in self.pubsub.deadlines.due(&prefix, &rows, io.now.0, DEADLINES) {
             let Some(address) = std::str::from_utf8(&due.name).ok().and_then(NodeAddress::of_entity) else {

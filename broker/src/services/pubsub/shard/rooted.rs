@@ -15,7 +15,7 @@ const SERVICES_MAX: usize = 4096;
 impl PubsubService<'_> {
     /// Records that a service's root has a subscriber or, with `incarnation` 0, that it has none.
     pub(super) fn set_rooted(&mut self, transaction: &mut Transaction, service: &BareJid, incarnation: u64) {
-        let key = shard_key(Table::PubsubRooted, self.engine.id().0, service.as_str().as_bytes());
+        let key = shard_key(Table::PubsubRooted, self.engine.own_slot(), service.as_str().as_bytes());
         if incarnation == 0 {
             self.pubsub.rooted.remove(service);
             transaction.delete(key);
@@ -35,7 +35,7 @@ impl PubsubService<'_> {
 
     /// Reads the rows at the start of a term.
     pub(super) fn load_rooted(&mut self, io: &Io<'_>) {
-        let prefix = shard_key(Table::PubsubRooted, self.engine.id().0, &[]);
+        let prefix = shard_key(Table::PubsubRooted, self.engine.own_slot(), &[]);
         let rows = io.rows.scan(&prefix, &prefix, SERVICES_MAX).unwrap_or_else(|error| {
             tracing::error!(%error, "who is subscribed to root collections cannot be read");
             Vec::new()

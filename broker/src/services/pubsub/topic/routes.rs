@@ -76,7 +76,7 @@ impl Routes {
 impl PubsubService<'_> {
     pub(crate) fn set_route(&mut self, transaction: &mut Transaction, route: Route) {
         self.pubsub.topics.routes.set(&route.key, route.row);
-        let key = shard_key(Table::MqttRoute, self.engine.id().0, route.key.as_bytes());
+        let key = shard_key(Table::MqttRoute, self.engine.own_slot(), route.key.as_bytes());
         match route.row {
             Some(row) => transaction.put(key, &row),
             None => transaction.delete(key),
@@ -88,7 +88,7 @@ impl PubsubService<'_> {
     /// # Errors
     /// When a row cannot be read.
     pub(crate) fn load_routes(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        let routes = shard_key(Table::MqttRoute, self.engine.id().0, &[]);
+        let routes = shard_key(Table::MqttRoute, self.engine.own_slot(), &[]);
         for_each_row(io.rows, &routes, |key, value| {
             let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
             self.pubsub

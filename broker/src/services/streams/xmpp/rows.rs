@@ -130,13 +130,13 @@ impl Waiting {
 /// The key of the member or reader that a session's frame has begun.
 pub(super) fn key(engine: &Engine, kind: u8, session: SessionId, frame: u64) -> Key {
     let rest = [&[kind][..], &session.to_bytes(), &frame.to_be_bytes()].concat();
-    shard_key(Table::StreamRequest, engine.id().0, &rest)
+    shard_key(Table::StreamRequest, engine.own_slot(), &rest)
 }
 
 impl XmppService<'_> {
     /// Goes on with the members and readers of the former leader. `xmpp_members_max` bounds their number.
     pub(in crate::services::streams) fn begin_term(&mut self, io: &mut Io<'_>) {
-        let (prefix, mut rows) = (shard_key(Table::StreamRequest, self.engine.id().0, &[]), Vec::new());
+        let (prefix, mut rows) = (shard_key(Table::StreamRequest, self.engine.own_slot(), &[]), Vec::new());
         let read = for_each_row(io.rows, &prefix, |key, value| {
             let (kind, rest) = key.get(prefix.len()..)?.split_first()?;
             let session = SessionId::from_bytes(rest.split_last_chunk::<8>()?.0)?;

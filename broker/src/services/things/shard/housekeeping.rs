@@ -115,7 +115,7 @@ impl ThingsService<'_> {
 
     fn has_things(&mut self, io: &Io<'_>) -> bool {
         *self.things.in_use.get_or_insert_with(|| {
-            let prefix = shard_key(Table::ThingIndex, self.engine.id().0, &[]);
+            let prefix = shard_key(Table::ThingIndex, self.engine.own_slot(), &[]);
             !io.rows
                 .scan(&prefix, &prefix, 1)
                 .is_ok_and(|entries| entries.is_empty())

@@ -192,6 +192,6 @@ impl Engine {
     }
 
     fn access_list_key(&self, list: AccessList) -> Key {
-        shard_key(Table::AccessList, self.id.0, &[list as u8])
+        shard_key(Table::AccessList, self.own_slot(), &[list as u8])
     }
 }

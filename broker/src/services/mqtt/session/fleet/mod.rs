@@ -186,7 +186,7 @@ impl MqttService<'_> {
 
     /// Reads the fleets at the start of a term.
     pub(in crate::services::mqtt) fn load_fleets(&mut self, rows: &dyn Rows) -> Result<(), RowsError> {
-        let prefix = shard_key(Table::MqttFleet, self.engine.id().0, &[]);
+        let prefix = shard_key(Table::MqttFleet, self.engine.own_slot(), &[]);
         for_each_row(rows, &prefix, |key, value| {
             let fleet = self.mqtt.sessions.fleets.known.entry(split_key(key)?.0.into());
             fleet.or_default().set_row(FleetRow::decode(&value[..]).ok()?);
